@@ -94,6 +94,8 @@ pub(crate) fn setting<'a>(image: &'a ClusterImage, topic: &'a Topic, name: &str)
 /// - A reassignment ends as soon as the new replicas are in sync, if enough stay (KIP-455).
 /// - The leader stays if it may; else the first assigned replica in the ISR leads.
 /// - Whoever leaves an ISR that is too small for the high watermark to move goes to the ELR.
+/// - The leader epoch rises with another leader, and when a replica is taken away. That one deletes its log when it hears of
+///   it, however late: were it assigned again meanwhile, what it says of the doomed log must not bring it into the ISR.
 pub(crate) fn settled(
     image: &ClusterImage,
     rules: &Rules,
@@ -142,8 +144,9 @@ pub(crate) fn settled(
         next.isr = isr.into();
     }
     next.leader = leader;
-    next.leader_epoch =
-        if leader == current.leader { current.leader_epoch } else { current.leader_epoch.next() };
+    let is_same_leadership =
+        leader == current.leader && current.replicas.iter().all(|broker| next.replicas.contains(broker));
+    next.leader_epoch = if is_same_leadership { current.leader_epoch } else { current.leader_epoch.next() };
     next.partition_epoch = current.partition_epoch;
     if next == *current {
         return None;

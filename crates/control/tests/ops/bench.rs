@@ -247,7 +247,9 @@ fn check_step(before: Option<&Partition>, after: &Partition) {
     let Some(before) = before else { return };
     assert_eq!(after.partition_epoch, before.partition_epoch.next(), "{before:?} {after:?}");
     let has_moved = after.leader != before.leader;
-    let leader_epoch = if has_moved { before.leader_epoch.next() } else { before.leader_epoch };
+    let has_lost_one = before.replicas.iter().any(|broker| !after.replicas.contains(broker));
+    let leader_epoch =
+        if has_moved || has_lost_one { before.leader_epoch.next() } else { before.leader_epoch };
     assert_eq!(after.leader_epoch, leader_epoch, "{before:?} {after:?}");
 }
 
