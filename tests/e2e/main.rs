@@ -32,6 +32,7 @@ mod protocol;
 mod reassignment;
 mod records;
 mod replication;
+mod security;
 mod shard_leaders;
 mod suites;
 mod transactions;

@@ -374,6 +374,10 @@ fn operated(key: ApiKey, version: i16, topic: &str) -> Result<Request> {
             ..Default::default()
         }
         .into(),
+        ApiKey::SaslHandshake => m::SaslHandshakeRequest::default().into(),
+        ApiKey::SaslAuthenticate => m::SaslAuthenticateRequest::default().into(),
+        ApiKey::DescribeUserScramCredentials => m::DescribeUserScramCredentialsRequest::default().into(),
+        ApiKey::AlterUserScramCredentials => m::AlterUserScramCredentialsRequest::default().into(),
         ApiKey::UnregisterBroker => m::UnregisterBrokerRequest { broker_id: 99 }.into(),
         ApiKey::AddRaftVoter => {
             m::AddRaftVoterRequest { cluster_id: elsewhere(), voter_id: 99, ..Default::default() }.into()

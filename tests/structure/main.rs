@@ -15,10 +15,11 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("model", &[]),
     ("record", &["model"]),
     ("kafka-wire", &["model", "record"]),
+    ("sasl", &[]),
     // Cores
     ("rsm", &[]),
     ("metadata", &[]),
-    ("control", &["metadata", "rsm"]),
+    ("control", &["metadata", "rsm", "sasl"]),
     ("partition", &["metadata"]),
     // What both kinds of coordinator have in common, decided without I/O.
     ("shard", &["metadata", "rsm", "kafka-wire"]),
@@ -33,11 +34,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("store", &["partition", "log", "env"]),
     // Shells
     ("proto", &["metadata"]),
-    ("service", &["proto", "metadata", "env"]),
+    ("tls", &[]),
+    ("service", &["proto", "metadata", "env", "tls"]),
     // Both kinds of coordinator answer requests of Kafka's protocol that brokers carry to them.
     ("coordinator-runtime", &["rsm", "shard", "kafka-wire", "metadata", "proto", "env", "service"]),
-    ("kafka-gateway", &["kafka-wire", "service"]),
-    ("client", &["client-core", "proto", "env"]),
+    ("kafka-gateway", &["kafka-wire", "service", "sasl", "tls"]),
+    ("client", &["client-core", "proto", "env", "sasl", "tls"]),
     ("sql", &["client", "client-core", "env"]),
     // Roles
     (
@@ -50,6 +52,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "kafka-wire",
             "metadata",
             "kafka-gateway",
+            "sasl",
             "service",
             "proto",
             "env",
@@ -109,6 +112,7 @@ const CORES: &[&str] = &[
     "model",
     "record",
     "kafka-wire",
+    "sasl",
     "rsm",
     "metadata",
     "control",

@@ -56,6 +56,7 @@ pub(crate) fn steps<P: Clone>(
             | Change::ClusterCreated
             | Change::Broker(_)
             | Change::BrokerRemoved(_)
+            | Change::GroupConfigs
             | Change::ProducerIds
             | Change::Coordinator(_)
             | Change::CoordinatorLeft(_)

@@ -136,6 +136,8 @@ pub struct File {
     /// See [`Config::settings`].
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
+    /// Certificates: with them gRPC is mutual TLS, and Kafka clients speak TLS.
+    pub tls: Option<semel_service::tls::Settings>,
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: TelemetryConfig,
@@ -184,6 +186,17 @@ fn addressed(template: &str, id: i32) -> String {
     text + rest
 }
 
+/// Kafka's name for what a listener with or without TLS asks of clients under these settings.
+#[must_use]
+pub fn security_protocol(has_tls: bool, settings: &StaticConfigs) -> &'static str {
+    match (settings.get("sasl.enabled.mechanisms").is_some_and(|list| !list.trim().is_empty()), has_tls) {
+        (false, false) => "PLAINTEXT",
+        (false, true) => "SSL",
+        (true, false) => "SASL_PLAINTEXT",
+        (true, true) => "SASL_SSL",
+    }
+}
+
 impl Listener {
     fn at(listen: &str) -> Self {
         Self { listen: listen.to_owned(), advertised: None }
@@ -216,7 +229,7 @@ impl File {
             id: BrokerId(self.node_id),
             log_dirs: self.log_dirs.clone(),
             kafka: ListenerConfig {
-                name: "PLAINTEXT".to_owned(),
+                name: security_protocol(self.tls.is_some(), &self.settings).to_owned(),
                 bind: self.kafka.listen.clone(),
                 advertised: told(&self.kafka),
             },

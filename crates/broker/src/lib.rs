@@ -58,7 +58,7 @@ use semel_service::{
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-pub use config::{Config, ConfigError, File, Listener};
+pub use config::{Config, ConfigError, File, Listener, security_protocol};
 pub use grpc::{FrontDoor, Limits};
 pub use semel_kafka_gateway::ListenerConfig;
 pub use startup::StartError;
@@ -95,7 +95,8 @@ pub struct Broker {
     cleaner: Cleaner,
     wish: watch::Sender<Wish>,
     released: watch::Receiver<bool>,
-    stop_patience: Duration,
+    /// `None`: `controlled.shutdown.enable` is off.
+    stop_patience: Option<Duration>,
     stop_kafka: CancellationToken,
     kafka_task: JoinHandle<()>,
 }
@@ -150,11 +151,13 @@ impl Broker {
         let effective = resolve_broker(&ClusterImage::new(), config.id, &statics);
         let gateway_config = startup::gateway_config(&effective, runtime::raise_open_files());
         gateway_config.validate()?;
+        let metadata = Arc::new(MetadataCache::new());
+        let listening =
+            listening.secured(kafka::users::security(&effective, metadata.clone(), entropy.clone())?);
 
         // Requests of a megabyte come and go all the time: a third of their cost was to have memory for them.
         semel_env::keep_freed_memory(8 << 20);
         let mut dirs = LogDirs::open(&config, &*entropy)?;
-        let metadata = Arc::new(MetadataCache::new());
         let registration = Registration::none();
         let controller = ControllerClient::new(config.controllers.clone());
         let mut identity = Identity {
@@ -286,7 +289,10 @@ impl Broker {
             cleaner,
             wish,
             released,
-            stop_patience: config.stop_patience,
+            stop_patience: effective
+                .boolean("controlled.shutdown.enable")
+                .unwrap_or(true)
+                .then_some(config.stop_patience),
             stop_kafka,
             kafka_task,
         })
@@ -303,8 +309,10 @@ impl Broker {
     /// requests in flight are answered, then every log is synced and closed, so that the next start has nothing to
     /// recover.
     pub async fn stop(self) {
-        rollout::until_spared(&self.tasks.node, self.stop_patience).await;
-        lifecycle::hand_over(&self.wish, self.released).await;
+        if let Some(patience) = self.stop_patience {
+            rollout::until_spared(&self.tasks.node, patience).await;
+            lifecycle::hand_over(&self.wish, self.released).await;
+        }
         self.stop_kafka.cancel();
         let (kafka, ()) = tokio::join!(self.kafka_task, self.door.close());
         if kafka.is_err() {

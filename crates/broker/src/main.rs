@@ -32,6 +32,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let file: File = config::load(Some(&arguments.config))?;
+    semel_service::tls::install(file.tls.as_ref())?;
     let runtime = runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let _entered = runtime.enter();
     let telemetry = telemetry::init(&telemetry::TelemetryConfig {

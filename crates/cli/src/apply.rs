@@ -1,10 +1,6 @@
 //! `semel topic apply`: makes topics as a file says, and changes those that are there already.
 
-use std::{
-    collections::BTreeMap,
-    io::Read as _,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use semel_client::{Cluster, ConfigChange, Resource, v1};
@@ -16,9 +12,6 @@ use crate::{
     output::{Io, many},
     reassign,
 };
-
-/// The largest file that is read, in bytes.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// What `apply` takes.
 #[derive(Args, Debug)]
@@ -46,7 +39,8 @@ pub(crate) async fn apply(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let wanted = read(&args.file, io)?;
+    let wanted: Vec<Wanted> = serde_json::from_str(&io.read(&args.file)?)
+        .map_err(|error| Failure::other(format!("{}: {error}", args.file.display())))?;
     let mut rows = Vec::new();
     for topic in &wanted {
         let done = one(cluster, topic, io).await?;
@@ -56,18 +50,6 @@ pub(crate) async fn apply(
         rows.push(json!({"name": topic.name, "done": done}));
     }
     if json { io.json(&Value::Array(rows)) } else { Ok(()) }
-}
-
-fn read(path: &Path, io: &mut Io) -> Result<Vec<Wanted>, Failure> {
-    let name = path.display().to_string();
-    let mut text = String::new();
-    let read = if name == "-" {
-        io.stdin.take().map_or(Ok(0), |stdin| stdin.take(FILE_BYTES_MAX).read_to_string(&mut text))
-    } else {
-        std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text))
-    };
-    read.map_err(|cause| Failure::Read { name: name.clone(), cause })?;
-    serde_json::from_str(&text).map_err(|error| Failure::other(format!("{name}: {error}")))
 }
 
 /// Makes or changes one topic; what was done.

@@ -105,7 +105,7 @@ impl Failure {
             Error::Unreachable { .. } => {
                 return Some(
                     "is the node running? start one with `semel dev`, or name another with --server HOST:PORT \
-                     (its gRPC port, 9190 by default; 9092 is Kafka's)"
+                     (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir"
                         .to_owned(),
                 );
             }

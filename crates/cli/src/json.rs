@@ -7,13 +7,12 @@
 //! `null` is null and `""` is empty. Bytes that are no UTF-8 are `{"base64":"/w=="}`. Headers are a list, because
 //! their keys may repeat; an object is read as well.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use semel_client::{Header, NewRecord, v1};
 use semel_model::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-
-use crate::base64;
 
 #[derive(Serialize)]
 struct Printed<'a> {
@@ -43,7 +42,7 @@ impl<'a> Text<'a> {
     fn new(bytes: &'a [u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => Self::Utf8(text),
-            Err(_) => Self::Binary { base64: base64::encode(bytes) },
+            Err(_) => Self::Binary { base64: BASE64.encode(bytes) },
         }
     }
 }
@@ -139,7 +138,7 @@ fn bytes(field: &str, value: Value) -> Result<Option<Bytes>, JsonError> {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
         Value::Object(object) => match single(&object) {
-            Some(("base64", Value::String(text))) => match base64::decode(text) {
+            Some(("base64", Value::String(text))) => match BASE64.decode(text).ok() {
                 Some(bytes) => Ok(Some(bytes.into())),
                 None => Err(JsonError::Base64 { field: field.to_owned() }),
             },

@@ -15,7 +15,6 @@
 
 mod apply;
 mod balance;
-mod base64;
 mod bench;
 mod cluster;
 mod consume;
@@ -38,15 +37,16 @@ mod throttle;
 mod time;
 mod topic;
 mod txn;
+mod user;
 mod watch;
 
 #[cfg(test)]
 mod tests;
 
-use std::{process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
-use semel_client::{Cluster, Config};
+use semel_client::{Cluster, Config, Tls, TlsSettings};
 
 pub use apply::ApplyArgs;
 pub use bench::BenchCommand;
@@ -64,6 +64,7 @@ pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 pub use topic::TopicCommand;
 pub use txn::TxnCommand;
+pub use user::UserCommand;
 
 /// Where a node started without other orders serves gRPC.
 pub const DEFAULT_SERVER: &str = "127.0.0.1:9190";
@@ -100,6 +101,12 @@ pub struct Global {
     #[arg(long, value_name = "SECONDS", default_value_t = 30, global = true,
           value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub timeout: u64,
+    /// Speak TLS, with tls.crt, tls.key and ca.crt of this folder
+    #[arg(long, value_name = "DIR", env = "SEMEL_TLS__DIR", global = true)]
+    pub tls_dir: Option<PathBuf>,
+    /// The name in the nodes' certificates, where that is not each one's host
+    #[arg(long, value_name = "NAME", env = "SEMEL_TLS__SERVER_NAME", global = true)]
+    pub tls_server_name: Option<String>,
 }
 
 /// How results are printed.
@@ -139,6 +146,9 @@ pub enum Command {
     /// Transactions: who has what open, and what hangs
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// Who may connect as a Kafka client, and with which password
+    #[command(subcommand)]
+    User(UserCommand),
     /// Look at brokers, controllers and disks, and move data between brokers
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -172,6 +182,7 @@ async fn run_with(command: Command, global: Global, mut io: Io) -> u8 {
         Command::Outbox(command) => database::relay(command, &global, &mut io).await,
         Command::Group(command) => group::run(command, &global, &mut io).await,
         Command::Txn(command) => txn::run(command, &global, &mut io).await,
+        Command::User(command) => user::run(command, &global, &mut io).await,
         Command::Cluster(command) => cluster::run(command, &global, &mut io).await,
         Command::Bench(command) => bench::run(command, &global, &mut io).await,
     };
@@ -195,12 +206,23 @@ impl Command {
             Self::Copy(args) => Some(&args.from),
             Self::Bench(command) => Some(command.topic()),
             Self::Dlq(command) => Some(command.topic()),
-            Self::Sink(_) | Self::Outbox(_) | Self::Group(_) | Self::Txn(_) | Self::Cluster(_) => None,
+            Self::Sink(_)
+            | Self::Outbox(_)
+            | Self::Group(_)
+            | Self::Txn(_)
+            | Self::User(_)
+            | Self::Cluster(_) => None,
         }
     }
 }
 
 impl Global {
+    /// Where certificates are, if TLS is spoken.
+    #[must_use]
+    pub fn tls(&self) -> Option<TlsSettings> {
+        Some(TlsSettings { dir: self.tls_dir.clone()?, server_name: self.tls_server_name.clone() })
+    }
+
     fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
@@ -212,6 +234,7 @@ impl Global {
             request_timeout: defaults.request_timeout.min(self.timeout()),
             connect_timeout: defaults.connect_timeout.min(self.timeout()),
             user_agent: concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
+            tls: self.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
             ..defaults
         };
         Ok(Cluster::connect(&self.server, config).await?)

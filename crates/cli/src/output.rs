@@ -53,6 +53,18 @@ impl Io {
         Ok(self.out.write_all(bytes)?)
     }
 
+    /// The text of a file of up to 16 MiB; `-` is standard input.
+    pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<String, Failure> {
+        const BYTES_MAX: u64 = 16 << 20;
+        let (name, mut text) = (path.display().to_string(), String::new());
+        let read = if name == "-" {
+            self.stdin.take().map_or(Ok(0), |stdin| stdin.take(BYTES_MAX).read_to_string(&mut text))
+        } else {
+            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text))
+        };
+        read.map(|_| text).map_err(|cause| Failure::Read { name, cause })
+    }
+
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
     }

@@ -634,7 +634,7 @@ async fn nobody_there_is_said_with_what_to_do() {
     assert_eq!(ran.code, 1);
     expect![[r#"
         semel: no server answers: tried NOBODY (Connection refused (os error 111))
-          is the node running? start one with `semel dev`, or name another with --server HOST:PORT (its gRPC port, 9190 by default; 9092 is Kafka's)
+          is the node running? start one with `semel dev`, or name another with --server HOST:PORT (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir
     "#]].assert_eq(&ran.err.replace(&nobody, "NOBODY"));
     let ran = semel_with(&["nonsense".to_owned()], &["topic", "list"], b"").await;
     expect![[r#"

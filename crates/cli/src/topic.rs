@@ -523,7 +523,7 @@ async fn configs(
         Ok(Source::ClusterDefault) => "cluster",
         Ok(Source::Static) => "file",
         Ok(Source::Default) => "default",
-        Ok(Source::Unspecified) | Err(_) => "unknown",
+        Ok(Source::Group | Source::Unspecified) | Err(_) => "unknown",
     };
     let mut entries = cluster.admin().describe_configs(&Resource::Topic(topic)).await?;
     entries.retain(|entry| !changed || source(entry) != "default");

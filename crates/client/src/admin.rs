@@ -1,7 +1,9 @@
 //! Topics, configurations and the cluster.
 
+use semel_env::{Entropy as _, RealEntropy};
 use semel_model::BrokerId;
 use semel_proto::v1::{self, ErrorCode, alter_configs_request::change::Operation};
+use semel_sasl::{Credential, Mechanism, Unacceptable};
 
 use crate::{
     Cluster, Error,
@@ -37,6 +39,10 @@ pub enum Resource {
     Broker(BrokerId),
     /// All brokers, where they have no entry of their own.
     ClusterDefault,
+    /// A group, by id.
+    Group(String),
+    /// A user, by name: see [`ConfigChange::password`]. It can't be described.
+    User(String),
 }
 
 /// One change of one entry; the other entries stay.
@@ -280,6 +286,24 @@ impl Admin {
             .map(|_| ())
     }
 
+    /// Who may connect as a Kafka client where brokers ask for SASL, by name.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// let is_known = admin.describe_users().await?.iter().any(|user| user.name == "billing");
+    /// # Ok(()) }
+    /// ```
+    pub async fn describe_users(&self) -> Result<Vec<v1::describe_users_response::User>, Error> {
+        let cluster = &self.cluster;
+        cluster
+            .retry("list the users", Safety::Read, || async move {
+                let address = cluster.any();
+                let mut client = cluster.admin_client(&address)?;
+                Ok(cluster.settle(&address, client.describe_users(v1::DescribeUsersRequest {})).await?.users)
+            })
+            .await
+    }
+
     /// Brokers, controllers and totals.
     ///
     /// ```no_run
@@ -484,12 +508,14 @@ impl Resource {
         match self {
             Self::Topic(_) => v1::ResourceType::Topic,
             Self::Broker(_) | Self::ClusterDefault => v1::ResourceType::Broker,
+            Self::Group(_) => v1::ResourceType::Group,
+            Self::User(_) => v1::ResourceType::User,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Self::Topic(name) => name.clone(),
+            Self::Topic(name) | Self::Group(name) | Self::User(name) => name.clone(),
             Self::Broker(id) => id.to_string(),
             Self::ClusterDefault => String::new(),
         }
@@ -500,6 +526,8 @@ impl std::fmt::Display for Resource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
+            Self::Group(id) => write!(f, "group {id}"),
+            Self::User(name) => write!(f, "user {name}"),
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::ClusterDefault => f.write_str("all brokers"),
         }
@@ -507,6 +535,23 @@ impl std::fmt::Display for Resource {
 }
 
 impl ConfigChange {
+    /// What gives a user this password, for every mechanism of SCRAM. It is salted and hashed here, which takes milliseconds, and
+    /// never leaves this process. Errors: it is empty.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use semel_client::{ConfigChange, Resource};
+    /// admin.alter_configs(&Resource::User("billing".into()), &ConfigChange::password(b"pencil")?, false).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn password(password: &[u8]) -> Result<Vec<Self>, Unacceptable> {
+        let set = |mechanism: Mechanism| {
+            let credential = Credential::of_password(mechanism, password, RealEntropy.uuid().as_bytes())?;
+            Ok(Self::Set(mechanism.name().to_owned(), credential.stored()))
+        };
+        Mechanism::ALL.into_iter().map(set).collect()
+    }
+
     fn to_proto(&self) -> v1::alter_configs_request::Change {
         let (operation, name, value) = match self {
             Self::Set(name, value) => (Operation::Set, name, value.clone()),

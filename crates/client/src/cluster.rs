@@ -610,7 +610,7 @@ impl Cluster {
         };
         // A broker's own address comes from its configuration, so it is as untrusted as the user's.
         check_address(address).map_err(|error| refused(error.to_string()))?;
-        let channel = Endpoint::from_shared(format!("http://{address}"))
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .and_then(|endpoint| endpoint.user_agent(config.user_agent.clone()))
             .map_err(|cause| refused(format!("{address} is not an address: {cause}")))?
             .connect_timeout(config.connect_timeout)
@@ -618,8 +618,8 @@ impl Cluster {
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(10))
             .initial_stream_window_size(8 << 20)
-            .initial_connection_window_size(16 << 20)
-            .connect_lazy();
+            .initial_connection_window_size(16 << 20);
+        let channel = semel_tls::channel(&endpoint, config.tls.as_ref());
         self.state().channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }

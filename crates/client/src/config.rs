@@ -31,6 +31,15 @@ pub struct Config {
     pub message_bytes_max: usize,
     /// Sent as the HTTP user agent. Default `semel-client/<version>`.
     pub user_agent: String,
+    /// This client's certificate and whom it trusts, for a cluster that has `[tls]`. Default none: plain text.
+    ///
+    /// ```no_run
+    /// # use semel_client::{Config, Tls, TlsSettings};
+    /// let tls = Tls::load(&TlsSettings { dir: "/etc/billing/tls".into(), server_name: None })?;
+    /// let config = Config { tls: Some(tls), ..Config::default() };
+    /// # Ok::<_, semel_client::TlsError>(())
+    /// ```
+    pub tls: Option<semel_tls::Tls>,
 }
 
 impl Default for Config {
@@ -45,6 +54,7 @@ impl Default for Config {
             metadata_max_age: Duration::from_secs(60),
             message_bytes_max: 64 << 20,
             user_agent: concat!("semel-client/", env!("CARGO_PKG_VERSION")).to_owned(),
+            tls: None,
         }
     }
 }

@@ -71,6 +71,8 @@ pub use semel_client_core::producer::{Acknowledged, Reason};
 pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 pub use semel_proto::v1;
 pub use semel_record::Codec;
+pub use semel_sasl::Unacceptable;
+pub use semel_tls::{Error as TlsError, Settings as TlsSettings, Tls};
 pub use transaction::{
     Aborted, Committed, Fatal, Fenced, GroupMetadata, Transaction, TransactionError, Transactional,
     TransactionalConfig, Unavailable, Undecided,

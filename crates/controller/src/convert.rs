@@ -303,6 +303,8 @@ pub(crate) fn alter_configs(request: pb::AlterConfigsRequest) -> Result<Request,
         let reference = match v1::ResourceType::try_from(resource.r#type) {
             Ok(v1::ResourceType::Topic) => ResourceRef::Topic(resource.name),
             Ok(v1::ResourceType::Broker) => ResourceRef::Broker(resource.name),
+            Ok(v1::ResourceType::Group) => ResourceRef::Group(resource.name),
+            Ok(v1::ResourceType::User) => ResourceRef::User(resource.name),
             Ok(v1::ResourceType::Unspecified) | Err(_) => return Err(unknown("type", resource.r#type)),
         };
         let mut changes = Vec::with_capacity(resource.changes.len());
@@ -328,6 +330,8 @@ pub(crate) fn altered_configs(reply: Reply, _: ControllerEpoch) -> Result<pb::Al
         let (kind, name) = match resource {
             ResourceRef::Topic(name) => (v1::ResourceType::Topic, name),
             ResourceRef::Broker(name) => (v1::ResourceType::Broker, name),
+            ResourceRef::Group(name) => (v1::ResourceType::Group, name),
+            ResourceRef::User(name) => (v1::ResourceType::User, name),
         };
         let error = result.err().as_ref().map(error);
         pb::alter_configs_response::Result { r#type: kind.into(), name, error }

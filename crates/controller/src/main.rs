@@ -21,6 +21,7 @@ fn main() -> ExitCode {
 
 fn run() -> anyhow::Result<ExitCode> {
     let settings = settings::Flags::parse().load()?;
+    semel_service::tls::install(settings.tls.as_ref())?;
     let runtime = runtime::build(settings.threads(), "semel-controller")?;
     let code = runtime.block_on(serve(settings));
     runtime.shutdown_timeout(Duration::from_secs(1));

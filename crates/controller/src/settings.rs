@@ -65,6 +65,8 @@ pub(crate) struct Settings {
     snapshot_entries: u64,
     keep_entries: u64,
     threads: Option<NonZeroUsize>,
+    /// Certificates: with them gRPC is mutual TLS.
+    pub(crate) tls: Option<semel_service::tls::Settings>,
     /// Logs and traces.
     telemetry: TelemetryConfig,
 }
@@ -120,6 +122,7 @@ impl Default for Settings {
             snapshot_entries: defaults.snapshot_entries,
             keep_entries: defaults.keep_entries,
             threads: NonZeroUsize::new(2),
+            tls: None,
             telemetry: TelemetryConfig::default(),
         }
     }

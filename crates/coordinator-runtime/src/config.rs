@@ -91,6 +91,8 @@ pub struct File {
     /// See [`Config::settings`].
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
+    /// Certificates: with them gRPC is mutual TLS.
+    pub tls: Option<semel_service::tls::Settings>,
     /// Logs and traces.
     #[serde(default)]
     pub telemetry: TelemetryConfig,

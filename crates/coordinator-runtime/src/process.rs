@@ -56,6 +56,7 @@ pub fn main<C: Coordinator>() -> ExitCode {
 
 fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     let file: File = config::load(Some(&arguments.config))?;
+    semel_service::tls::install(file.tls.as_ref())?;
     let runtime = runtime::build(None, C::NAME).context("cannot start the runtime")?;
     let _entered = runtime.enter();
     let telemetry = telemetry::init(&telemetry::TelemetryConfig {

@@ -22,11 +22,11 @@ pub enum Command {
 }
 
 /// Runs a demonstration. Exit code 0: what it shows held.
-pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
+pub async fn run(command: Command, tls: Option<&semel_client::TlsSettings>) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Bank(arguments) => bank::run(&arguments).await,
+        Command::Bank(arguments) => bank::run(&arguments, tls).await,
         Command::BankService(arguments) => {
-            bank::serve(&arguments).await?;
+            bank::serve(&arguments, tls).await?;
             Ok(ExitCode::SUCCESS)
         }
     }

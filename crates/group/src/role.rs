@@ -36,7 +36,7 @@ impl Role for GroupRole {
     }
 
     fn activated(&self, image: &ClusterImage) -> Request {
-        Request::Activated(image.clone())
+        Request::Activated(image.clone().into())
     }
 
     fn fired(&self, timer: Timer) -> Request {
@@ -46,7 +46,10 @@ impl Role for GroupRole {
     fn metadata(&self, image: &ClusterImage, changes: &[Change]) -> Option<Request> {
         // Groups read topics and their partitions; who leads them is no concern of theirs.
         let concerns_groups = changes.iter().any(|change| match change {
-            Change::TopicCreated(_) | Change::TopicRemoved { .. } | Change::Partition(_) => true,
+            Change::TopicCreated(_)
+            | Change::TopicRemoved { .. }
+            | Change::Partition(_)
+            | Change::GroupConfigs => true,
             Change::ClusterCreated
             | Change::Broker(_)
             | Change::BrokerRemoved(_)
@@ -58,7 +61,7 @@ impl Role for GroupRole {
             | Change::CoordinatorLeft(_)
             | Change::ShardLease(_) => false,
         });
-        concerns_groups.then(|| Request::Metadata(image.clone()))
+        concerns_groups.then(|| Request::Metadata(image.clone().into()))
     }
 
     fn abandoned(&self, wait: Wait) -> Option<Request> {

@@ -12,13 +12,13 @@ use std::{
 
 use bytes::Bytes;
 use semel_kafka_wire::{
-    ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, decode_frame, encode_response,
+    ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, Response, decode_frame, encode_response,
     encode_unsupported_api_versions,
 };
 use semel_service::shutdown::Watcher;
+use semel_tls::Socket;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
     time::{Instant, Sleep},
 };
 use tokio_util::{io::poll_read_buf, sync::CancellationToken};
@@ -27,6 +27,7 @@ use tracing::Span;
 use crate::{
     api_versions,
     backend::{Answer, Backend, ClientSoftware, ConnectionInfo, Later, Reply, RequestContext},
+    gate::Gate,
     gateway::Shared,
     inbound::{self, BadLength, Inbound},
     outbound::{BadAnswer, Outbound, Sent},
@@ -41,6 +42,12 @@ const SEND_BYTES_MAX: usize = 4 << 20;
 const SIGN_OF_LIFE_BYTES: usize = 64 << 10;
 /// How long a client may take to close after the server's orderly end.
 const LINGER: Duration = Duration::from_millis(500);
+/// What a client gets before it has proved who it is: so many frames of so many bytes, and so much time.
+const STRANGER_REQUESTS: u64 = 8;
+const STRANGER_FRAME_BYTES: usize = 8 << 10;
+const STRANGER_TIME: Duration = Duration::from_secs(30);
+/// Before one that failed is told, so that it doesn't spin (Kafka's `connection.failed.authentication.delay.ms`).
+const DENIAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +64,8 @@ pub(crate) enum Closed {
     NotServed { key: ApiKey, version: i16 },
     #[error("{0}")]
     Refused(String),
+    #[error("not authenticated: {0}")]
+    Unauthenticated(String),
     #[error("I/O error")]
     Io(#[source] io::Error),
     #[error("cannot encode answer to {key} version {version}")]
@@ -78,6 +87,7 @@ impl Closed {
             Self::Length(_) | Self::Malformed { .. } => "malformed",
             Self::NotServed { .. } => "not_served",
             Self::Refused(_) => "refused",
+            Self::Unauthenticated(_) => "unauthenticated",
             Self::Io(_) => "io",
             Self::Encode { .. } | Self::BadAnswer { .. } => "internal",
             Self::Stopped | Self::Cut => "stopped",
@@ -91,7 +101,11 @@ impl Closed {
             Self::ByClient | Self::Idle | Self::Stopped | Self::Cut => {
                 tracing::debug!(connection, %peer, listener, "connection ended: {self}");
             }
-            Self::Length(_) | Self::Malformed { .. } | Self::NotServed { .. } | Self::Refused(_) => {
+            Self::Length(_)
+            | Self::Malformed { .. }
+            | Self::NotServed { .. }
+            | Self::Refused(_)
+            | Self::Unauthenticated(_) => {
                 tracing::info!(connection, %peer, listener, "connection closed: {self}");
             }
             Self::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
@@ -156,7 +170,8 @@ pub(crate) struct Connection<B: Backend> {
     shared: Arc<Shared<B>>,
     info: Arc<ConnectionInfo>,
     software: Option<Arc<ClientSoftware>>,
-    stream: TcpStream,
+    stream: Socket,
+    gate: Gate,
     inbound: Inbound,
     /// Requests without a sent answer, in the order they came.
     slots: VecDeque<Slot<B::Range>>,
@@ -181,17 +196,23 @@ pub(crate) struct Connection<B: Backend> {
 impl<B: Backend> Connection<B> {
     pub(crate) fn new(
         shared: Arc<Shared<B>>,
-        stream: TcpStream,
+        stream: Socket,
+        gate: Gate,
         info: Arc<ConnectionInfo>,
         stop: CancellationToken,
         cut: CancellationToken,
     ) -> Self {
         let now = Instant::now();
+        let (mut frame_bytes_max, mut patience) = (shared.config.frame_bytes_max, shared.config.idle_max);
+        if !gate.is_open() {
+            (frame_bytes_max, patience) = (STRANGER_FRAME_BYTES, patience.min(STRANGER_TIME));
+        }
         Self {
+            gate,
             info,
             software: None,
             stream,
-            inbound: Inbound::new(shared.config.frame_bytes_max),
+            inbound: Inbound::new(frame_bytes_max),
             slots: VecDeque::new(),
             outbound: Outbound::new(),
             share: Share::new(shared.pool.clone()),
@@ -203,7 +224,7 @@ impl<B: Backend> Connection<B> {
             closing: None,
             stop: Watcher::new(stop),
             cut: Watcher::new(cut),
-            idle: Box::pin(tokio::time::sleep_until(now + shared.config.idle_max)),
+            idle: Box::pin(tokio::time::sleep_until(now + patience)),
             last_active: now,
             bytes_since_active: 0,
             shared,
@@ -322,6 +343,9 @@ impl<B: Backend> Connection<B> {
         let (header, mut reader) =
             decode_frame(frame).map_err(|cause| Closed::Malformed { what: "request header", cause })?;
         let RequestHeader { key, version, correlation_id, client_id } = header;
+        if !self.gate.admits(key) || !self.gate.is_open() && self.requests > STRANGER_REQUESTS {
+            return Err(Closed::Unauthenticated(format!("{key} came before SASL was done")));
+        }
         let metrics = self.shared.metrics.api(key);
         metrics.requests.inc();
         metrics.request_bytes.inc_by(frame_bytes as u64);
@@ -348,6 +372,12 @@ impl<B: Backend> Connection<B> {
                         self.software = Some(Arc::new(software));
                     }
                     State::Ready(Answer::new(response))
+                } else if let Request::SaslHandshake(request) = request {
+                    let response = self.gate.handshake(&request.mechanism, version);
+                    self.at_gate(response)
+                } else if let Request::SaslAuthenticate(request) = request {
+                    let response = self.gate.authenticate(&request.auth_bytes);
+                    self.at_gate(response)
                 } else {
                     let context = RequestContext {
                         connection: self.info.clone(),
@@ -376,6 +406,21 @@ impl<B: Backend> Connection<B> {
         self.shared.metrics.in_flight.inc();
         self.slots.push_back(Slot { state, key, version, correlation_id, frame_bytes, received: now, span });
         Ok(())
+    }
+
+    /// Does what follows from a step of SASL.
+    fn at_gate(&mut self, response: Response) -> State<B::Range> {
+        if let Gate::Shut(why) = &self.gate {
+            self.closing = Some(Closed::Unauthenticated(why.clone()));
+            return State::Later(Box::pin(async move {
+                tokio::time::sleep(DENIAL_DELAY).await;
+                Reply::now(response)
+            }));
+        }
+        if self.gate.is_open() {
+            self.inbound.allow(self.shared.config.frame_bytes_max);
+        }
+        State::Ready(Answer::new(response))
     }
 
     /// Polls what waits. All of it: there are few, and a poll without news costs less than a waker for each.
@@ -491,6 +536,9 @@ impl<B: Backend> Connection<B> {
             return Err(self.closing.take().unwrap_or(Closed::ByClient));
         }
         while self.idle.as_mut().poll(cx).is_ready() {
+            if !self.gate.is_open() {
+                return Err(Closed::Unauthenticated("it took too long".to_owned()));
+            }
             let now = Instant::now();
             // Waiting for us is not idling: for an answer, or for a turn to be read.
             if (!self.slots.is_empty() && sent_all) || self.share.is_waiting() {

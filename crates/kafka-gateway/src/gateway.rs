@@ -15,8 +15,9 @@ use semel_service::{
     metrics::Registry,
     net::{accept_backoff, is_connection_error},
 };
+use semel_tls::{Socket, Speaks, Tls};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -26,22 +27,38 @@ use crate::{
     backend::{ApiRange, Backend, ConnectionInfo},
     config::{Config, ConfigError, ListenerConfig},
     connection::{Closed, Connection},
+    gate::{Gate, Users},
     metrics::Metrics,
     pool::Pool,
 };
 
+/// What a listener asks of its clients; by default nothing.
+#[derive(Default)]
+pub struct Security {
+    /// TLS. Fetches are then read into memory, not sent by `sendfile`.
+    pub tls: Option<(Tls, Speaks)>,
+    /// SASL. The backend must name SaslHandshake and SaslAuthenticate among its APIs; it never gets them.
+    pub users: Option<Arc<dyn Users>>,
+}
+
 /// A bound listener.
-#[derive(Debug)]
 pub struct Listening {
     name: Arc<str>,
     listener: TcpListener,
+    security: Security,
 }
 
 impl Listening {
     /// A listener that was bound elsewhere.
     #[must_use]
     pub fn new(name: &str, listener: TcpListener) -> Self {
-        Self { name: name.into(), listener }
+        Self { name: name.into(), listener, security: Security::default() }
+    }
+
+    /// The same, for clients that pass `security` only.
+    #[must_use]
+    pub fn secured(self, security: Security) -> Self {
+        Self { security, ..self }
     }
 
     /// Its configured name.
@@ -173,7 +190,7 @@ async fn accept<B: Backend>(
     cut: CancellationToken,
     connections: TaskTracker,
 ) {
-    let Listening { name, listener } = listening;
+    let Listening { name, listener, security } = listening;
     let mut failures = 0_u32;
     loop {
         let accepted = async {
@@ -201,7 +218,15 @@ async fn accept<B: Backend>(
                     peer,
                     listener: name.clone(),
                 });
-                connections.spawn(serve_one(shared.clone(), stream, info, stop.clone(), cut.clone(), place));
+                // Answers are written whole; Nagle's algorithm would only hold back their last packet.
+                if let Err(error) = stream.set_nodelay(true) {
+                    tracing::debug!(peer = %info.peer, %error, "cannot set TCP_NODELAY");
+                }
+                let socket = Socket::accepted(stream, security.tls.as_ref());
+                let gate = Gate::new(security.users.clone());
+                let connection =
+                    Connection::new(shared.clone(), socket, gate, info.clone(), stop.clone(), cut.clone());
+                connections.spawn(serve_one(shared.clone(), connection, info, place));
             }
             Err(error) if is_connection_error(&error) => {}
             Err(error) => {
@@ -220,18 +245,11 @@ async fn accept<B: Backend>(
 
 async fn serve_one<B: Backend>(
     shared: Arc<Shared<B>>,
-    stream: TcpStream,
+    mut connection: Connection<B>,
     info: Arc<ConnectionInfo>,
-    stop: CancellationToken,
-    cut: CancellationToken,
     place: Place<B>,
 ) {
-    // Answers are written whole; Nagle's algorithm would only hold back their last packet.
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(peer = %info.peer, %error, "cannot set TCP_NODELAY");
-    }
     tracing::debug!(connection = info.id, peer = %info.peer, listener = &*info.listener, "connected");
-    let mut connection = Connection::new(shared.clone(), stream, info.clone(), stop, cut);
     let closed = std::future::poll_fn(|cx| connection.poll(cx)).await;
     if let Closed::Stopped = closed {
         connection.linger().await;

@@ -45,6 +45,11 @@ impl Inbound {
         Self { buffer: BytesMut::new(), frame_bytes_max, read_bytes: READ_START, trusted: 0 }
     }
 
+    /// Frames may be so large from the next one on, in bytes.
+    pub(crate) fn allow(&mut self, frame_bytes_max: usize) {
+        self.frame_bytes_max = frame_bytes_max;
+    }
+
     /// Takes the next whole frame, without its length. `None`: more bytes are needed.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, BadLength> {
         let Some(total) = self.total()? else { return Ok(None) };

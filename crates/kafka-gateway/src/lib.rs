@@ -2,7 +2,8 @@
 //!
 //! It turns bytes into requests, hands each to the backend in the order in which it came, and sends the answers back
 //! in that order, while later requests are already being worked on. Record batches of a fetch leave their file by
-//! `sendfile`. It answers `ApiVersions` itself, and keeps fetch sessions ([`fetch_session`], KIP-227).
+//! `sendfile`. It answers `ApiVersions` itself, and keeps fetch sessions ([`fetch_session`], KIP-227). A listener may ask for TLS and
+//! SASL ([`Security`]); the backend then hears nothing of a client that has not passed both.
 //!
 //! It must never decide anything about topics, offsets, epochs or producers, nor look into record batches.
 //!
@@ -20,6 +21,7 @@ mod backend;
 mod config;
 mod connection;
 pub mod fetch_session;
+mod gate;
 mod gateway;
 mod inbound;
 mod metrics;
@@ -32,4 +34,5 @@ pub use backend::{
     NodeInfo, Reply, RequestContext,
 };
 pub use config::{Config, ConfigError, ListenerConfig};
-pub use gateway::{Gateway, Listening, bind};
+pub use gate::Users;
+pub use gateway::{Gateway, Listening, Security, bind};

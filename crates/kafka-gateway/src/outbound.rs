@@ -9,6 +9,7 @@ use std::{
 
 use bytes::{Buf as _, Bytes};
 use semel_kafka_wire::{Chunk, Frame};
+use semel_tls::Socket;
 use tokio::{
     io::{AsyncWrite as _, Interest},
     net::TcpStream,
@@ -115,7 +116,7 @@ impl<R: FileRange> Outbound<R> {
     /// Errors: the socket's; `UnexpectedEof` if a file is shorter than its range.
     pub(crate) fn poll_send(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut Socket,
         cx: &mut Context<'_>,
         budget: usize,
         sent: &mut Sent,
@@ -124,6 +125,7 @@ impl<R: FileRange> Outbound<R> {
             match self.pieces.front_mut() {
                 None => break,
                 Some(Piece::End) => {
+                    ready!(Pin::new(&mut *stream).poll_flush(cx))?;
                     self.pieces.pop_front();
                     self.frames -= 1;
                 }
@@ -134,7 +136,7 @@ impl<R: FileRange> Outbound<R> {
                 Some(Piece::File { range, position, remaining }) => {
                     if *remaining == 0 {
                         self.pieces.pop_front();
-                    } else if range.as_fd().is_some() {
+                    } else if let Some(stream) = stream.plain().filter(|_| range.as_fd().is_some()) {
                         let count = ready!(poll_sendfile(stream, cx, range, *position, *remaining))?;
                         *position += count as u64;
                         *remaining -= count as u64;
@@ -150,7 +152,7 @@ impl<R: FileRange> Outbound<R> {
     }
 
     /// Writes the bytes at the front, up to the next file range.
-    fn poll_bytes(&mut self, stream: &mut TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    fn poll_bytes(&mut self, stream: &mut Socket, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut used = 0;
         for piece in &self.pieces {

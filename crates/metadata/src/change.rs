@@ -34,6 +34,8 @@ pub enum Change {
     BrokerConfigs(BrokerId),
     /// The cluster-wide configuration changed.
     ClusterConfigs,
+    /// Some group's configuration changed.
+    GroupConfigs,
     /// Producer ids were handed out.
     ProducerIds,
     /// A coordinator joined or is about to stop.
@@ -45,7 +47,7 @@ pub enum Change {
 }
 
 /// Everything that differs, in an order that can be acted on: removed topics, brokers, new topics before their
-/// partitions, configurations, coordinators, leases. The controllers are left out: only who calls them needs them.
+/// partitions, configurations, coordinators, leases. Controllers and users are left out: they are looked up when needed.
 ///
 /// Costs what changed if `new` was made from a clone of `old`, and the size of both if they are unrelated.
 #[must_use]
@@ -84,6 +86,9 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
     }
     if old.cluster_configs != new.cluster_configs {
         changes.push(Change::ClusterConfigs);
+    }
+    if old.group_configs != new.group_configs {
+        changes.push(Change::GroupConfigs);
     }
     if old.next_producer_id != new.next_producer_id {
         changes.push(Change::ProducerIds);

@@ -32,6 +32,8 @@ pub struct ClusterImage {
     pub(crate) names: OrdMap<TopicName, TopicId>,
     pub(crate) broker_configs: OrdMap<BrokerId, Configs>,
     pub(crate) cluster_configs: Configs,
+    pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
+    pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) coordination: Coordination,
     pub(crate) controllers: OrdMap<ControllerId, Controller>,
@@ -185,6 +187,8 @@ impl ClusterImage {
             names: OrdMap::new(),
             broker_configs: OrdMap::new(),
             cluster_configs: Configs::new(),
+            group_configs: OrdMap::new(),
+            user_configs: OrdMap::new(),
             next_producer_id: ProducerId(0),
             coordination: Coordination::default(),
             controllers: OrdMap::new(),
@@ -342,6 +346,28 @@ impl ClusterImage {
         &self.cluster_configs
     }
 
+    /// What was set for a group.
+    #[must_use]
+    pub fn group_configs(&self, id: &str) -> &Configs {
+        self.group_configs.get(id).unwrap_or(&NO_CONFIGS)
+    }
+
+    /// The groups for which something was set, in order.
+    pub fn configured_groups(&self) -> impl Iterator<Item = &str> {
+        self.group_configs.keys().map(|id| &**id)
+    }
+
+    /// A user's credentials by mechanism; empty if there is no such user. Never to be shown to a client.
+    #[must_use]
+    pub fn user_configs(&self, name: &str) -> &Configs {
+        self.user_configs.get(name).unwrap_or(&NO_CONFIGS)
+    }
+
+    /// Every user, in order.
+    pub fn users(&self) -> impl Iterator<Item = &str> {
+        self.user_configs.keys().map(|name| &**name)
+    }
+
     /// The first producer id that was never handed out.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -482,6 +508,12 @@ impl ClusterImage {
             push_configs(&mut records, at, &ConfigResource::Broker(*broker), configs);
         }
         push_configs(&mut records, at, &ConfigResource::Cluster, &self.cluster_configs);
+        for (id, configs) in &self.group_configs {
+            push_configs(&mut records, at, &ConfigResource::Group(id.clone()), configs);
+        }
+        for (name, configs) in &self.user_configs {
+            push_configs(&mut records, at, &ConfigResource::User(name.clone()), configs);
+        }
         if self.next_producer_id > ProducerId(0) {
             records.push((
                 at,
@@ -583,13 +615,9 @@ impl ClusterImage {
                     set(&mut Arc::make_mut(topic).configs, key, value);
                 }
             }
-            ConfigResource::Broker(broker) => {
-                let configs = self.broker_configs.entry(*broker).or_default();
-                set(configs, key, value);
-                if configs.is_empty() {
-                    self.broker_configs.remove(broker);
-                }
-            }
+            ConfigResource::Broker(broker) => set_of(&mut self.broker_configs, broker, key, value),
+            ConfigResource::Group(id) => set_of(&mut self.group_configs, id, key, value),
+            ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
             ConfigResource::Cluster => set(&mut self.cluster_configs, key, value),
         }
     }
@@ -617,6 +645,15 @@ impl Broker {
             rack: self.rack.clone(),
             directories: Arc::clone(&self.directories),
         }
+    }
+}
+
+/// Who has no entry left is forgotten.
+fn set_of<K: Ord + Clone>(all: &mut OrdMap<K, Configs>, whose: &K, key: &Arc<str>, value: Option<&Arc<str>>) {
+    let configs = all.entry(whose.clone()).or_default();
+    set(configs, key, value);
+    if configs.is_empty() {
+        all.remove(whose);
     }
 }
 

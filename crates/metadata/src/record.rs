@@ -171,6 +171,10 @@ pub enum ConfigResource {
     Broker(BrokerId),
     /// Every broker that has no value of its own.
     Cluster,
+    /// One group, whether it exists or not.
+    Group(Arc<str>),
+    /// One user, who exists by its entries: a credential for each mechanism of SASL.
+    User(Arc<str>),
 }
 
 /// Drawn by a process at its start: tells the retry of a registration from another process with the same id.

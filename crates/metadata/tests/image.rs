@@ -136,7 +136,7 @@ fn look_up(image: &ClusterImage, change: &Change) -> String {
         Change::TopicConfigs(id) => format!("{:?}", image.topic(*id).map(|topic| &topic.configs)),
         Change::BrokerConfigs(id) => format!("{:?}", image.broker_configs(*id)),
         Change::ClusterConfigs => format!("{:?}", image.cluster_configs()),
-        Change::ProducerIds => format!("{:?}", image.next_producer_id()),
+        Change::GroupConfigs | Change::ProducerIds => format!("{:?}", image.next_producer_id()),
         Change::Coordinator(id) | Change::CoordinatorLeft(id) => format!("{:?}", image.coordinator(*id)),
         Change::ShardLease(shard) => format!("{:?}", image.lease(*shard)),
     }

@@ -195,6 +195,8 @@ impl From<&Record> for pb::MetadataRecord {
                     ConfigResource::Topic(name) => (Resource::Topic, name.to_string()),
                     ConfigResource::Broker(id) => (Resource::Broker, id.to_string()),
                     ConfigResource::Cluster => (Resource::Cluster, String::new()),
+                    ConfigResource::Group(id) => (Resource::Group, id.to_string()),
+                    ConfigResource::User(name) => (Resource::User, name.to_string()),
                 };
                 P::ConfigChange(pb::ConfigChange {
                     resource: resource.into(),
@@ -443,6 +445,8 @@ fn config_resource(kind: i32, name: &str) -> Result<ConfigResource, MalformedMet
             Ok(ConfigResource::Broker(BrokerId(id)))
         }
         Resource::Cluster => Ok(ConfigResource::Cluster),
+        Resource::Group => Ok(ConfigResource::Group(name.into())),
+        Resource::User => Ok(ConfigResource::User(name.into())),
     }
 }
 
@@ -510,6 +514,8 @@ mod tests {
             set(ConfigResource::Topic(name), Some("-1")),
             set(ConfigResource::Broker(BrokerId(3)), Some("")),
             set(ConfigResource::Cluster, None),
+            set(ConfigResource::Group("g".into()), Some("1")),
+            set(ConfigResource::User("u".into()), Some("2")),
             Record::ProducerIdBlock {
                 broker: BrokerId(1),
                 epoch: BrokerEpoch(2),

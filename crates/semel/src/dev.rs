@@ -10,7 +10,7 @@ use semel_controller::{Controller, Environment, Stopped};
 use semel_coordinator_runtime::{Coordinator as _, process::reachable};
 use semel_group_coordinator::GroupCoordinator;
 use semel_model::{BrokerId, ControllerId};
-use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry};
+use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls};
 use semel_transaction_coordinator::TransactionCoordinator;
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +53,8 @@ fn setting(text: &str) -> Result<(String, String), String> {
     }
 }
 
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
+pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -> anyhow::Result<()> {
+    tls::install(certificates)?;
     let runtime = runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
@@ -100,7 +101,7 @@ async fn serve(arguments: &Arguments) -> anyhow::Result<()> {
             id: BROKER,
             log_dirs: vec![arguments.data.join("log")],
             kafka: ListenerConfig {
-                name: "PLAINTEXT".to_owned(),
+                name: semel_broker::security_protocol(tls::own().is_some(), &settings).to_owned(),
                 bind: arguments.kafka.clone(),
                 advertised: None,
             },

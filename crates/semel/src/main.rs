@@ -30,8 +30,8 @@ enum Command {
 fn main() -> ExitCode {
     let Cli { global, command } = Cli::parse();
     let ran = match command {
-        Command::Dev(arguments) => dev::run(&arguments).map(|()| ExitCode::SUCCESS),
-        Command::Demo(command) => demo(command),
+        Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
+        Command::Demo(command) => demo(command, &global),
         Command::Client(command) => client(command, global),
     };
     ran.unwrap_or_else(|error| {
@@ -48,9 +48,9 @@ fn client(command: semel_cli::Command, global: semel_cli::Global) -> anyhow::Res
     Ok(code)
 }
 
-fn demo(command: semel_demo::Command) -> anyhow::Result<ExitCode> {
+fn demo(command: semel_demo::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
     let runtime = semel_service::runtime::build(None, "semel-demo")?;
-    let code = runtime.block_on(semel_demo::run(command));
+    let code = runtime.block_on(semel_demo::run(command, global.tls().as_ref()));
     runtime.shutdown_background();
     code
 }

@@ -2,7 +2,7 @@
 //!
 //! Telemetry ([`telemetry`], [`trace_context`]), metrics ([`metrics`]), the HTTP port with metrics and health
 //! ([`http`], [`health`]), the gRPC server and client channels ([`grpc`]), bounded accepting ([`net`]),
-//! configuration ([`config`]), shutdown ([`shutdown`]) and the async runtime ([`runtime`]); and what every node but a
+//! certificates ([`tls`]), configuration ([`config`]), shutdown ([`shutdown`]) and the async runtime ([`runtime`]); and what every node but a
 //! controller does with the controllers ([`controllers`]).
 //!
 //! This crate must never know what a broker or a controller is, hold state of theirs, or decide anything about
@@ -26,4 +26,5 @@ pub mod net;
 pub mod runtime;
 pub mod shutdown;
 pub mod telemetry;
+pub mod tls;
 pub mod trace_context;

@@ -10,9 +10,10 @@ use std::{
 };
 
 use futures::Stream;
+use semel_tls::{Socket, Speaks, Tls};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream},
+    net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore},
 };
 use tokio_util::sync::CancellationToken;
@@ -50,6 +51,7 @@ pub struct Acceptor {
     listener: TcpListener,
     permits: Arc<Semaphore>,
     cut: CancellationToken,
+    tls: Option<(Tls, Speaks)>,
 }
 
 impl Acceptor {
@@ -60,7 +62,13 @@ impl Acceptor {
             listener,
             permits: Arc::new(Semaphore::new(connections_max.clamp(1, Semaphore::MAX_PERMITS))),
             cut,
+            tls: None,
         }
+    }
+
+    /// With the certificates of this process, if it has any.
+    pub(crate) fn for_grpc(self) -> Self {
+        Self { tls: crate::tls::own().map(|tls| (tls.clone(), Speaks::Grpc)), ..self }
     }
 
     /// The next connection. Never fails: an error is logged and waited out.
@@ -75,6 +83,7 @@ impl Acceptor {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
                     }
+                    let stream = Socket::accepted(stream, self.tls.as_ref());
                     return Connection { stream, peer, cut: Watcher::new(self.cut.clone()), _permit: permit };
                 }
                 Err(error) => error,
@@ -117,7 +126,7 @@ impl axum::serve::Listener for Acceptor {
 /// An accepted connection, which ends when its acceptor's `cut` is cancelled.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Socket,
     peer: SocketAddr,
     cut: Watcher,
     _permit: Option<OwnedSemaphorePermit>,
@@ -175,6 +184,6 @@ impl tonic::transport::server::Connected for Connection {
     type ConnectInfo = tonic::transport::server::TcpConnectInfo;
 
     fn connect_info(&self) -> Self::ConnectInfo {
-        self.stream.connect_info()
+        Self::ConnectInfo { local_addr: None, remote_addr: Some(self.peer) }
     }
 }

@@ -13,11 +13,13 @@
 pub mod input;
 mod log;
 mod record;
+mod sasl;
 pub mod seeds;
 mod wire;
 
 pub use log::{checkpoints, log_files};
 pub use record::{control_record, record_batch, record_walk};
+pub use sasl::scram;
 pub use wire::{consumer_protocol, kafka_frame, kafka_response};
 
 /// A fuzz target.
@@ -30,7 +32,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 8] = [
+pub const TARGETS: [Target; 9] = [
     Target { name: "kafka_frame", run: kafka_frame },
     Target { name: "kafka_response", run: kafka_response },
     Target { name: "consumer_protocol", run: consumer_protocol },
@@ -39,4 +41,5 @@ pub const TARGETS: [Target; 8] = [
     Target { name: "control_record", run: control_record },
     Target { name: "log_files", run: log_files },
     Target { name: "checkpoints", run: checkpoints },
+    Target { name: "scram", run: scram },
 ];

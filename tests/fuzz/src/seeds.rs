@@ -73,6 +73,8 @@ pub fn all(golden: &str) -> Vec<Seed> {
     for (name, bytes) in log::checkpoint_seeds() {
         add("checkpoints", name, bytes);
     }
+    let guess = format!("n,,n=user,r=mine\nc=biws,r=mineours,p={}=", "A".repeat(43));
+    add("scram", "guess".into(), guess.into_bytes());
     seeds
 }
 

@@ -159,7 +159,8 @@ replays!(
     record_walk,
     control_record,
     log_files,
-    checkpoints
+    checkpoints,
+    scram
 );
 
 #[test]

@@ -181,15 +181,7 @@ impl AdminService for Admin {
         request: Request<v1::DescribeConfigsRequest>,
     ) -> Result<Response<v1::DescribeConfigsResponse>, Status> {
         let request = request.into_inner();
-        let entries = match request.r#type() {
-            v1::ResourceType::Topic => self.door.node()?.topic_config_entries(&request.name)?,
-            v1::ResourceType::Broker => self.door.node()?.broker_config_entries(&request.name)?,
-            v1::ResourceType::Unspecified => {
-                return Err(
-                    Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic or broker").into()
-                );
-            }
-        };
+        let entries = self.door.node()?.config_entries(request.r#type(), &request.name)?;
         let entries = entries
             .into_iter()
             .map(|entry| v1::describe_configs_response::Entry {
@@ -209,6 +201,7 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::AlterConfigsResponse>, Status> {
         let v1::AlterConfigsRequest { r#type, name, changes, validate_only } = request.into_inner();
         let resource = internal::alter_configs_request::Resource { r#type, name, changes, replace: false };
+        self.door.node()?.check_changes(resource.r#type(), &resource.changes)?;
         let carried = internal::AlterConfigsRequest { resources: vec![resource], validate_only };
         let result = only(self.door.node()?.alter_configs(carried, WITHIN).await?.results)?;
         match result.error {
@@ -370,6 +363,18 @@ impl AdminService for Admin {
         let broker = BrokerId(request.into_inner().broker_id);
         self.door.node()?.unregister_broker(broker, WITHIN).await?;
         Ok(Response::new(v1::UnregisterBrokerResponse {}))
+    }
+
+    async fn describe_users(
+        &self,
+        _: Request<v1::DescribeUsersRequest>,
+    ) -> Result<Response<v1::DescribeUsersResponse>, Status> {
+        let image = self.door.node()?.metadata.image();
+        let users = image.users().map(|name| v1::describe_users_response::User {
+            name: name.to_owned(),
+            mechanisms: image.user_configs(name).keys().map(ToString::to_string).collect(),
+        });
+        Ok(Response::new(v1::DescribeUsersResponse { users: users.collect() }))
     }
 
     async fn describe_features(

@@ -55,6 +55,7 @@ fn difference(old: &ClusterImage, new: &ClusterImage) -> Option<v1::WatchCluster
             | Change::TopicConfigs(_)
             | Change::BrokerConfigs(_)
             | Change::ClusterConfigs
+            | Change::GroupConfigs
             | Change::ProducerIds
             | Change::Coordinator(_)
             | Change::CoordinatorLeft(_)

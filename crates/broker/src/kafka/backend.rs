@@ -9,6 +9,7 @@ use semel_kafka_wire::{ApiKey, Request, Response};
 use super::{
     configs, fetch, find_coordinator::find_coordinator, groups, log_dirs, metadata,
     offset_fetch::offset_fetch, offsets, produce, producers, quorum, reassignments, topics, transactions,
+    users,
 };
 use crate::{coordinators::Caller, node::Node, partition::Slice};
 
@@ -60,6 +61,11 @@ const SERVED: &[ApiKey] = &[
     ApiKey::DescribeTopicPartitions,
     ApiKey::AddRaftVoter,
     ApiKey::RemoveRaftVoter,
+    ApiKey::DescribeUserScramCredentials,
+    ApiKey::AlterUserScramCredentials,
+    // The gateway answers these.
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
 ];
 
 /// Whole batches that leave by `sendfile`.
@@ -157,6 +163,12 @@ impl KafkaBackend {
             }
             Request::RemoveRaftVoter(request) => {
                 self.later(|node| async move { quorum::remove_raft_voter(&node, request).await })
+            }
+            Request::DescribeUserScramCredentials(request) => {
+                Reply::now(users::describe(&self.node.metadata.image(), &request))
+            }
+            Request::AlterUserScramCredentials(request) => {
+                self.later(|node| async move { users::change(&node, request).await })
             }
             other => self.coordinated(context, other),
         }

@@ -7,8 +7,8 @@ use semel_kafka_wire::{
             AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, AlterableConfig,
         },
         describe_configs::{
-            DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
-            DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
+            DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
+            DescribeConfigsResult, DescribeConfigsSynonym,
         },
         incremental_alter_configs::{
             AlterConfigsResourceResponse as IncrementalResponse, IncrementalAlterConfigsRequest,
@@ -17,7 +17,6 @@ use semel_kafka_wire::{
         list_config_resources::{ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse},
     },
 };
-use semel_metadata::config::{Source, resolve_broker};
 use semel_proto::{
     internal::v1 as internal,
     v1::{
@@ -35,24 +34,21 @@ use crate::{
 /// Kafka's numbers of the resource types that have configurations here.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-/// Groups have no settings of their own here: they are told those of all groups.
 const GROUP: i8 = 32;
 /// Kafka lists these too. There are none here.
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
-/// What a group could set for itself in Kafka, and the broker setting that it has instead.
-const GROUP_CONFIGS: [(&str, &str); 2] = [
-    ("consumer.heartbeat.interval.ms", "group.consumer.heartbeat.interval.ms"),
-    ("consumer.session.timeout.ms", "group.consumer.session.timeout.ms"),
-];
 
 fn resource_type(kafka: i8) -> Result<v1::ResourceType, Failure> {
     match kafka {
         TOPIC => Ok(v1::ResourceType::Topic),
         BROKER => Ok(v1::ResourceType::Broker),
+        GROUP => Ok(v1::ResourceType::Group),
         other => Err(Failure::new(
             ErrorCode::InvalidRequest,
-            format!("resource type {other} has no configuration here: use 2 (topic) or 4 (broker)"),
+            format!(
+                "resource type {other} has no configuration here: use 2 (topic), 4 (broker) or 32 (group)"
+            ),
         )),
     }
 }
@@ -62,15 +58,8 @@ pub(crate) fn describe_configs(node: &Node, request: &DescribeConfigsRequest) ->
         .resources
         .iter()
         .map(|resource| {
-            if resource.resource_type == GROUP {
-                return describe_group(node, resource);
-            }
-            let entries = resource_type(resource.resource_type).and_then(|kind| match kind {
-                v1::ResourceType::Topic => node.topic_config_entries(&resource.resource_name),
-                v1::ResourceType::Broker | v1::ResourceType::Unspecified => {
-                    node.broker_config_entries(&resource.resource_name)
-                }
-            });
+            let entries = resource_type(resource.resource_type)
+                .and_then(|kind| node.config_entries(kind, &resource.resource_name));
             let mut result = DescribeConfigsResult {
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name.clone(),
@@ -97,31 +86,6 @@ pub(crate) fn describe_configs(node: &Node, request: &DescribeConfigsRequest) ->
         })
         .collect();
     DescribeConfigsResponse { results, ..Default::default() }
-}
-
-fn describe_group(node: &Node, resource: &DescribeConfigsResource) -> DescribeConfigsResult {
-    let settings = resolve_broker(&node.metadata.image(), node.id, &node.statics);
-    let keys = resource.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
-    let configs = GROUP_CONFIGS
-        .into_iter()
-        .filter(|(name, _)| keys.is_none_or(|keys| keys.iter().any(|key| *key == *name)))
-        .filter_map(|(name, source)| {
-            let resolved = settings.get(source)?;
-            Some(DescribeConfigsResourceResult {
-                name: KString::from_static(name),
-                value: Some(KString::from(&*resolved.value)),
-                read_only: true,
-                config_source: Source::Default as i8,
-                config_type: resolved.def.kind.kafka_type(),
-                ..Default::default()
-            })
-        });
-    DescribeConfigsResult {
-        resource_type: resource.resource_type,
-        resource_name: resource.resource_name.clone(),
-        configs: configs.collect(),
-        ..Default::default()
-    }
 }
 
 /// KIP-1142: everything that has a configuration, by type; no type is all of them.
@@ -152,6 +116,7 @@ pub(crate) fn list_config_resources(
             BROKER | BROKER_LOGGER => {
                 image.alive_brokers().for_each(|broker| add(KString::from(broker.id.to_string())));
             }
+            GROUP => image.configured_groups().for_each(|id| add(KString::from(id))),
             _ => {}
         }
     }
@@ -185,17 +150,21 @@ fn describe(entry: Entry, synonyms: bool, documentation: bool) -> DescribeConfig
 }
 
 /// One resource's changes, read from either request.
-type Wanted = Result<internal::alter_configs_request::Resource, Failure>;
+pub(super) type Wanted = Result<internal::alter_configs_request::Resource, Failure>;
 
 /// What became of one resource: type and name as asked, and the error if any.
-struct Altered {
-    kind: i8,
-    name: KString,
-    failure: Option<Failure>,
+pub(super) struct Altered<K> {
+    kind: K,
+    pub(super) name: KString,
+    pub(super) failure: Option<Failure>,
 }
 
 /// Carries what could be read to the controller; answers in the order of the request.
-async fn alter(node: &Node, wanted: Vec<(i8, KString, Wanted)>, validate_only: bool) -> Vec<Altered> {
+pub(super) async fn alter<K>(
+    node: &Node,
+    wanted: Vec<(K, KString, Wanted)>,
+    validate_only: bool,
+) -> Vec<Altered<K>> {
     let resources: Vec<_> =
         wanted.iter().filter_map(|(_, _, resource)| resource.as_ref().ok()).cloned().collect();
     let mut outcomes = if resources.is_empty() {
@@ -225,20 +194,23 @@ async fn alter(node: &Node, wanted: Vec<(i8, KString, Wanted)>, validate_only: b
         .collect()
 }
 
-fn parts(failure: Option<Failure>) -> (ErrorCode, Option<KString>) {
+pub(super) fn parts(failure: Option<Failure>) -> (ErrorCode, Option<KString>) {
     failure.map_or((ErrorCode::None, None), |failure| (failure.code, Some(KString::from(failure.message))))
 }
 
 /// One resource of a request, with what was read of its changes.
 fn wanted(
+    node: &Node,
     kind: i8,
     name: KString,
     replace: bool,
     changes: Result<Vec<Change>, Failure>,
 ) -> (i8, KString, Wanted) {
     let resource = changes.and_then(|changes| {
+        let kind = resource_type(kind)?;
+        node.check_changes(kind, &changes)?;
         Ok(internal::alter_configs_request::Resource {
-            r#type: resource_type(kind)?.into(),
+            r#type: kind.into(),
             name: name.to_string(),
             changes,
             replace,
@@ -262,7 +234,7 @@ pub(crate) async fn alter_configs(node: &Node, request: AlterConfigsRequest) -> 
         .map(|resource| {
             let set = |config: &AlterableConfig| change(&config.name, Operation::Set, config.value.as_ref());
             let changes = resource.configs.iter().map(set).collect();
-            wanted(resource.resource_type, resource.resource_name, true, changes)
+            wanted(node, resource.resource_type, resource.resource_name, true, changes)
         })
         .collect();
     let responses = alter(node, resources, request.validate_only)
@@ -305,7 +277,7 @@ pub(crate) async fn incremental_alter_configs(
                 change(&config.name, operation, config.value.as_ref())
             });
             let changes = changes.collect();
-            wanted(resource.resource_type, resource.resource_name, false, changes)
+            wanted(node, resource.resource_type, resource.resource_name, false, changes)
         })
         .collect();
     let responses = alter(node, resources, request.validate_only)

@@ -117,6 +117,12 @@ pub(super) async fn consumer_group_heartbeat(
     request: ConsumerGroupHeartbeatRequest,
     version: i16,
 ) -> ConsumerGroupHeartbeatResponse {
+    if !node.speaks_consumer_protocol() {
+        return ConsumerGroupHeartbeatResponse {
+            error_code: ErrorCode::UnsupportedVersion,
+            ..Default::default()
+        };
+    }
     one(node, caller, &request.group_id, version, &request, |error_code| ConsumerGroupHeartbeatResponse {
         error_code,
         ..Default::default()
@@ -299,6 +305,10 @@ pub(super) async fn consumer_group_describe(
     let include_authorized_operations = request.include_authorized_operations;
     let asked = distinct(request.group_ids);
     let failed = |group_id: KString, error_code| ConsumerGroup { group_id, error_code, ..Default::default() };
+    if !node.speaks_consumer_protocol() {
+        let groups = asked.into_iter().map(|id| failed(id, ErrorCode::UnsupportedVersion)).collect();
+        return ConsumerGroupDescribeResponse { groups, ..Default::default() };
+    }
     let parts = each_shard(
         node,
         caller,

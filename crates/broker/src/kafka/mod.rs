@@ -16,6 +16,7 @@ mod quorum;
 mod reassignments;
 mod topics;
 mod transactions;
+pub(crate) mod users;
 
 use semel_kafka_wire::{ErrorCode, KString};
 

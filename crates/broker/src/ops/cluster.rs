@@ -6,7 +6,7 @@ use semel_kafka_gateway::{FeatureLevel, FeatureRange};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
-    feature::{FEATURES, Feature, TRANSACTION_VERSION, feature},
+    feature::{FEATURES, Feature, GROUP_VERSION, TRANSACTION_VERSION, feature},
 };
 use semel_model::BrokerId;
 use semel_proto::internal::v1 as internal;
@@ -34,6 +34,13 @@ impl Node {
             level: if name == TRANSACTION_VERSION { level.min(self.transaction_version) } else { level },
         });
         told.collect()
+    }
+
+    /// Whether Kafka clients may use KIP-848: the cluster and this broker's file must both allow it.
+    pub(crate) fn speaks_consumer_protocol(&self) -> bool {
+        let protocols = self.statics.get("group.coordinator.rebalance.protocols");
+        self.metadata.image().feature(GROUP_VERSION) > 0
+            && protocols.is_none_or(|list| list.contains("consumer"))
     }
 
     /// A broker that was stopped is gone for good.

@@ -1,12 +1,18 @@
-//! Which configuration counts for a topic or broker, as a client may ask.
+//! Which configuration counts for a topic, broker or group, as a client may ask.
 
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     Configs,
-    config::{Change, Effective, Resolved, Source, resolve_broker, resolve_topic},
+    config::{
+        Change, Effective, Resolved, Source, resolve_broker, resolve_group, resolve_topic, validate_group,
+    },
 };
 use semel_model::BrokerId;
-use semel_proto::v1::describe_configs_response::Source as GrpcSource;
+use semel_proto::v1::{
+    ResourceType,
+    alter_configs_request::{self, change::Operation},
+    describe_configs_response::Source as GrpcSource,
+};
 
 use crate::{failure::Failure, node::Node};
 
@@ -34,6 +40,7 @@ impl Entry {
             Source::DynamicDefaultBroker => GrpcSource::ClusterDefault,
             Source::StaticBroker => GrpcSource::Static,
             Source::Default => GrpcSource::Default,
+            Source::Group => GrpcSource::Group,
         }
     }
 }
@@ -45,14 +52,42 @@ impl Node {
         Entry::all(&resolve_topic(&image, self.id, &self.statics, own))
     }
 
-    pub(crate) fn topic_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
+    pub(crate) fn config_entries(&self, kind: ResourceType, name: &str) -> Result<Vec<Entry>, Failure> {
+        match kind {
+            ResourceType::Topic => self.topic_config_entries(name),
+            ResourceType::Broker => self.broker_config_entries(name),
+            ResourceType::Group => {
+                Ok(Entry::all(&resolve_group(&self.metadata.image(), self.id, &self.statics, name)))
+            }
+            ResourceType::User | ResourceType::Unspecified => {
+                Err(Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic, broker or group"))
+            }
+        }
+    }
+
+    /// What the controllers can't check: the bounds of a group's settings are in this broker's file.
+    pub(crate) fn check_changes(
+        &self,
+        kind: ResourceType,
+        changes: &[alter_configs_request::Change],
+    ) -> Result<(), Failure> {
+        if kind != ResourceType::Group {
+            return Ok(());
+        }
+        let own = resolve_broker(&self.metadata.image(), self.id, &self.statics);
+        let mut set = changes.iter().filter(|change| change.operation() == Operation::Set);
+        set.try_for_each(|change| validate_group(&change.name, &change.value, Some(&own)))
+            .map_err(|why| Failure::new(ErrorCode::InvalidConfig, why.to_string()))
+    }
+
+    fn topic_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
         let image = self.metadata.image();
         let topic = image.topic_by_name(name).ok_or_else(|| Failure::unknown_topic(name))?;
         Ok(self.entries_with(&topic.configs))
     }
 
     /// `name`: this broker's id, or empty for what was set for all brokers.
-    pub(crate) fn broker_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
+    fn broker_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
         let image = self.metadata.image();
         if name.is_empty() {
             // Kafka lists only what was set here, without the built-in defaults.

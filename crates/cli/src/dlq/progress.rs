@@ -11,10 +11,9 @@
 
 use std::collections::BTreeMap;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_client::GroupPosition;
 use semel_model::{Offset, PartitionIndex};
-
-use crate::base64;
 
 /// The group whose positions these are. It has no members.
 pub(super) const GROUP: &str = "semel-dlq";
@@ -49,7 +48,7 @@ impl Progress {
             return progress;
         };
         progress.insert(-1, position.get() - 1);
-        let runs = base64::decode(note.trim_start()).unwrap_or_default();
+        let runs = BASE64.decode(note.trim_start()).unwrap_or_default();
         let (mut runs, mut at) = (numbers(&runs).into_iter(), position.get());
         while let (Some(gap), Some(length @ 1..)) = (runs.next(), runs.next()) {
             let first = at.saturating_add(gap);
@@ -105,7 +104,7 @@ impl Progress {
             push(&mut runs, last + 1 - first);
             at = last + 1;
         }
-        let metadata = format!("{} {}", self.topic_id, base64::encode(&runs));
+        let metadata = format!("{} {}", self.topic_id, BASE64.encode(&runs));
         if metadata.len() > NOTE_BYTES_MAX {
             return Err(TooScattered);
         }

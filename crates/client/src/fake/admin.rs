@@ -363,6 +363,13 @@ impl AdminService for Node {
         })
     }
 
+    async fn describe_users(
+        &self,
+        _: Request<v1::DescribeUsersRequest>,
+    ) -> Result<Response<v1::DescribeUsersResponse>, Status> {
+        Err(Status::unimplemented("the fake has no users"))
+    }
+
     async fn describe_features(
         &self,
         _: Request<v1::DescribeFeaturesRequest>,

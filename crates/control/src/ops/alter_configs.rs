@@ -1,16 +1,17 @@
-//! Configuration changes of topics and brokers, entry by entry or as a whole (KIP-339).
+//! Configuration changes of topics, brokers, groups and users, entry by entry or as a whole (KIP-339).
 
 use std::sync::Arc;
 
 use semel_metadata::{
     ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, broker_def, split_list, topic_def, validate_broker, validate_topic,
+        ConfigDef, Kind, broker_def, split_list, topic_def, validate_broker, validate_group, validate_topic,
         validate_topic_together,
     },
 };
 use semel_model::{BrokerId, MetadataIndex, TopicName};
 use semel_rsm::{Ctx, Outcome};
+use semel_sasl::{Credential, Mechanism};
 
 use crate::{
     election::{reelect_all, reelect_topic},
@@ -49,6 +50,10 @@ pub enum ResourceRef {
     Topic(String),
     /// A broker's id as text; empty is every broker.
     Broker(String),
+    /// A group's id.
+    Group(String),
+    /// A user's name.
+    User(String),
 }
 
 /// A change of one entry.
@@ -102,6 +107,8 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         ConfigResource::Topic(name) => changes.image().topic_configs(name.as_str()).clone(),
         ConfigResource::Broker(id) => changes.image().broker_configs(*id).clone(),
         ConfigResource::Cluster => changes.image().cluster_configs().clone(),
+        ConfigResource::Group(id) => changes.image().group_configs(id).clone(),
+        ConfigResource::User(name) => changes.image().user_configs(name).clone(),
     };
     let mut next = if asked.replace { Configs::new() } else { now.clone() };
     for (name, operation) in &asked.changes {
@@ -133,7 +140,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
     match &resource {
         ConfigResource::Topic(name) if may_elect => reelect_topic(changes, name.as_str()),
         ConfigResource::Broker(_) | ConfigResource::Cluster if may_elect => reelect_all(changes),
-        ConfigResource::Topic(_) | ConfigResource::Broker(_) | ConfigResource::Cluster => {}
+        _ => {}
     }
     Ok(())
 }
@@ -147,6 +154,13 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
             }
             Ok(ConfigResource::Topic(name))
         }
+        ResourceRef::Group(name) | ResourceRef::User(name)
+            if !(1..=CONFIG_VALUE_LENGTH_MAX).contains(&name.len()) =>
+        {
+            Err(Error::InvalidRequest("the name is empty or too long".to_owned()))
+        }
+        ResourceRef::Group(id) => Ok(ConfigResource::Group(id.as_str().into())),
+        ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
         ResourceRef::Broker(name) if name.is_empty() => Ok(ConfigResource::Cluster),
         ResourceRef::Broker(name) => {
             let id = name
@@ -165,6 +179,8 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
     match resource {
         ConfigResource::Topic(_) => topic_def(name),
         ConfigResource::Broker(_) | ConfigResource::Cluster => broker_def(name),
+        // They have no lists.
+        ConfigResource::Group(_) | ConfigResource::User(_) => None,
     }
 }
 
@@ -176,6 +192,12 @@ fn validate(resource: &ConfigResource, name: &str, value: &str) -> Result<(), Er
         ConfigResource::Topic(_) => validate_topic(name, value)?,
         ConfigResource::Broker(_) => validate_broker(name, value, false)?,
         ConfigResource::Cluster => validate_broker(name, value, true)?,
+        ConfigResource::Group(_) => validate_group(name, value, None)?,
+        ConfigResource::User(_) => {
+            let mechanism = Mechanism::named(name)
+                .ok_or_else(|| Error::InvalidConfig(format!("there is no mechanism {name}")))?;
+            Credential::parse(mechanism, value).map_err(|why| Error::InvalidConfig(why.to_string()))?;
+        }
     }
     Ok(())
 }

@@ -24,7 +24,9 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use semel_client::{Cluster, Config, Consumer, ConsumerConfig, GroupProtocol, Strategy, TopicPartition};
+use semel_client::{
+    Cluster, Config, Consumer, ConsumerConfig, GroupProtocol, Strategy, Tls, TlsSettings, TopicPartition,
+};
 
 /// What a bank's things are called in the cluster: several banks may share one.
 struct Names {
@@ -128,13 +130,13 @@ impl Service {
 }
 
 /// Runs the whole bank. The last line on standard output says the counts; exit code 0 only if the books are exact.
-pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    supervisor::run(arguments).await
+pub(crate) async fn run(arguments: &Arguments, tls: Option<&TlsSettings>) -> anyhow::Result<ExitCode> {
+    supervisor::run(arguments, tls).await
 }
 
 /// Runs one service until it is killed, or fails: whoever started it starts it again.
-pub(crate) async fn serve(arguments: &ServiceArguments) -> anyhow::Result<()> {
-    let cluster = connect(&arguments.server).await?;
+pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings>) -> anyhow::Result<()> {
+    let cluster = connect(&arguments.server, tls).await?;
     let names = Names::of(&arguments.bank);
     match (arguments.service, arguments.at_least_once) {
         (Service::Teller, false) => teller::run(&cluster, &names, arguments.accounts).await,
@@ -161,8 +163,9 @@ fn careless_consumer(cluster: &Cluster, group: &str, topic: &str) -> anyhow::Res
 }
 
 /// A client that outlasts the restart of any node.
-async fn connect(server: &str) -> anyhow::Result<Cluster> {
+async fn connect(server: &str, tls: Option<&TlsSettings>) -> anyhow::Result<Cluster> {
     let config = Config {
+        tls: tls.map(Tls::load).transpose()?,
         attempts: 100,
         operation_timeout: Duration::from_secs(30),
         request_timeout: Duration::from_secs(10),

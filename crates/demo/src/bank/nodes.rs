@@ -18,6 +18,7 @@ pub(super) struct Process {
     pub(super) name: &'static str,
     program: PathBuf,
     arguments: Vec<String>,
+    variables: Vec<(&'static str, std::ffi::OsString)>,
     /// What it prints, of all its lives.
     log: PathBuf,
     child: Option<Child>,
@@ -27,13 +28,29 @@ pub(super) struct Process {
 
 impl Process {
     fn new(data: &Path, name: &'static str, program: PathBuf, arguments: Vec<String>) -> Self {
-        Self { name, program, arguments, log: data.join(format!("{name}.log")), child: None, ends: 0 }
+        Self {
+            name,
+            program,
+            arguments,
+            variables: Vec::new(),
+            log: data.join(format!("{name}.log")),
+            child: None,
+            ends: 0,
+        }
+    }
+
+    /// From its next start on it speaks TLS: nodes and the command line read the same variables.
+    pub(super) fn certify(&mut self, tls: Option<&semel_client::TlsSettings>) {
+        let Some(tls) = tls.cloned() else { return };
+        self.variables.push(("SEMEL_TLS__DIR", tls.dir.into()));
+        self.variables.extend(tls.server_name.map(|name| ("SEMEL_TLS__SERVER_NAME", name.into())));
     }
 
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         let log = File::options().create(true).append(true).open(&self.log)?;
         let child = Command::new(&self.program)
             .args(&self.arguments)
+            .envs(self.variables.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

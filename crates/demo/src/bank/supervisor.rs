@@ -22,7 +22,10 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// Between two looks.
 const LOOK: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(
+    arguments: &Arguments,
+    tls: Option<&semel_client::TlsSettings>,
+) -> anyhow::Result<ExitCode> {
     let (data, is_ours) = folder(arguments)?;
     let database = arguments
         .database
@@ -37,6 +40,7 @@ pub(super) async fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         None => (nodes::prepare(&data)?, "bank".to_owned()),
     };
     for node in &mut all {
+        node.certify(tls);
         node.start()?;
     }
     if arguments.cluster.is_none() {
@@ -46,13 +50,14 @@ pub(super) async fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         eprintln!("{bank} at {server}, data in {}", data.display());
     }
     let names = Names::of(&bank);
-    let cluster = within("the cluster did not serve", || connect(&server)).await?;
+    let cluster = within("the cluster did not serve", || connect(&server, tls)).await?;
     open_bank(&cluster, &names).await?;
     let balances = ledger::open(&database).await?;
     ledger::create(&balances, &names, arguments.accounts).await?;
     for service in Service::ALL {
         let told = service.arguments(&server, &bank, &database, arguments.accounts, arguments.at_least_once);
         let mut process = nodes::service(&data, &told)?;
+        process.certify(tls);
         process.start()?;
         all.push(process);
     }

@@ -211,6 +211,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "After how long of silence a member of the consumer protocol is gone.",
     ),
     read_only(
+        "group.coordinator.rebalance.protocols",
+        Kind::List,
+        "classic,consumer",
+        Bound::OneOf(&["classic", "consumer"]),
+        "Whether Kafka clients may use the consumer protocol beside the classic one.",
+    ),
+    read_only(
         "group.initial.rebalance.delay.ms",
         Kind::Int,
         "3000",
@@ -542,6 +549,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         Bound::OneOf(&["", "org.apache.kafka.common.replica.LeaderSelector", RACK_AWARE_SELECTOR]),
         "Which replica a consumer reads: the leader or, by the rack-aware selector, an in-sync one of its own rack.",
     ),
+    read_only(
+        "sasl.enabled.mechanisms",
+        Kind::List,
+        "",
+        Bound::OneOf(&["SCRAM-SHA-256", "SCRAM-SHA-512"]),
+        "If any are named, Kafka clients must prove by one of them that they are a user.",
+    ),
     dynamic(
         "semel.durability",
         Kind::String,
@@ -576,6 +590,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "104857600",
         Bound::Range(1, INT),
         "The largest request accepted.",
+    ),
+    read_only(
+        "ssl.client.auth",
+        Kind::String,
+        "none",
+        Bound::OneOf(&["none", "required"]),
+        "Whether Kafka clients must show a certificate of a trusted authority.",
     ),
     read_only(
         "transaction.max.timeout.ms",

@@ -5,12 +5,14 @@
 //! the value that counts for a topic or broker, with where it came from.
 
 mod broker;
+mod group;
 pub mod resolve;
 mod throttled;
 mod topic;
 
 pub use broker::{BROKER_CONFIGS, RACK_AWARE_SELECTOR};
-pub use resolve::{Effective, Resolved, Source, StaticConfigs, resolve_broker, resolve_topic};
+pub use group::{GROUP_HEARTBEAT_INTERVAL, GROUP_SESSION_TIMEOUT, validate_group};
+pub use resolve::{Effective, Resolved, Source, StaticConfigs, resolve_broker, resolve_group, resolve_topic};
 pub use throttled::{FOLLOWER_RATE, LEADER_RATE, ThrottledReplicas, throttled_rate};
 pub use topic::TOPIC_CONFIGS;
 
@@ -102,7 +104,7 @@ pub enum InvalidConfig {
     /// There is no such setting.
     #[error("unknown {what} config name: {name}")]
     UnknownName {
-        /// "topic" or "broker".
+        /// "topic", "broker" or "group".
         what: &'static str,
         /// As given.
         name: String,

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use semel_model::BrokerId;
 
-use super::{BROKER_CONFIGS, ConfigDef, TOPIC_CONFIGS, broker_def, parse_boolean, split_list};
+use super::{
+    BROKER_CONFIGS, ConfigDef, TOPIC_CONFIGS, broker_def, group::GROUP_CONFIGS, parse_boolean, split_list,
+};
 use crate::image::{ClusterImage, Configs};
 
 /// What a broker's own file says, by Kafka's names.
@@ -23,6 +25,8 @@ pub enum Source {
     StaticBroker = 4,
     /// Built in.
     Default = 5,
+    /// Set for the group: as strong as for a topic.
+    Group = 8,
 }
 
 /// The value that counts for one setting.
@@ -119,10 +123,28 @@ pub fn resolve_topic(
     statics: &StaticConfigs,
     topic: &Configs,
 ) -> Effective {
-    let entries = TOPIC_CONFIGS.iter().map(|def| {
+    resolve_own(image, broker, statics, TOPIC_CONFIGS, topic, Source::Topic)
+}
+
+/// The settings of a group as `broker` sees them.
+#[must_use]
+pub fn resolve_group(image: &ClusterImage, broker: BrokerId, statics: &StaticConfigs, id: &str) -> Effective {
+    resolve_own(image, broker, statics, GROUP_CONFIGS, image.group_configs(id), Source::Group)
+}
+
+/// What was set for something, over the broker's defaults for it.
+fn resolve_own(
+    image: &ClusterImage,
+    broker: BrokerId,
+    statics: &StaticConfigs,
+    table: &'static [ConfigDef],
+    own: &Configs,
+    source: Source,
+) -> Effective {
+    let entries = table.iter().map(|def| {
         let mut found = Vec::new();
-        if let Some(value) = topic.get(def.name) {
-            found.push((value.to_string(), synonym(def.name, value, Source::Topic)));
+        if let Some(value) = own.get(def.name) {
+            found.push((value.to_string(), synonym(def.name, value, source)));
         }
         for (name, factor) in def.broker_defaults {
             let Some(broker_setting) = broker_def(name) else { continue };
@@ -175,7 +197,7 @@ fn broker_values(
 
 /// The strongest source wins; within one source the stronger name, which was found first.
 fn pick(def: &'static ConfigDef, mut found: Vec<(String, Synonym)>) -> Resolved {
-    found.sort_by_key(|(_, entry)| entry.source);
+    found.sort_by_key(|(_, entry)| (entry.source != Source::Group, entry.source));
     let (value, source) = found.first().map_or_else(
         || (def.default.to_owned(), Source::Default),
         |(value, entry)| (value.clone(), entry.source),

@@ -53,7 +53,7 @@ pub fn channel(address: &str, config: &ChannelConfig) -> Result<Channel, Channel
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint =
         Endpoint::from_shared(uri).map_err(|cause| ChannelError { address: address.to_owned(), cause })?;
-    let channel = endpoint
+    let endpoint = endpoint
         .connect_timeout(config.connect_timeout)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(config.keepalive_interval)
@@ -62,7 +62,6 @@ pub fn channel(address: &str, config: &ChannelConfig) -> Result<Channel, Channel
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES)
-        .connect_lazy();
-    Ok(InterceptedService::new(channel, InjectTrace))
+        .max_frame_size(FRAME_BYTES);
+    Ok(InterceptedService::new(semel_tls::channel(&endpoint, crate::tls::own()), InjectTrace))
 }

@@ -104,7 +104,7 @@ impl Server {
     ) -> impl Future<Output = Result<(), GrpcError>> + Send {
         let Self { config, health, registry, mut routes, names } = self;
         let cut = CancellationToken::new();
-        let acceptor = Acceptor::new(listener, config.connections_max, cut.clone());
+        let acceptor = Acceptor::new(listener, config.connections_max, cut.clone()).for_grpc();
         let guard = cut.clone().drop_guard();
         async move {
             let _guard = guard;

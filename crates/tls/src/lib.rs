@@ -1,0 +1,16 @@
+//! TLS for nodes and clients alike, by rustls: certificates from a folder, and sockets that may be encrypted.
+//!
+//! This crate must never know what is spoken through a socket.
+//!
+//! Invariants:
+//! - who has certificates never falls back to plain text, and trusts no authority but those of its `ca.crt`;
+//! - files that change count from the next connection on; while they make no sense the last good ones do;
+//! - a handshake holds up its own connection only, and not for long.
+//!
+//! Start with [`Tls`].
+
+mod certificates;
+mod socket;
+
+pub use certificates::{Error, Settings, Speaks, Tls};
+pub use socket::{Socket, channel};
