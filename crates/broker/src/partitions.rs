@@ -287,7 +287,7 @@ impl Partitions {
     fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
         let partition = self.hosted.load().by_id.get(&id).cloned();
         if let (Some(partition), Some(state)) = (partition, image.partition(id)) {
-            if self.given_up.may_not_lead(id, self.me, state) {
+            if self.given_up.failed.lock().may_not_lead(id, self.me, state) {
                 return;
             }
             if partition.was_opened_damaged() {
@@ -348,9 +348,7 @@ impl Partitions {
             cleaned_to: log.cleaned_to(),
         });
         let Some(log) = log else { return };
-        if let Some(leader_epoch) = partition.tend(|replica, _| replica.leader_epoch()) {
-            self.given_up.log_failed(partition.id, leader_epoch);
-        }
+        self.given_up.log_failed(partition.id);
         self.fetchers.leave(partition.id);
         partition.retire();
         let mut hosted = Hosted::clone(&self.hosted.load());
@@ -360,14 +358,14 @@ impl Partitions {
         self.unopened.lock().insert(partition.id);
     }
 
-    /// Replicas of this broker that it can't serve now, or not before their leader epoch has grown.
+    /// Replicas of this broker that it can't serve now, or not before the controllers know that they had failed.
     pub(crate) fn unserved(&self, image: &ClusterImage) -> BTreeSet<TopicPartition> {
         let mut unserved = self.unopened.lock().clone();
         if self.directories.iter().any(|directory| directory.dir.has_failed()) {
             let offline = self.all().into_iter().filter(|partition| partition.directory.dir.has_failed());
             unserved.extend(offline.map(|partition| partition.id));
         }
-        unserved.extend(self.given_up.still_leading(self.me, image));
+        unserved.extend(self.given_up.failed.lock().untold(self.me, image));
         // Held back because a log directory is new, and rightly: nothing was found here, and others may have more.
         let is_empty = |id: &TopicPartition| {
             let hosted = self.hosted.load().by_id.get(id).cloned();

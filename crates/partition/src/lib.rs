@@ -24,6 +24,7 @@
 pub mod append;
 pub mod config;
 pub mod error;
+mod failed;
 pub mod flow;
 pub mod leader;
 pub mod lease;
@@ -46,6 +47,7 @@ pub use append::{
 };
 pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
+pub use failed::FailedLogs;
 pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};

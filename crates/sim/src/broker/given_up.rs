@@ -1,15 +1,12 @@
-//! Logs that failed while the process lived: closed as by a crash, opened again, and not led before the leader epoch has
-//! grown (the shell's `partitions::heal` and `replication::given_up`).
+//! Logs that failed while the process lived: closed as by a crash, opened again, and not led before the controllers
+//! know (the shell's `partitions::heal` and `replication::given_up`).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{Request, ops::give_up_replicas::GiveUpReplicas};
-use semel_metadata::{ClusterImage, Partition};
-use semel_model::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use semel_partition::Error;
+use semel_metadata::ClusterImage;
+use semel_model::{LeaderEpoch, Offset, TopicPartition};
+use semel_partition::{Error, FailedLogs};
 
 use super::{Running, partition};
 use crate::world::World;
@@ -24,22 +21,10 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Which replicas can't be served.
 #[derive(Default)]
 pub(super) struct GivenUp {
-    failed_in: BTreeMap<TopicPartition, LeaderEpoch>,
+    pub(super) failed: FailedLogs,
     pub(super) unopened: BTreeSet<TopicPartition>,
     heal_at: Duration,
     look_at: Duration,
-}
-
-impl GivenUp {
-    /// Whether a replica must leave the leadership that it is given: it is the one in which its log failed.
-    pub(super) fn may_not_lead(&mut self, id: TopicPartition, me: BrokerId, state: &Partition) -> bool {
-        let Some(epoch) = self.failed_in.get(&id) else { return false };
-        if state.leader_epoch > *epoch {
-            self.failed_in.remove(&id);
-            return false;
-        }
-        state.leader == Some(me)
-    }
 }
 
 impl Running {
@@ -89,7 +74,7 @@ impl Running {
         self.found.log_starts.insert(name.clone(), log.log_start_offset());
         self.found.high_watermarks.insert(name, replica.high_watermark());
         self.found.clean = false;
-        self.given_up.failed_in.insert(id, replica.leader_epoch());
+        self.given_up.failed.insert(id);
         self.given_up.unopened.insert(id);
         self.given_up.look_at = Duration::ZERO;
         for ((_, call), (stream, waiting)) in hosted.waiting {
@@ -102,12 +87,7 @@ impl Running {
     /// What this broker has and can't serve.
     fn unserved(&mut self, image: &ClusterImage) -> BTreeSet<TopicPartition> {
         let mut unserved = self.given_up.unopened.clone();
-        let failed: Vec<TopicPartition> = self.given_up.failed_in.keys().copied().collect();
-        for id in failed {
-            if image.partition(id).is_some_and(|state| self.given_up.may_not_lead(id, self.id, state)) {
-                unserved.insert(id);
-            }
-        }
+        unserved.extend(self.given_up.failed.untold(self.id, image));
         // Held back because the log directory is new, and rightly: nothing was found here, and others may have more.
         let is_empty = |id: &TopicPartition| {
             self.partitions

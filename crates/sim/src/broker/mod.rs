@@ -313,7 +313,10 @@ impl Running {
 
     /// Ends every log in order, so that the next start reads nothing.
     fn close(&mut self, world: &mut World) {
-        let mut is_clean = true;
+        // What was not closed properly before this start, and not opened since, is still to be recovered.
+        let is_open = |name| self.partitions.values().any(|hosted| hosted.name() == name);
+        let mut is_clean =
+            self.found.clean || self.found.partitions.iter().all(|found| is_open(found.name.clone()));
         for hosted in self.partitions.values_mut() {
             let closed = hosted.finish_flush(world).and_then(|()| {
                 let producers = hosted.store.replica.snapshot_producers();

@@ -149,7 +149,7 @@ impl Running {
 
     pub(super) fn take_role(&mut self, id: TopicPartition, state: &metadata::Partition, world: &mut World) {
         let now = world.wall(self.me);
-        if self.given_up.may_not_lead(id, self.id, state) {
+        if self.given_up.failed.may_not_lead(id, self.id, state) {
             return;
         }
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
