@@ -24,7 +24,10 @@ use semel_proto::{
     v1,
 };
 use semel_service::controllers::ControllerClient;
-use semel_shard::route::{Next, Owner, PATIENCE, Route, Rules};
+use semel_shard::{
+    route::{Ended, Next, Owner, PATIENCE, Route, Rules},
+    sent::Connections,
+};
 use tokio::time::Instant;
 
 use self::{
@@ -77,6 +80,7 @@ pub(crate) struct Coordinators {
     registration: Registration,
     links: Links,
     order: Order,
+    connections: parking_lot::Mutex<Connections>,
     /// One request creates an internal topic, the others wait for it.
     creating: tokio::sync::Mutex<()>,
 }
@@ -105,6 +109,7 @@ impl Coordinators {
             registration,
             links: Links::default(),
             order: Order::default(),
+            connections: parking_lot::Mutex::default(),
             creating: tokio::sync::Mutex::default(),
         }
     }
@@ -268,7 +273,7 @@ impl Coordinators {
                 connection: caller.connection.map(|(number, request)| ClientConnection {
                     broker_id: self.me.get(),
                     broker_epoch: self.registration.epoch().get(),
-                    number,
+                    number: self.connections.lock().number(number),
                     request,
                 }),
             },
@@ -307,6 +312,11 @@ impl Coordinators {
                         Ok(body) => return Ok(body),
                         Err(trouble) => trouble,
                     };
+                    if let (None | Some(Ended::Unknown), Some(connection)) =
+                        (ended, carried.request.connection)
+                    {
+                        self.connections.lock().lost_track(connection.number);
+                    }
                     let Some(ended) = ended else { return Err(refusal(error)) };
                     tracing::debug!(?shard, address = &*owner.address, ?ended, %error, "not answered");
                     route

@@ -121,6 +121,7 @@ impl Group {
     /// ```
     pub async fn commit(&self, positions: &[GroupPosition]) -> Result<(), Error> {
         let request = v1::CommitOffsetsRequest {
+            forward_only: false,
             group_id: self.id().to_owned(),
             member_id: String::new(),
             member_epoch: -1,

@@ -626,6 +626,7 @@ impl Transaction<'_> {
                 })
                 .await?;
             let request = &v1::CommitOffsetsRequest {
+                forward_only: false,
                 group_id: group_id.clone(),
                 member_id: group.member_id,
                 member_epoch: group.member_epoch,

@@ -6,14 +6,17 @@
 use std::future::Future;
 
 use semel_kafka_wire::{ApiKey, ApiRequest, decode_body, encode_body, versions};
-use semel_model::PartitionIndex;
+use semel_model::{BrokerEpoch, BrokerId, PartitionIndex};
 use semel_proto::{
     internal::v1::{ClientConnection, CoordinatorCallRequest, CoordinatorCallResponse},
     v1::{Error, ErrorCode},
 };
 use tonic::Status;
 
-use semel_shard::Unavailable;
+use semel_shard::{
+    Unavailable,
+    sent::{Connection, Sent},
+};
 
 use crate::error::status_of;
 
@@ -28,8 +31,8 @@ pub struct Asked {
     pub client_id: String,
     /// Its address, as DescribeGroups shows it.
     pub client_host: String,
-    /// Through which connection it came; `None` if a broker asks for itself.
-    pub connection: Option<ClientConnection>,
+    /// Where it stands in its connection; `None` if a broker asks for itself.
+    pub sent: Option<Sent>,
 }
 
 /// The API of a carried request; `None` for a number that is no API's.
@@ -57,7 +60,8 @@ where
         .filter(|version| versions(R::KEY).is_some_and(|served| served.contains(version)))
         .ok_or_else(|| invalid(format!("{} has no version {api_version}", R::NAME)))?;
     let request = decode_body(body, version).map_err(|cause| invalid(cause.to_string()))?;
-    let asked = Asked { shard: PartitionIndex(shard), version, client_id, client_host, connection };
+    let sent = connection.and_then(sent_of);
+    let asked = Asked { shard: PartitionIndex(shard), version, client_id, client_host, sent };
     let response = answer(front, asked, request).await.map_err(status_of)?;
     let body = encode_body(&response, version)
         .map_err(|cause| Error::new(ErrorCode::UnknownServerError, cause.to_string()).into_status())?;
@@ -68,6 +72,14 @@ where
 #[must_use]
 pub fn not_served(call: &CoordinatorCallRequest) -> Status {
     invalid(format!("this coordinator does not serve API {}", call.api_key))
+}
+
+fn sent_of(connection: ClientConnection) -> Option<Sent> {
+    let ClientConnection { broker_id, broker_epoch, number, request } = connection;
+    let connection =
+        Connection { broker: BrokerId(broker_id), broker_epoch: BrokerEpoch(broker_epoch), number };
+    // 0: the broker did not count.
+    (request > 0).then_some(Sent { connection, request })
 }
 
 fn invalid(why: String) -> Status {

@@ -17,6 +17,7 @@ pub(crate) struct Metrics {
     pub(crate) append_seconds: Histogram,
     pub(crate) append_bytes: Histogram,
     pub(crate) appends_failed: IntCounter,
+    pub(crate) requests: IntCounter,
     pub(crate) refused: IntCounter,
 }
 
@@ -45,6 +46,7 @@ impl Metrics {
                 "coordinator_appends_failed_total",
                 "Appends that were refused or whose fate was not known at once",
             ),
+            requests: counter("coordinator_requests_total", "Requests to the shards that are held here"),
             refused: counter(
                 "coordinator_requests_refused_total",
                 "Requests that a shard did not decide on: not held here, loading, or busy",

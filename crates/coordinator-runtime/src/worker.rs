@@ -200,7 +200,12 @@ impl<R: Role> Worker<R> {
                 let image = self.image.borrow_and_update().clone();
                 self.shard.cluster(at, &image);
             }
-            Event::Asked(Asked::Request(request, caller)) => self.shard.request(at, request, caller),
+            // Given up while it waited here: its caller may have gone on elsewhere, and it must not land behind that.
+            Event::Asked(Asked::Request(_, caller)) if caller.is_closed() => {}
+            Event::Asked(Asked::Request(request, caller)) => {
+                self.metrics.requests.inc();
+                self.shard.request(at, request, caller);
+            }
             Event::Asked(Asked::State(to)) => {
                 // Whoever asked may have gone.
                 let _ = to.send(self.shard.committed().map(|(state, _)| state));

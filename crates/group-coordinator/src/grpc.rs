@@ -181,7 +181,14 @@ impl<S: Shards> GroupService for Groups<S> {
         let shard = self.shard(&request.group_id)?;
         let reply = match request.transaction {
             None => {
-                let commit = OffsetCommit { group_id, committer, retention: None, offsets };
+                let commit = OffsetCommit {
+                    group_id,
+                    committer,
+                    forward_only: request.forward_only,
+                    knows_epochs: true,
+                    retention: None,
+                    offsets,
+                };
                 self.front.ask(shard, Ask::Commit(commit)).await?
             }
             Some(transaction) => {
@@ -193,6 +200,7 @@ impl<S: Shards> GroupService for Groups<S> {
                     producer_id: ProducerId(producer.producer_id),
                     producer_epoch: ProducerEpoch(epoch),
                     verification: None,
+                    sent: None,
                     committer,
                     offsets,
                 };
@@ -450,9 +458,9 @@ mod tests {
         };
         let joined = groups.group_heartbeat(Request::new(beat(0))).await.unwrap().into_inner();
         let share = GroupPartitions { topic: "t".into(), partitions: vec![0, 1, 2, 3] };
-        assert_eq!((joined.member_epoch, joined.assignment.unwrap().partitions), (1, vec![share.clone()]));
+        assert_eq!((joined.member_epoch, joined.assignment.unwrap().partitions), (2, vec![share.clone()]));
         assert_eq!(
-            groups.group_heartbeat(Request::new(beat(1))).await.unwrap().into_inner().assignment,
+            groups.group_heartbeat(Request::new(beat(2))).await.unwrap().into_inner().assignment,
             None
         );
         assert_eq!(
@@ -469,7 +477,7 @@ mod tests {
         };
         let offsets = vec![offset(0, 5), offset(9, 5)];
         let failed =
-            groups.commit_offsets(Request::new(commit(1, offsets))).await.unwrap().into_inner().failed;
+            groups.commit_offsets(Request::new(commit(2, offsets))).await.unwrap().into_inner().failed;
         let failed: Vec<_> =
             failed.iter().map(|one| (one.partition, &*one.error.as_ref().unwrap().name)).collect();
         assert_eq!(failed, [(9, "UNKNOWN_TOPIC_OR_PARTITION")]);

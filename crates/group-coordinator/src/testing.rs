@@ -51,7 +51,7 @@ impl Memory {
             memberships: Vec::new(),
         };
         let memory = Self { state: Mutex::new(inner), image: image() };
-        memory.ask(Request::Activated(memory.image.clone())).unwrap();
+        memory.ask(Request::Activated(memory.image.clone().into())).unwrap();
         Arc::new(Front::new(memory, Metrics::new(&Registry::new())))
     }
 

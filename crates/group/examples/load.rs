@@ -102,6 +102,8 @@ fn commit(group: usize, member_id: &MemberId, offset: i64) -> Request {
     Request::Commit(OffsetCommit {
         group_id: GroupId::from(format!("group-{group}")),
         committer: Committer { member_id: member_id.clone(), instance_id: None, epoch: 1 },
+        forward_only: false,
+        knows_epochs: true,
         retention: None,
         offsets: (0..PARTITIONS).map(new).collect(),
     })
@@ -139,5 +141,5 @@ fn main() {
         state
     });
     let mut shard = Shard::new(loaded);
-    timed("activate", groups, || shard.ask(Request::Activated(ClusterImage::new())));
+    timed("activate", groups, || shard.ask(Request::Activated(ClusterImage::new().into())));
 }

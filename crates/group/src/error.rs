@@ -78,6 +78,9 @@ pub enum Error {
     /// `UNKNOWN_TOPIC_OR_PARTITION`.
     #[error("no such topic or partition")]
     UnknownTopicOrPartition,
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, after which clients ask again: see [`order`](crate::offsets::order).
+    #[error("the offsets may be those of an earlier transaction")]
+    Unproven,
     /// `UNRELEASED_INSTANCE_ID`: the earlier holder of the instance id has not left.
     #[error("group instance id {0} is in use")]
     UnreleasedInstanceId(String),
@@ -119,6 +122,7 @@ impl Error {
             Self::UnknownMemberId => ErrorCode::UnknownMemberId,
             Self::UnknownTopicId => ErrorCode::UnknownTopicId,
             Self::UnknownTopicOrPartition => ErrorCode::UnknownTopicOrPartition,
+            Self::Unproven => ErrorCode::CoordinatorLoadInProgress,
             Self::UnreleasedInstanceId(_) => ErrorCode::UnreleasedInstanceId,
             Self::UnstableOffsetCommit => ErrorCode::UnstableOffsetCommit,
             Self::UnsupportedAssignor(_) => ErrorCode::UnsupportedAssignor,

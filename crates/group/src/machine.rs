@@ -63,9 +63,9 @@ pub enum GroupState {
 #[derive(Clone, Debug)]
 pub enum Request {
     /// The shard is loaded and owned: the answer brings the timers that its state calls for. The first request.
-    Activated(ClusterImage),
+    Activated(Box<ClusterImage>),
     /// The cluster has changed.
-    Metadata(ClusterImage),
+    Metadata(Box<ClusterImage>),
     /// A timer has run out.
     Fired(Timer),
     /// Whoever waited for this has gone (its connection is closed).
@@ -189,6 +189,8 @@ pub enum Record {
     TxnEnded(Ended),
     /// Soft: somebody asks the transaction's coordinator whether it is open.
     Verifying(ProducerId, semel_model::ProducerEpoch, Verification),
+    /// Soft: an older client's commit was taken, or refused because it may be late.
+    Ordered(ProducerId, semel_model::ProducerEpoch, crate::offsets::order::Order),
     /// Soft: look at this group's offsets again then; `None`: when something changes.
     ExpiryChecked(GroupId, Option<Timestamp>),
     /// Soft: the cluster as it is now.
@@ -224,8 +226,8 @@ impl StateMachine for Group {
 
     fn handle(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
         match request {
-            Request::Activated(image) => Ok(self.activated(ctx, image)),
-            Request::Metadata(image) => Ok(self.metadata(ctx, image)),
+            Request::Activated(image) => Ok(self.activated(ctx, *image)),
+            Request::Metadata(image) => Ok(self.metadata(ctx, *image)),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Fired(Timer::Topics) => Ok(self.forget_lost_topics(ctx)),
             Request::Fired(Timer::Consumer(timer)) => self.consumer_fired(ctx, timer),
@@ -268,6 +270,7 @@ impl StateMachine for Group {
             Record::Verifying(producer_id, producer_epoch, verification) => {
                 self.offsets.apply_verifying(*producer_id, *producer_epoch, *verification);
             }
+            Record::Ordered(id, epoch, order) => self.offsets.apply_ordered(*id, *epoch, *order),
             Record::ExpiryChecked(group_id, next) => self.offsets.apply_checked(group_id, *next),
             Record::Image(image) => self.image = image.clone(),
             Record::Consumer(record) => self.apply_consumer(record),

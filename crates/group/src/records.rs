@@ -65,6 +65,7 @@ impl Stored for Group {
             Record::Consumer(record) => consumer::encode(record),
             Record::Classic { stored: false, .. }
             | Record::Verifying(..)
+            | Record::Ordered(..)
             | Record::ExpiryChecked(..)
             | Record::Image(_) => Entry::Soft,
         }

@@ -30,6 +30,7 @@ use semel_model::{
     TopicId, TopicName,
 };
 use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, Step, Stored, TimerOp};
+use semel_shard::sent::{Connection, Sent};
 
 use crate::{
     Config, Error, Group, GroupId, InstanceId, MemberId, Reply, Request, Timer, Wait,
@@ -132,7 +133,7 @@ impl World {
 
     fn activate(&mut self) {
         self.driver.activate().unwrap();
-        self.ask("", Request::Activated(self.image.clone()));
+        self.ask("", Request::Activated(self.image.clone().into()));
     }
 
     fn fail_over(&mut self) {
@@ -397,8 +398,14 @@ impl World {
 
     fn commit(&mut self, who: &str, committer: Committer, rest: &[&str]) {
         let retention = named(rest, "keep=").map(|ms| Millis(ms.parse().unwrap()));
-        let request =
-            OffsetCommit { group_id: GROUP.into(), committer, retention, offsets: new_offsets(rest) };
+        let request = OffsetCommit {
+            group_id: GROUP.into(),
+            committer,
+            forward_only: rest.contains(&"forward"),
+            knows_epochs: true,
+            retention,
+            offsets: new_offsets(rest),
+        };
         self.ask(who, Request::Commit(request));
     }
 
@@ -423,7 +430,14 @@ impl World {
         if rest.contains(&"early") {
             self.line(&format!("commit-txn {producer} {epoch} v2 c=3"));
         }
+        // `sent=2.5`: the fifth request of the second connection.
+        let sent = named(rest, "sent=").and_then(|sent| sent.split_once('.')).map(|(number, request)| {
+            let (broker, broker_epoch) = (semel_model::BrokerId(1), semel_model::BrokerEpoch(1));
+            let connection = Connection { broker, broker_epoch, number: number.parse().unwrap() };
+            Sent { connection, request: request.parse().unwrap() }
+        });
         let request = TxnOffsetCommit {
+            sent,
             group_id: GROUP.into(),
             producer_id,
             producer_epoch,
@@ -452,7 +466,7 @@ impl World {
                 index = index.next();
             }
         }
-        self.ask("", Request::Metadata(self.image.clone()));
+        self.ask("", Request::Metadata(self.image.clone().into()));
     }
 }
 

@@ -19,6 +19,7 @@ mod limits;
 mod outbox;
 mod role;
 pub mod route;
+pub mod sent;
 mod shard;
 mod timers;
 

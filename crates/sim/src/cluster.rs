@@ -47,7 +47,9 @@ impl Cluster {
     pub(crate) fn new(seed: u64, flaw: Option<Flaw>, is_read: bool) -> Self {
         let mut random = Random::new(seed);
         let mut settings = Settings::draw(&mut random);
-        if let Some(flaw) = flaw {
+        // Now and then a guard that is on meets the worst that is known for it.
+        let tried = seed.is_multiple_of(20).then(|| Flaw::ALL[(seed / 20) as usize % Flaw::ALL.len()]);
+        if let Some(flaw) = flaw.or(tried) {
             settings.provoke(flaw);
         }
         let mut history = History::new(is_read);

@@ -284,6 +284,8 @@ impl Cluster {
         self.world.history.note(self.world.now, None, None, || "all faults end".to_owned());
         self.world.settings.faults.clear();
         self.world.settings.loss = 0;
+        // A time-out that a healthy cluster can't keep is a fault too.
+        self.world.settings.request_timeout = self.world.settings.request_timeout.max(Duration::from_secs(2));
         self.world.cuts.clear();
         for machine in &mut self.world.machines {
             (machine.lag, machine.disk_lag) = (Duration::ZERO, Duration::ZERO);

@@ -50,7 +50,11 @@ fn seeds_that_failed_pass() {
     for (seed, fault) in [
         (35, "a static member started again between the rounds of a cooperative rebalance"),
         (506, "a broker sent a heartbeat again, and its assignment was lost"),
+        (723, "a commit that was given up waited for a shard, and stood over later ones"),
+        (856, "a commit that was held up undid later ones of its member"),
         (1205, "a power cut left a hole in a log that no checkpoint named"),
+        (1226, "a replica was in sync again before it had heard that it was taken away"),
+        (1888, "late offsets of an older client entered its next transaction"),
     ] {
         assert_eq!(run(seed, None, 0).violation, None, "{fault}");
     }

@@ -105,7 +105,6 @@ impl<S: Shards> TransactionService for Transactions<S> {
             two_phase_commit: false,
             keep_prepared: false,
             new_producer_id: None,
-            sent: None,
         };
         match self.ask(id.as_str(), Ask::InitProducer(init)).await? {
             Reply::Producer(producer) => {

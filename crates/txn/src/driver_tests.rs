@@ -34,7 +34,6 @@ impl Shard {
             two_phase_commit: false,
             keep_prepared: false,
             new_producer_id: Some(PRODUCER.id),
-            sent: None,
         };
         for request in [Request::InitProducer(init), add(PRODUCER)] {
             let (batch, _) = shard.ask("setup", request);

@@ -9,18 +9,18 @@
 //! connection was sent after it, and whatever comes before it is late. A request through *another* connection than the last
 //! change is unproven: its client is told to repeat it, by an error that every client answers with the same request, and
 //! the repetition through the same connection proves that somebody lives at its other end. What was left behind
-//! is never repeated.
+//! is never repeated. The first transaction of an epoch needs no proof: there is none before it.
 //!
 //! **Promised.** No request that was sent before a transaction of its producer began can add to it or end it, whatever was
 //! lost or delayed, and whichever coordinator holds the shard now. A client that does nothing wrong is never refused for
 //! good: it repeats one request when it comes back through another connection, and now and then one more.
 //!
-//! **It rests on** clients that repeat a request through another connection only after they have left the first, as Kafka's
+//! **It rests on** clients that leave a connection when they give a request up, before they ask through another, as Kafka's
 //! do, and on brokers that count requests ([`Sent`]) and deliver each at most once. Requests that come without a count pass.
 //!
 //! **Not promised.** A late InitProducerId fences whoever has the id, as in Kafka: nothing is lost, but the producer has to
 //! begin anew. Late *batches* and late *markers* are the partition leader's to refuse; a marker says when its transaction
-//! began.
+//! began. Late *offsets* are the group coordinator's, by the same rule as here.
 //!
 //! Clients of the newer protocol need none of this: their epoch rises with each transaction (KIP-890).
 //!
@@ -29,41 +29,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use semel_model::{BrokerEpoch, BrokerId};
-
 use semel_rsm::Outcome;
+pub use semel_shard::sent::{Connection, Sent};
 
 use crate::{
     machine::{Reply, Transactions},
     record::Record,
     transaction::{Partition, Transaction, TransactionalId},
 };
-
-/// A client's connection to a broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Connection {
-    /// Which broker.
-    pub broker: BrokerId,
-    /// In which of its lives.
-    pub broker_epoch: BrokerEpoch,
-    /// Counts the connections of that life.
-    pub number: u64,
-}
-
-/// Where an older client's request stands among all of its connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Sent {
-    /// Through which connection.
-    pub connection: Connection,
-    /// Counts the requests of that connection, in the order in which they were sent.
-    pub request: u64,
-}
-
-impl Sent {
-    fn follows(self, earlier: Self) -> bool {
-        self.connection == earlier.connection && self.request > earlier.request
-    }
-}
 
 /// A request that was refused because it may be a late one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

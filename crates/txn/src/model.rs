@@ -51,6 +51,8 @@ struct Plan {
 struct Rules {
     version: TransactionVersion,
     guard: bool,
+    /// Whether the client has ended a transaction in its epoch before the plan begins.
+    has_past: bool,
     plan: Vec<Plan>,
     /// How often the client may give up on an answer.
     timeouts: u8,
@@ -287,8 +289,13 @@ impl World {
             doubles: rules.doubles,
             elections: rules.elections,
         };
-        let began = world.ask(init(Some(ProducerId(1)), sent((1, 1))));
+        let began = world.ask(init(Some(ProducerId(1))));
         assert!(matches!(began, Some(Answered::Fine(_))));
+        if rules.has_past && rules.version == TransactionVersion::V0 {
+            let mut known = crate::Transaction::clone(world.coordinator.get(ID).unwrap());
+            known.last_request = sent((1, 1));
+            world.coordinator.apply(&Record::Put { id: ID.into(), transaction: Arc::new(known) });
+        }
         world.send(rules);
         world
     }
@@ -475,7 +482,7 @@ impl World {
                 next.aborts -= 1;
                 next.ask(Request::Abort(AbortTransaction { id: ID.into() }))?;
             }
-            Action::TakeOver => match next.ask(init(None, sent((100, 1)))) {
+            Action::TakeOver => match next.ask(init(None)) {
                 Some(Answered::Fine(producer)) => {
                     next.takeovers -= 1;
                     next.rival = producer;
@@ -702,7 +709,7 @@ impl World {
     }
 }
 
-fn init(new_producer_id: Option<ProducerId>, sent: Option<Sent>) -> Request {
+fn init(new_producer_id: Option<ProducerId>) -> Request {
     Request::InitProducer(InitProducer {
         id: ID.into(),
         timeout: Millis(1000),
@@ -710,7 +717,6 @@ fn init(new_producer_id: Option<ProducerId>, sent: Option<Sent>) -> Request {
         two_phase_commit: false,
         keep_prepared: false,
         new_producer_id,
-        sent,
     })
 }
 
@@ -763,6 +769,7 @@ fn older(guard: bool, plan: &[(bool, u8)]) -> Rules {
     Rules {
         version,
         guard,
+        has_past: true,
         plan,
         timeouts: 1,
         crashes: 0,
@@ -808,7 +815,9 @@ fn check(rules: &Rules, budgets: &[[u8; 5]]) {
 #[test]
 fn older_clients_with_the_guard() {
     let budgets = [[3, 0, 0, 0, 0], [2, 1, 0, 0, 0], [2, 0, 1, 0, 0], [2, 0, 0, 1, 0], [1, 0, 0, 0, 2]];
-    check(&older(true, &[(true, 1), (false, 1)]), &budgets);
+    for has_past in [false, true] {
+        check(&Rules { has_past, ..older(true, &[(true, 1), (false, 1)]) }, &budgets);
+    }
     let budgets = [[2, 0, 0, 0, 0], [1, 1, 0, 0, 0], [1, 0, 1, 0, 0], [1, 0, 0, 1, 0], [1, 0, 0, 0, 1]];
     check(&older(true, &[(false, 1), (true, 2)]), &budgets);
 }

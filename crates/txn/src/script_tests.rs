@@ -107,7 +107,6 @@ impl Script {
                 two_phase_commit: words.contains(&"2pc"),
                 keep_prepared: false,
                 new_producer_id: None,
-                sent: sent(&words),
             }),
             "add" => Request::AddPartitions(AddPartitions {
                 id: id(),
@@ -560,7 +559,7 @@ fn a_deleted_topic_needs_no_marker() {
 fn late_requests_of_older_clients_are_refused() {
     check(
         Config::default(),
-        "init t at=1.1
+        "init t
          add t 1000/0 a-0 v0 at=1.2
          end t 1000/0 commit v0 at=2.1
          end t 1000/0 commit v0 at=2.2
@@ -572,12 +571,14 @@ fn late_requests_of_older_clients_are_refused() {
          end t 1000/0 commit v0 at=1.3
          end t 1000/0 abort v0 at=2.4
          marked t
-         add t 1000/0 a-0 v0 at=1.3",
+         add t 1000/0 a-0 v0 at=1.3
+         add t 1000/0 a-0 v0 at=3.1
+         add t 1000/0 a-0 v0 at=3.2",
         expect![[r#"
-            init t at=1.1                        1000/0                             1000/0 last -1 Empty
+            init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0 v0 at=1.2           Done, timeout in 60000             1000/0 last -1 Ongoing a-0
-            end t 1000/0 commit v0 at=2.1        Unproven                           1000/0 last -1 Ongoing a-0
-            end t 1000/0 commit v0 at=2.2        1000/0, no timeout                 1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
+            end t 1000/0 commit v0 at=2.1        1000/0, no timeout                 1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
+            end t 1000/0 commit v0 at=2.2        1000/0                             1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteCommit
             add t 1000/0 a-0 v0 at=2.3           Done, timeout in 60001             1000/0 last -1 Ongoing a-0
             end t 1000/0 commit v0 at=1.3        Unproven                           1000/0 last -1 Ongoing a-0
@@ -587,6 +588,8 @@ fn late_requests_of_older_clients_are_refused() {
             end t 1000/0 abort v0 at=2.4         1000/0, no timeout                 1000/0 last -1 PrepareAbort a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteAbort
             add t 1000/0 a-0 v0 at=1.3           Unproven                           1000/0 last -1 CompleteAbort
+            add t 1000/0 a-0 v0 at=3.1           Unproven                           1000/0 last -1 CompleteAbort
+            add t 1000/0 a-0 v0 at=3.2           Done, timeout in 60002             1000/0 last -1 Ongoing a-0
         "#]],
     );
 }

@@ -225,7 +225,7 @@ pub struct Transaction {
     pub start: Timestamp,
     /// By which protocol it was last changed.
     pub version: TransactionVersion,
-    /// The last request of an older client that changed this.
+    /// The last request of an older client that changed this, from the first end of a transaction in this epoch on.
     pub last_request: Option<Sent>,
 }
 

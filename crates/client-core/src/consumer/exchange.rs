@@ -95,6 +95,8 @@ pub enum Request {
     Commit {
         /// Who commits; `None`: a consumer that is not a member.
         member: Option<Member>,
+        /// None of them is meant to lie before what the group has.
+        forward_only: bool,
         /// The next offsets to read.
         positions: BTreeMap<TopicPartition, Position>,
     },

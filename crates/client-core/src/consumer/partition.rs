@@ -126,6 +126,11 @@ impl Partition {
         })
     }
 
+    /// Whether the group has a position that was reached since the last jump: all news lies beyond it.
+    pub(super) fn knows_committed(&self) -> bool {
+        self.committed.is_some()
+    }
+
     /// The group has this.
     pub(super) fn committed(&mut self, mark: &Mark) {
         if mark.jumps == self.jumps {

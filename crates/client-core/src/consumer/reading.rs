@@ -174,7 +174,10 @@ impl Consumer {
         };
         if let Some(positions) = self.commits.next(id, is_news) {
             let timeout = self.config.request_timeout;
-            self.send(Purpose::Commit, Request::Commit { member, positions }, timeout);
+            // Only a member has the positions to itself.
+            let advances = |of| partitions.get(of).is_some_and(|partition| partition.knows_committed());
+            let forward_only = member.is_some() && positions.keys().all(advances);
+            self.send(Purpose::Commit, Request::Commit { member, positions, forward_only }, timeout);
         }
     }
 

@@ -170,6 +170,7 @@ fn commit(
     group_id: String,
     member: Option<Member>,
     positions: BTreeMap<TopicPartition, Position>,
+    forward_only: bool,
 ) -> v1::CommitOffsetsRequest {
     let offsets = positions.into_iter().map(|(of, position)| v1::GroupOffset {
         topic: of.topic.to_string(),
@@ -186,6 +187,7 @@ fn commit(
         instance_id: member.and_then(|member| text(member.instance_id)),
         offsets: offsets.collect(),
         transaction: None,
+        forward_only,
     }
 }
 
@@ -275,8 +277,8 @@ impl Calls {
                 let call = |channel| async move { groups(channel).leave_group(request).await };
                 coordinator.once(timeout, call).await.map(|_| Response::Done)
             }
-            Request::Commit { member, positions } => {
-                let request = commit(group_id, member, positions);
+            Request::Commit { member, positions, forward_only } => {
+                let request = commit(group_id, member, positions, forward_only);
                 let call = |channel| async move { groups(channel).commit_offsets(request).await };
                 let answer = coordinator.once(timeout, call).await?;
                 let failed = answer.failed.into_iter().filter_map(|one| {

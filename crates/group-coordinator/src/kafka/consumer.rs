@@ -104,6 +104,7 @@ pub(super) async fn describe<S: Shards>(
         groups.push(match front.ask(asked.shard, describe).await {
             Ok(Reply::Consumer(consumer::Reply::Described(described))) => DescribedGroup {
                 group_state: KString::from(described.state),
+                authorized_operations: super::operations(request.include_authorized_operations),
                 group_epoch: described.epoch,
                 assignment_epoch: described.assignment_epoch,
                 assignor_name: KString::from(described.assignor.name()),
@@ -139,7 +140,7 @@ fn described_member(member: consumer::describe::DescribedMember) -> Member {
         client_id: KString::from(&*member.client_id),
         client_host: KString::from(&*member.client_host),
         subscribed_topic_names: member.topics.iter().map(|name| KString::from(&**name)).collect(),
-        subscribed_topic_regex: member.regex.as_deref().map(KString::from),
+        subscribed_topic_regex: Some(KString::from(member.regex.as_deref().unwrap_or_default())),
         assignment: assignment(member.assigned),
         target_assignment: assignment(member.target),
         member_type: if member.is_classic { 0 } else { 1 },

@@ -33,6 +33,7 @@ pub(super) async fn describe<S: Shards>(
         let describe = Request::Describe(DescribeGroup { group_id: group(&dead.group_id) });
         groups.push(match front.ask(asked.shard, describe).await {
             Ok(Reply::Described(described)) => DescribedGroup {
+                authorized_operations: super::operations(request.include_authorized_operations),
                 group_id: dead.group_id,
                 group_state: KString::from(described.state),
                 protocol_type: KString::from(&*described.protocol_type),

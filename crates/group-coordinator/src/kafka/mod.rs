@@ -124,3 +124,8 @@ fn member(id: &KString) -> Option<MemberId> {
 fn instance(id: Option<&KString>) -> Option<InstanceId> {
     id.map(|id| InstanceId::from(&**id))
 }
+
+/// KIP-430's "authorized operations" where nothing is forbidden: read, delete, describe, describe and alter configurations.
+const fn operations(are_asked_for: bool) -> i32 {
+    if are_asked_for { 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11 } else { i32::MIN }
+}

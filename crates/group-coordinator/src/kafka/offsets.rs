@@ -143,6 +143,8 @@ pub(super) async fn commit<S: Shards>(
             instance_id: instance(request.group_instance_id.as_ref()),
             epoch: request.generation_id_or_member_epoch,
         },
+        forward_only: false,
+        knows_epochs: asked.version >= 9,
         retention: (request.retention_time_ms >= 0).then_some(Millis(request.retention_time_ms)),
         offsets,
     };
@@ -158,11 +160,13 @@ pub(super) async fn commit_in_transaction<S: Shards>(
     request: TxnOffsetCommitRequest,
 ) -> Result<TxnOffsetCommitResponse, Unavailable> {
     let (offsets, topics) = asked_for!(request.topics);
+    let may_join = asked.version >= TXN_COMMIT_JOINS_FROM;
     let commit = TxnOffsetCommit {
         group_id: group(&request.group_id),
         producer_id: ProducerId(request.producer_id),
         producer_epoch: ProducerEpoch(request.producer_epoch),
         verification: None,
+        sent: asked.sent.filter(|_| !may_join),
         committer: Committer {
             member_id: MemberId::from(&*request.member_id),
             instance_id: instance(request.group_instance_id.as_ref()),
@@ -170,7 +174,6 @@ pub(super) async fn commit_in_transaction<S: Shards>(
         },
         offsets,
     };
-    let may_join = asked.version >= TXN_COMMIT_JOINS_FROM;
     let id = &*request.transactional_id;
     let answer = front.commit_in_transaction(asked.shard, id, may_join, commit).await;
     let answer = answer.map_err(|failure| match failure {

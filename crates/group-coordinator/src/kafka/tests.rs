@@ -283,17 +283,17 @@ async fn offsets_count_when_their_transaction_is_committed() {
 async fn groups_of_the_new_protocol() {
     let client = Client::new();
     let joined = client.beat("m", 0, Some(&["t"])).await;
-    assert_eq!((joined.error_code, joined.member_epoch), (ErrorCode::None, 1));
+    assert_eq!((joined.error_code, joined.member_epoch), (ErrorCode::None, 2));
     assert_eq!(joined.assignment.unwrap().topic_partitions[0].partitions, [0, 1, 2, 3]);
-    assert_eq!(client.beat("m", 1, None).await.assignment, None);
+    assert_eq!(client.beat("m", 2, None).await.assignment, None);
     assert_eq!(client.beat("", 0, Some(&["t"])).await.error_code, ErrorCode::InvalidRequest);
     let fenced = client.beat("m", 5, None).await;
     assert_eq!(fenced.error_code, ErrorCode::FencedMemberEpoch);
     assert!(fenced.error_message.is_some());
 
-    assert_eq!(client.commit(9, "m", 1, 4).await, ErrorCode::None);
+    assert_eq!(client.commit(9, "m", 2, 4).await, ErrorCode::None);
     assert_eq!(client.commit(9, "m", 0, 5).await, ErrorCode::StaleMemberEpoch);
-    assert_eq!(client.commit(8, "m", 0, 5).await, ErrorCode::UnsupportedVersion);
+    assert_eq!(client.commit(8, "m", 2, 5).await, ErrorCode::UnsupportedVersion);
     assert_eq!(client.committed().await, 4);
 
     let describe =

@@ -145,7 +145,8 @@ impl Group {
             };
         let reply = if must_join { Reply::Refused(Error::RebalanceInProgress) } else { Reply::Done };
         let session = Timer::Session(request.group_id.clone(), id.clone());
-        let timeout = member.session_timeout(&self.config.consumer);
+        let timeout =
+            member.session_timeout(&self.config.consumer, self.image.group_configs(&request.group_id));
         Ok(Outcome::read(reply).timing(set_timer(session, timeout)))
     }
 

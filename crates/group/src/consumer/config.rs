@@ -1,5 +1,9 @@
 //! The settings of KIP-848's protocol.
 
+use semel_metadata::{
+    Configs,
+    config::{GROUP_HEARTBEAT_INTERVAL, GROUP_SESSION_TIMEOUT},
+};
 use semel_model::Millis;
 
 use super::assignor::Assignor;
@@ -80,7 +84,26 @@ impl Default for Config {
     }
 }
 
+fn millis(own: &Configs, name: &str) -> Option<Millis> {
+    own.get(name)?.trim().parse().ok().map(Millis)
+}
+
 impl Config {
+    /// Of a group with these settings of its own.
+    pub(super) fn session_timeout_of(&self, own: &Configs) -> Millis {
+        millis(own, GROUP_SESSION_TIMEOUT).unwrap_or(self.session_timeout)
+    }
+
+    /// The shortest and the longest time between heartbeats in such a group. An interval that its session would not outlast is
+    /// shortened: the two are set one by one.
+    pub(super) fn heartbeat_intervals_of(&self, own: &Configs) -> [Millis; 2] {
+        let session = self.session_timeout_of(own);
+        let [shortest, longest] = millis(own, GROUP_HEARTBEAT_INTERVAL)
+            .map_or([self.heartbeat_interval_min, self.heartbeat_interval], |own| [own; 2]);
+        let longest = if longest < session { longest } else { Millis((session.0 / 3).max(1)) };
+        [shortest.min(longest), longest]
+    }
+
     /// Errors: [`ConfigError`], naming the first setting that is wrong.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let needs = |is_fine: bool, name, expected| {
@@ -101,5 +124,28 @@ impl Config {
             });
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_groups_own_settings_count_and_its_session_outlasts_its_heartbeats() {
+        for (name, value, session, intervals) in [
+            ("other", "1", 45_000, [500, 5000]),
+            (GROUP_HEARTBEAT_INTERVAL, "10000", 45_000, [10_000, 10_000]),
+            (GROUP_HEARTBEAT_INTERVAL, "45000", 45_000, [15_000, 15_000]),
+            (GROUP_SESSION_TIMEOUT, "900", 900, [300, 300]),
+        ] {
+            let own = Configs::unit(name.into(), value.into());
+            assert_eq!(Config::default().session_timeout_of(&own), Millis(session));
+            assert_eq!(
+                Config::default().heartbeat_intervals_of(&own),
+                intervals.map(Millis),
+                "{name}={value}"
+            );
+        }
     }
 }

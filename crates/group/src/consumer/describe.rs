@@ -1,6 +1,9 @@
 //! ConsumerGroupDescribe.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use semel_model::{TopicId, TopicPartition};
 use semel_rsm::Outcome;
@@ -48,7 +51,7 @@ pub struct DescribedMember {
     pub topics: Arc<[Arc<str>]>,
     /// Subscribed to by expression.
     pub regex: Option<Arc<str>>,
-    /// What it works on.
+    /// What it works on, with what it is still to give up.
     pub assigned: Vec<Share>,
     /// What it is to have.
     pub target: Vec<Share>,
@@ -95,7 +98,9 @@ impl Group {
             client_host: member.client_host.clone(),
             topics: member.topics.clone(),
             regex: member.regex.clone(),
-            assigned: self.shares(current.assigned.keys()),
+            assigned: self.shares(
+                current.assigned.keys().chain(current.revoking.keys()).collect::<BTreeSet<_>>().into_iter(),
+            ),
             target: self.shares(target.iter()),
             is_classic: member.classic.is_some(),
         })

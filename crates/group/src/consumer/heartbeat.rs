@@ -105,15 +105,16 @@ impl Group {
     /// The fewer members there are, the more often they come: so that a rebalance is known soon, and a large shard is not
     /// kept busy by members that have nothing to say.
     fn heartbeat_interval(&self, turn: &Turn<'_>, current: &Current) -> Millis {
-        let config = &self.config.consumer;
+        let [shortest, longest] =
+            self.config.consumer.heartbeat_intervals_of(self.image.group_configs(&turn.id));
         let group = turn.group();
         let is_behind = group.epoch.epoch > group.target_epoch.epoch;
         if is_behind || current.state == MemberState::UnreleasedPartitions {
-            return WAITING_INTERVAL.max(group.assignment_spacing()).min(config.heartbeat_interval);
+            return WAITING_INTERVAL.max(group.assignment_spacing()).min(longest);
         }
         let members = self.groups.len().saturating_add(group.members.len());
         let shared = i64::try_from(members).unwrap_or(i64::MAX).saturating_mul(TIME_FOR_EACH);
-        Millis(shared).clamp(config.heartbeat_interval_min, config.heartbeat_interval)
+        Millis(shared).clamp(shortest, longest)
     }
 }
 

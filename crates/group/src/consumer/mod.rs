@@ -31,6 +31,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use imbl::OrdMap;
+use semel_metadata::Configs;
 use semel_model::{MetadataIndex, Millis, Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Ctx, Outcome, TimerOp};
 
@@ -422,12 +423,17 @@ impl ConsumerGroup {
     }
 
     /// After loading: every member gets a whole session, and a whole rebalance timeout if it is to give something up.
-    pub(crate) fn timers(&self, config: &Config, group_id: &GroupId) -> Vec<TimerOp<GroupTimer>> {
+    pub(crate) fn timers(
+        &self,
+        config: &Config,
+        own: &Configs,
+        group_id: &GroupId,
+    ) -> Vec<TimerOp<GroupTimer>> {
         let mut timers = Vec::new();
         for (id, member) in &self.members {
             timers.push(set_timer(
                 Timer::Session(group_id.clone(), id.clone()),
-                member.session_timeout(config),
+                member.session_timeout(config, own),
             ));
             if self.currents.get(id).is_some_and(|current| current.state == MemberState::UnrevokedPartitions)
             {
@@ -462,8 +468,10 @@ impl ConsumerGroup {
 
 impl Member {
     /// How long it may be silent.
-    fn session_timeout(&self, config: &Config) -> Millis {
-        self.classic.as_ref().map_or(config.session_timeout, |classic| classic.session_timeout)
+    fn session_timeout(&self, config: &Config, own: &Configs) -> Millis {
+        self.classic
+            .as_ref()
+            .map_or_else(|| config.session_timeout_of(own), |classic| classic.session_timeout)
     }
 }
 

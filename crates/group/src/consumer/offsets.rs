@@ -10,6 +10,11 @@ use crate::{
 };
 
 impl ConsumerGroup {
+    /// Whether it is a member, and not one of the classic protocol.
+    pub(crate) fn goes_by_epochs(&self, id: &MemberId) -> bool {
+        self.members.get(id).is_some_and(|member| member.classic.is_none())
+    }
+
     /// Errors: `UNKNOWN_MEMBER_ID`; `STALE_MEMBER_EPOCH`, after which the member sends a heartbeat and tries again.
     pub(crate) fn check_commit(
         &self,

@@ -87,7 +87,12 @@ impl Turn<'_> {
 
     /// A member may be silent for a whole session from now on.
     pub(super) fn begin_session(&mut self, id: &MemberId) {
-        if let Some(timeout) = self.group.members.get(id).map(|member| member.session_timeout(self.config)) {
+        if let Some(timeout) = self
+            .group
+            .members
+            .get(id)
+            .map(|member| member.session_timeout(self.config, self.image.group_configs(&self.id)))
+        {
             self.set(Timer::Session(self.id.clone(), id.clone()), timeout);
         }
     }
@@ -111,7 +116,8 @@ impl Turn<'_> {
 
     /// The target assignment no longer fits.
     pub(super) fn bump(&mut self, reason: String) {
-        let epoch = self.group.epoch.epoch.saturating_add(1);
+        // As in Kafka since 4.3, a new group counts as being in epoch 1.
+        let epoch = self.group.epoch.epoch.max(1).saturating_add(1);
         for (id, timeout) in self.group.members_to_join_again() {
             self.set(Timer::Join(self.id.clone(), id), timeout);
         }

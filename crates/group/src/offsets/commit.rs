@@ -21,6 +21,10 @@ pub struct OffsetCommit {
     pub group_id: GroupId,
     /// On whose behalf.
     pub committer: Committer,
+    /// Whether the request has a place for a member epoch: from v9 on.
+    pub knows_epochs: bool,
+    /// An offset before the committed one changes nothing: so this commit undoes no later one, however late it comes.
+    pub forward_only: bool,
     /// How long to keep them, for v2 to v4. `None` (-1 on the wire): `offsets.retention.minutes`.
     pub retention: Option<Millis>,
     /// Of topics that exist: the broker has checked.
@@ -57,13 +61,11 @@ pub struct NewOffset {
 type Kept = (PartitionKey, Arc<CommittedOffset>);
 
 impl OffsetCommit {
-    /// The code that a client of this version of OffsetCommit understands: before v9 there are no groups that don't exist,
-    /// and no member epochs.
+    /// The code that a client of this version of OffsetCommit understands: before v9 there are no groups that don't exist.
     #[must_use]
     pub const fn error_code(error: &Error, version: i16) -> ErrorCode {
         match error {
             Error::GroupIdNotFound(_) if version < 9 => ErrorCode::IllegalGeneration,
-            Error::StaleMemberEpoch if version < 9 => ErrorCode::UnsupportedVersion,
             error => error.code(),
         }
     }
@@ -75,6 +77,11 @@ impl Group {
         let timer = match self.groups.get(&request.group_id) {
             Some(GroupState::Consumer(group)) => {
                 let (member, instance) = (&committer.member_id, committer.instance_id.as_ref());
+                if !request.knows_epochs && group.goes_by_epochs(member) {
+                    return Err(Error::UnsupportedVersion(
+                        "members of the consumer protocol commit by version 9 or later".to_owned(),
+                    ));
+                }
                 group.check_commit(member, instance, committer.epoch, &request.offsets)?;
                 None
             }
@@ -90,7 +97,16 @@ impl Group {
         };
         let expire = request.retention.map(|retention| ctx.now.plus(retention));
         let (results, offsets) = self.check_offsets(ctx.now, expire, &request.group_id, request.offsets);
-        let records = offsets.map(|(key, offset)| Record::Offset { key, offset: Some(offset) }).collect();
+        // What stays is written again: only the log can tell an owner that it has been replaced.
+        let records = offsets
+            .map(|(key, new)| {
+                let old = request.forward_only.then(|| self.offsets.committed.get(&key)).flatten();
+                let further = old
+                    .map(|old| &old.offset)
+                    .filter(|old| old.topic_id == new.topic_id && old.offset > new.offset);
+                Record::Offset { key, offset: Some(further.cloned().unwrap_or(new)) }
+            })
+            .collect();
         let outcome = Outcome::write(records, Reply::Partitions(results));
         Ok(match timer {
             Some(timer) => outcome.timing(timer),

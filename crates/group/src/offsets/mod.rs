@@ -5,6 +5,7 @@ pub mod delete;
 mod expire;
 pub mod fetch;
 pub mod joining;
+pub mod order;
 mod producers;
 #[cfg(test)]
 mod tests;
@@ -182,7 +183,14 @@ impl Offsets {
         };
         let void = void.into_iter().map(undecided);
         let (older, newer) = (older.into_iter().map(undecided), newer.into_iter().map(undecided));
-        void.chain(removed).chain(older).chain(committed).chain(newer).collect()
+        self.producers
+            .snapshot()
+            .chain(void)
+            .chain(removed)
+            .chain(older)
+            .chain(committed)
+            .chain(newer)
+            .collect()
     }
 
     pub(crate) fn apply(

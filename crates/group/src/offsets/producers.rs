@@ -3,7 +3,13 @@
 use imbl::OrdMap;
 use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Timestamp};
 
-use crate::offsets::transaction::Verification;
+use crate::{
+    machine::Record,
+    offsets::{
+        order::Order,
+        transaction::{Ended, Verification},
+    },
+};
 
 /// A producer as its last request or marker showed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,10 +22,22 @@ pub(super) struct Producer {
     pub(super) last_ended: Timestamp,
     /// Somebody is asking whether its transaction of that epoch is open.
     pub(super) verification: Option<(ProducerEpoch, Verification)>,
+    /// Of its commits in `epoch`.
+    pub(super) order: Order,
 }
 
-/// Producers in two ages: those not heard of while the young ones grew old are forgotten. Nothing depends on them, since a
-/// transaction must be verified before its first offsets; they refuse a fenced producer earlier.
+impl Producer {
+    /// Takes note of an epoch; its order, unless a newer one is known.
+    pub(super) fn enter(&mut self, epoch: ProducerEpoch) -> Option<&mut Order> {
+        if epoch > self.epoch {
+            (self.epoch, self.order) = (epoch, Order::default());
+        }
+        (epoch == self.epoch).then_some(&mut self.order)
+    }
+}
+
+/// Producers in two ages: those not heard of while the young ones grew old are forgotten. A fenced producer is still
+/// refused then, by verification; a commit that was held up for as long is no longer known to be late.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Producers {
     young: OrdMap<ProducerId, Producer>,
@@ -34,6 +52,20 @@ impl Producers {
         self.young.get(&id).or_else(|| self.old.get(&id))
     }
 
+    /// A marker for each that has had one, which ends nothing: whoever loads them knows that late commits may come.
+    pub(super) fn snapshot(&self) -> impl Iterator<Item = Record> {
+        let all = self.old.iter().filter(|(id, _)| !self.young.contains_key(*id)).chain(&self.young);
+        all.filter(|(_, producer)| producer.coordinator_epoch.0 >= 0).map(|(&producer_id, producer)| {
+            Record::TxnEnded(Ended {
+                producer_id,
+                producer_epoch: producer.epoch,
+                coordinator_epoch: producer.coordinator_epoch,
+                committed: false,
+                transaction_start: Timestamp::NONE,
+            })
+        })
+    }
+
     /// Changes what is known of a producer, from nothing if need be.
     pub(super) fn update(&mut self, id: ProducerId, change: impl FnOnce(&mut Producer)) {
         let mut producer = self.get(id).copied().unwrap_or(Producer {
@@ -41,6 +73,7 @@ impl Producers {
             coordinator_epoch: CoordinatorEpoch(-1),
             last_ended: Timestamp::NONE,
             verification: None,
+            order: Order::default(),
         });
         change(&mut producer);
         self.young.insert(id, producer);

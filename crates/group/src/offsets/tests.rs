@@ -349,7 +349,9 @@ fn offsets_go_with_their_topic() {
 fn a_node_that_knows_no_topics_yet_forgets_nothing() {
     let mut world = World::new(Config::default());
     world.run("topics t\n commit t-0=3");
-    for request in [Request::Metadata(ClusterImage::new()), Request::Activated(ClusterImage::new())] {
+    for request in
+        [Request::Metadata(ClusterImage::new().into()), Request::Activated(ClusterImage::new().into())]
+    {
         world.ask("", request);
         world.wait(60_000);
     }
@@ -419,4 +421,93 @@ fn a_topic_that_is_newer_than_the_image_keeps_its_offsets() {
     world.run("commit new-0=3");
     world.wait(60_000);
     expect!["fetch\n  fetch: [new-0=3]\n"].assert_eq(&world.run("fetch"));
+}
+
+#[test]
+fn late_offsets_do_not_enter_an_older_clients_next_transaction() {
+    // 1.1 is held up, and repeated through another connection. 2.3 is held up, and its transaction aborted.
+    check(
+        "
+        topics t
+        txn 7 e=0 - t-0=5 sent=2.1
+        commit-txn 7 e=0
+        txn 7 e=0 - t-0=9 sent=2.2
+        txn 7 e=0 - t-0=5 sent=1.1
+        txn 7 e=0 - t-0=5 sent=2.1
+        commit-txn 7 e=0
+        abort-txn 7 e=0
+        txn 7 e=0 - t-0=12 sent=2.3
+        txn 7 e=0 - t-1=1 sent=3.1
+        txn 7 e=0 - t-1=1 sent=3.2
+        commit-txn 7 e=0
+        fail over
+        txn 7 e=0 - t-0=5 sent=1.1
+        txn 7 e=1 - t-1=2 sent=4.1
+        commit-txn 7 e=1
+        fetch stable
+        ",
+        expect![[r#"
+            topics t
+            txn 7 e=0 - t-0=5 sent=2.1
+              txn: ok
+            commit-txn 7 e=0
+              commit-txn: ok
+            txn 7 e=0 - t-0=9 sent=2.2
+              txn: ok
+            txn 7 e=0 - t-0=5 sent=1.1
+              txn: COORDINATOR_LOAD_IN_PROGRESS
+            txn 7 e=0 - t-0=5 sent=2.1
+              txn: COORDINATOR_LOAD_IN_PROGRESS
+            commit-txn 7 e=0
+              commit-txn: ok
+            abort-txn 7 e=0
+              abort-txn: ok
+            txn 7 e=0 - t-0=12 sent=2.3
+              txn: COORDINATOR_LOAD_IN_PROGRESS
+            txn 7 e=0 - t-1=1 sent=3.1
+              txn: COORDINATOR_LOAD_IN_PROGRESS
+            txn 7 e=0 - t-1=1 sent=3.2
+              txn: ok
+            commit-txn 7 e=0
+              commit-txn: ok
+            fail over
+            txn 7 e=0 - t-0=5 sent=1.1
+              txn: COORDINATOR_LOAD_IN_PROGRESS
+            txn 7 e=1 - t-1=2 sent=4.1
+              txn: ok
+            commit-txn 7 e=1
+              commit-txn: ok
+            fetch stable
+              fetch: [t-0=9 t-1=2]
+        "#]],
+    );
+}
+
+#[test]
+fn a_commit_that_only_goes_forward_undoes_no_later_one() {
+    check(
+        "
+        topics t
+        commit t-0=9 t-1=1
+        fail over
+        commit t-0=5 t-1=2 forward
+        fetch
+        commit t-0=5
+        fetch
+        ",
+        expect![[r#"
+            topics t
+            commit t-0=9 t-1=1
+              admin: ok ok
+            fail over
+            commit t-0=5 t-1=2 forward
+              admin: ok ok
+            fetch
+              fetch: [t-0=9 t-1=2]
+            commit t-0=5
+              admin: ok
+            fetch
+              fetch: [t-0=5 t-1=2]
+        "#]],
+    );
 }

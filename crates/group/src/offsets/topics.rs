@@ -26,7 +26,7 @@ fn is_whole(image: &ClusterImage) -> bool {
 
 impl Group {
     pub(crate) fn activated(&self, _: &Ctx, image: ClusterImage) -> Outcome<Self> {
-        let mut outcome = Outcome::write(vec![Record::Image(Arc::new(image))], Reply::Done)
+        let mut outcome = Outcome::write(vec![Record::Image(Arc::new(image.clone()))], Reply::Done)
             .timing(TimerOp::Set(Timer::Expiry, self.config.offsets_retention_check_interval))
             .timing(TimerOp::Set(Timer::Topics, GRACE));
         for (group_id, group) in &self.groups {
@@ -34,9 +34,11 @@ impl Group {
                 crate::GroupState::Classic(group) => {
                     outcome.timers.extend(Self::classic_timers(group_id, group))
                 }
-                crate::GroupState::Consumer(group) => {
-                    outcome.timers.extend(group.timers(&self.config.consumer, group_id))
-                }
+                crate::GroupState::Consumer(group) => outcome.timers.extend(group.timers(
+                    &self.config.consumer,
+                    image.group_configs(group_id),
+                    group_id,
+                )),
             }
         }
         outcome

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Timestamp};
 use semel_rsm::{Ctx, Outcome};
+use semel_shard::sent::Sent;
 
 use crate::{
     config::Config,
@@ -14,6 +15,7 @@ use crate::{
     offsets::{
         CommittedOffset, Offsets, OpenTransaction, PartitionKey, Placed,
         commit::{Committer, NewOffset},
+        order::Order,
     },
 };
 
@@ -44,6 +46,8 @@ pub struct TxnOffsetCommit {
     pub producer_epoch: ProducerEpoch,
     /// From `VerifyTransaction`; `None` if it answered `None`.
     pub verification: Option<Verification>,
+    /// Where an older client's request stands in its connection ([`order`](super::order)); `None` is never late.
+    pub sent: Option<Sent>,
     /// On whose behalf (KIP-447); nobody's before v3.
     pub committer: Committer,
     /// Of topics that exist: the broker has checked.
@@ -112,10 +116,21 @@ impl Group {
             }
         }
         self.check_txn_committer(&request)?;
+        let mut records = Vec::new();
+        if let Some(sent) = request.sent {
+            let (is_taken, order) = self.offsets.order(producer_id, producer_epoch).judge(sent);
+            records.push(Record::Ordered(producer_id, producer_epoch, order));
+            if !is_taken {
+                return Ok(Outcome::write(records, Reply::Refused(Error::Unproven)));
+            }
+        }
         let (results, offsets) = self.check_offsets(ctx.now, None, &request.group_id, request.offsets);
-        let records = offsets
-            .map(|(key, offset)| Record::TxnOffset { producer_id, producer_epoch, key, offset })
-            .collect();
+        records.extend(offsets.map(|(key, offset)| Record::TxnOffset {
+            producer_id,
+            producer_epoch,
+            key,
+            offset,
+        }));
         Ok(Outcome::write(records, Reply::Partitions(results)))
     }
 
@@ -192,6 +207,19 @@ impl Offsets {
         self.producers.get(id).map_or(Timestamp::NONE, |producer| producer.last_ended)
     }
 
+    fn order(&self, id: ProducerId, epoch: ProducerEpoch) -> Order {
+        let producer = self.producers.get(id).filter(|producer| producer.epoch == epoch);
+        producer.map(|producer| producer.order).unwrap_or_default()
+    }
+
+    pub(crate) fn apply_ordered(&mut self, id: ProducerId, epoch: ProducerEpoch, order: Order) {
+        self.producers.update(id, |producer| {
+            if let Some(known) = producer.enter(epoch) {
+                *known = order;
+            }
+        });
+    }
+
     pub(crate) fn apply_verifying(
         &mut self,
         id: ProducerId,
@@ -216,9 +244,11 @@ impl Offsets {
         let open = self.open.entry(id).or_insert(new);
         open.producer_epoch = epoch;
         open.offsets.insert(key, placed);
-        if self.producers.get(id).is_none_or(|producer| producer.epoch < epoch) {
-            self.producers.update(id, |producer| producer.epoch = epoch);
-        }
+        self.producers.update(id, |producer| {
+            if let Some(order) = producer.enter(epoch) {
+                order.written();
+            }
+        });
     }
 
     pub(crate) fn apply_end(&mut self, config: &Config, end: &Ended) {
@@ -226,7 +256,9 @@ impl Offsets {
         // With an epoch for each transaction the next one is often being verified when the last one's marker comes.
         let ended = open.as_ref().map_or(end.producer_epoch, |open| open.producer_epoch);
         self.producers.update(end.producer_id, |producer| {
-            producer.epoch = producer.epoch.max(end.producer_epoch);
+            if let Some(order) = producer.enter(end.producer_epoch) {
+                order.ended(end.committed);
+            }
             producer.coordinator_epoch = producer.coordinator_epoch.max(end.coordinator_epoch);
             producer.last_ended = producer.last_ended.max(end.transaction_start);
             producer.verification = producer.verification.filter(|(epoch, _)| *epoch > ended);

@@ -8,6 +8,7 @@ use semel_model::TopicPartition;
 use semel_shard::{
     Unavailable,
     route::{Ended, Next, Owner, Route, Rules},
+    sent::Connections,
 };
 use semel_store::produced::Asked;
 use semel_txn::{Connection, Request, Sent, TransactionVersion};
@@ -36,6 +37,7 @@ pub(super) struct Carrying {
     streams: BTreeMap<NodeId, StreamId>,
     /// How many requests each client's connection has brought.
     counts: BTreeMap<StreamId, u64>,
+    connections: Connections,
 }
 
 struct Carried {
@@ -53,8 +55,11 @@ impl Running {
     pub(super) fn asked(&mut self, stream: StreamId, call: u64, mut question: Question, world: &mut World) {
         let count = self.carrying.counts.entry(stream).or_default();
         *count += 1;
-        let connection =
-            Connection { broker: self.id, broker_epoch: self.registration.epoch, number: stream.0 };
+        let connection = Connection {
+            broker: self.id,
+            broker_epoch: self.registration.epoch,
+            number: self.carrying.connections.number(stream.0),
+        };
         count_in(&mut question, Sent { connection, request: *count });
         self.carry(Asker::Client(stream, call), question, world);
     }
@@ -133,6 +138,9 @@ impl Running {
     fn ended(&mut self, call: u64, ended: Ended, world: &mut World) {
         let Some(carried) = self.carrying.calls.get_mut(&call) else { return };
         let Some((owner, asked, _)) = carried.out.take() else { return };
+        if let (Ended::Unknown, Asker::Client(stream, _)) = (ended, &carried.asker) {
+            self.carrying.connections.lost_track(stream.0);
+        }
         let since = |at: Duration| at - carried.begun;
         match carried.route.failed(&owner, since(asked), since(world.now), ended) {
             Ok(()) => self.go_on(call, world),
@@ -184,9 +192,11 @@ impl Running {
 
 /// Notes where an older client's request stands among those of its connection.
 fn count_in(question: &mut Question, sent: Sent) {
+    if let Ask::CommitInTransaction(_, false, commit) = &mut question.ask {
+        commit.sent = Some(sent);
+    }
     let Ask::Transaction(request) = &mut question.ask else { return };
     match request {
-        Request::InitProducer(request) => request.sent = Some(sent),
         Request::AddPartitions(request) if request.version == TransactionVersion::V0 => {
             request.sent = Some(sent);
         }

@@ -108,6 +108,7 @@ fn is_repeated(answer: &Answer) -> bool {
         Err(Failure::Transaction(semel_txn::Error::ConcurrentTransactions(_)) | Failure::Unavailable(_)) => {
             true
         }
+        Err(Failure::Group(error)) => error.code() == ErrorCode::CoordinatorLoadInProgress,
         _ => false,
     }
 }

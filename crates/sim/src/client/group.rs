@@ -99,7 +99,7 @@ pub(super) fn ask(group: &str, request: Request, names: &Names) -> Option<Ask> {
                 reason: None,
             }],
         }),
-        Request::Commit { member, positions } => commit(group, member, positions),
+        Request::Commit { member, positions, forward_only } => commit(group, member, positions, forward_only),
         Request::Positions(partitions) => {
             let mut topics = BTreeMap::<Arc<str>, Vec<PartitionIndex>>::new();
             partitions.into_iter().for_each(|of| topics.entry(of.topic).or_default().push(of.partition));
@@ -163,7 +163,12 @@ fn join_group(group: &str, join: Join) -> Ask {
 }
 
 /// Beside each offset stands who commits it.
-fn commit(group: &str, member: Option<Member>, positions: BTreeMap<TopicPartition, Position>) -> Ask {
+fn commit(
+    group: &str,
+    member: Option<Member>,
+    positions: BTreeMap<TopicPartition, Position>,
+    forward_only: bool,
+) -> Ask {
     let member = member.unwrap_or(Member { id: "".into(), epoch: -1, instance_id: None });
     let metadata: Arc<str> = note(&member).into();
     let committer = Committer {
@@ -179,7 +184,14 @@ fn commit(group: &str, member: Option<Member>, positions: BTreeMap<TopicPartitio
         metadata: metadata.clone(),
     });
     let offsets = offsets.collect();
-    Ask::Commit(OffsetCommit { group_id: group.into(), committer, retention: None, offsets })
+    Ask::Commit(OffsetCommit {
+        group_id: group.into(),
+        committer,
+        forward_only,
+        knows_epochs: true,
+        retention: None,
+        offsets,
+    })
 }
 
 /// A static member keeps its name through its lives.

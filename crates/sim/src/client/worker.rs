@@ -191,7 +191,6 @@ impl Worker {
             two_phase_commit: false,
             keep_prepared: false,
             new_producer_id: None,
-            sent: None,
         };
         self.ask(Request::InitProducer(request), Stage::Begin, world);
     }
@@ -319,6 +318,7 @@ impl Worker {
             producer_id: self.producer.id,
             producer_epoch: self.producer.epoch,
             verification: None,
+            sent: None,
             committer: work.committer.clone(),
             offsets: vec![offset],
         };

@@ -522,7 +522,9 @@ impl<R: Serve> Hosting<R> {
                     && worker.shard.has_room()
                     && let Some((request, front)) = worker.inbox.pop_front()
                 {
-                    worker.shard.request(at, request, front);
+                    if self.fronts.contains_key(&front) {
+                        worker.shard.request(at, request, front);
+                    }
                     continue;
                 }
                 if !self.tend_log(number, checkpoints, world) {

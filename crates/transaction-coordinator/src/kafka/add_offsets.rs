@@ -9,7 +9,7 @@ use semel_metadata::CoordinatorKind;
 use semel_model::{ProducerEpoch, ProducerId};
 use semel_txn::{AddOffsets, Producer, Reply, Request, TransactionVersion};
 
-use super::{Asked, refusal, sent, unexpected};
+use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards, partitions_of};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -29,7 +29,7 @@ pub(super) async fn answer<S: Shards>(
         group_id: request.group_id.to_string(),
         offsets_partitions: partitions_of(&front.shards().image(), CoordinatorKind::Group)?,
         version: TransactionVersion::V0,
-        sent: sent(&asked),
+        sent: asked.sent,
     };
     let error_code = match front.ask(asked.shard, Request::AddOffsets(add)).await {
         Ok(Reply::Done) => ErrorCode::None,

@@ -15,7 +15,7 @@ use semel_kafka_wire::{
 use semel_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use semel_txn::{AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, VerifyPartitions};
 
-use super::{Asked, refusal, sent, unexpected};
+use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -92,7 +92,7 @@ async fn outcome_of<S: Shards>(
         Request::VerifyPartitions(VerifyPartitions { id, producer, partitions })
     } else {
         let version = if from_client { TransactionVersion::V0 } else { TransactionVersion::V2 };
-        let sent = sent(asked).filter(|_| from_client);
+        let sent = asked.sent.filter(|_| from_client);
         Request::AddPartitions(AddPartitions { id, producer, partitions, version, sent })
     };
     Ok(match front.ask(asked.shard, request).await {

@@ -8,7 +8,7 @@ use semel_kafka_wire::{
 use semel_model::{ProducerEpoch, ProducerId};
 use semel_txn::{EndTransaction, Producer, Reply, Request, TransactionVersion};
 
-use super::{Asked, refusal, sent, unexpected};
+use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -32,7 +32,7 @@ pub(super) async fn answer<S: Shards>(
         commit: request.committed,
         version: if newer { TransactionVersion::V2 } else { TransactionVersion::V0 },
         new_producer_id: None,
-        sent: sent(&asked).filter(|_| !newer),
+        sent: asked.sent.filter(|_| !newer),
     };
     Ok(match front.ask(asked.shard, Request::End(end)).await {
         Ok(Reply::Producer(producer)) => EndTxnResponse {

@@ -8,7 +8,7 @@ use semel_kafka_wire::{
 use semel_model::{Millis, ProducerEpoch, ProducerId};
 use semel_txn::{InitProducer, Producer, Reply, Request};
 
-use super::{Asked, refusal, sent, unexpected};
+use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
 
 /// The first version whose clients know PRODUCER_FENCED.
@@ -38,7 +38,6 @@ pub(super) async fn answer<S: Shards>(
         two_phase_commit: request.enable_2pc,
         keep_prepared: request.keep_prepared_txn,
         new_producer_id: None,
-        sent: sent(&asked),
     };
     Ok(match front.ask(asked.shard, Request::InitProducer(init)).await {
         Ok(Reply::Producer(producer)) => InitProducerIdResponse {

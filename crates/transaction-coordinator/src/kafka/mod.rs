@@ -20,13 +20,12 @@ use semel_coordinator_runtime::{
     carried::{Asked, answer, api_of, not_served},
 };
 use semel_kafka_wire::{ApiKey, ErrorCode};
-use semel_model::{BrokerEpoch, BrokerId};
 use semel_proto::internal::v1::{
-    CallsRequest, CallsResponse, ClientConnection, CoordinatorCallRequest, CoordinatorCallResponse,
+    CallsRequest, CallsResponse, CoordinatorCallRequest, CoordinatorCallResponse,
     transaction_coordinator_service_server::TransactionCoordinatorService,
 };
 use semel_service::grpc::answer_calls;
-use semel_txn::{Connection, Error, Sent};
+use semel_txn::Error;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -81,19 +80,6 @@ async fn serve<S: Shards>(
         Some(ApiKey::DescribeTransactions) => answer(front, call, describe::answer).await,
         _ => Err(not_served(&call)),
     }
-}
-
-/// Where the request stands among those of its client.
-fn sent(asked: &Asked) -> Option<Sent> {
-    asked.connection.and_then(sent_of)
-}
-
-fn sent_of(connection: ClientConnection) -> Option<Sent> {
-    let ClientConnection { broker_id, broker_epoch, number, request } = connection;
-    let connection =
-        Connection { broker: BrokerId(broker_id), broker_epoch: BrokerEpoch(broker_epoch), number };
-    // 0: the broker did not count.
-    (request > 0).then_some(Sent { connection, request })
 }
 
 /// The code of a refusal, or that there is no answer here.

@@ -70,7 +70,8 @@ impl Transactions {
         transaction.state = State::Ongoing;
         transaction.last_update = ctx.now;
         transaction.version = request.version;
-        transaction.last_request = request.sent;
+        // Nothing can be late before a transaction of this epoch has ended.
+        transaction.last_request = known.last_request.and(request.sent);
         if begins {
             transaction.start = known.next_start(ctx.now);
         }

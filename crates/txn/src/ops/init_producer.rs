@@ -7,7 +7,6 @@ use semel_rsm::{Ctx, Outcome};
 
 use crate::{
     error::Error,
-    guard::Sent,
     machine::{Reply, Transactions},
     record::Record,
     transaction::{NO_TIMEOUT, Producer, State, Transaction, TransactionalId},
@@ -28,8 +27,6 @@ pub struct InitProducer {
     pub keep_prepared: bool,
     /// A producer id that nobody has had, for [`Error::ProducerIdNeeded`]. Spent with the request, used or not.
     pub new_producer_id: Option<ProducerId>,
-    /// Where the request stands in its connection, if known.
-    pub sent: Option<Sent>,
 }
 
 impl Transactions {
@@ -49,7 +46,6 @@ impl Transactions {
                 transaction.previous_producer_id = earlier.id;
                 transaction.last_epoch = earlier.epoch;
             }
-            transaction.last_request = request.sent;
             return Ok(began(id, transaction));
         };
         let repeated = request.current.is_some_and(|producer| known.was_last(producer));
@@ -84,7 +80,7 @@ impl Transactions {
                 transaction.timeout = timeout;
                 transaction.state = State::Empty;
                 transaction.last_update = ctx.now;
-                transaction.last_request = request.sent;
+                transaction.last_request = None;
                 Ok(began(id, transaction))
             }
         }

@@ -97,7 +97,7 @@ impl Coordinator {
             coordinator.grow(topic, *count);
         }
         let image = coordinator.image.clone();
-        coordinator.own(Timestamp(0), Ask::Activated(image));
+        coordinator.own(Timestamp(0), Ask::Activated(image.into()));
         coordinator
     }
 
@@ -142,7 +142,7 @@ impl Coordinator {
         let count = self.topics()[topic];
         self.grow(topic, count + 1);
         let image = self.image.clone();
-        self.own(now, Ask::Metadata(image));
+        self.own(now, Ask::Metadata(image.into()));
     }
 
     fn ask(&mut self, now: Timestamp, ask: Ask, caller: Option<Caller>) -> Option<Result<Reply, Error>> {
@@ -205,7 +205,7 @@ impl Coordinator {
             self.answers.push((caller, Err(unavailable())));
         }
         let image = self.image.clone();
-        self.own(now, Ask::Activated(image));
+        self.own(now, Ask::Activated(image.into()));
     }
 
     pub(super) fn next_timer(&self) -> Option<Timestamp> {
@@ -277,7 +277,7 @@ impl Coordinator {
                     reason: None,
                 }],
             }),
-            Request::Commit { member, positions } => commit(member, &positions),
+            Request::Commit { member, positions, forward_only } => commit(member, &positions, forward_only),
             Request::Positions(partitions) => {
                 let mut topics = BTreeMap::<Arc<str>, Vec<PartitionIndex>>::new();
                 for of in partitions {
@@ -381,7 +381,7 @@ fn part_of(part: &Partitions) -> Bytes {
     ConsumerProtocolAssignment { assigned_partitions: wire(part), user_data: None }.to_bytes(3).unwrap()
 }
 
-fn commit(member: Option<Member>, positions: &BTreeMap<TopicPartition, Position>) -> Ask {
+fn commit(member: Option<Member>, positions: &BTreeMap<TopicPartition, Position>, forward_only: bool) -> Ask {
     let member = member.unwrap_or(Member { id: "".into(), epoch: -1, instance_id: None });
     let committer = Committer {
         member_id: MemberId(member.id),
@@ -396,7 +396,14 @@ fn commit(member: Option<Member>, positions: &BTreeMap<TopicPartition, Position>
         metadata: position.metadata.clone(),
     });
     let offsets = offsets.collect();
-    Ask::Commit(OffsetCommit { group_id: GroupId::from(GROUP), committer, retention: None, offsets })
+    Ask::Commit(OffsetCommit {
+        group_id: GroupId::from(GROUP),
+        committer,
+        forward_only,
+        knows_epochs: true,
+        retention: None,
+        offsets,
+    })
 }
 
 fn join_group(join: Join) -> Ask {

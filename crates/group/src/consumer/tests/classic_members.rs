@@ -313,37 +313,37 @@ fn classic_members_join_a_group_of_the_new_protocol() {
          eager beat",
         &expect![[r#"
             N
-              Ok(1) [t-0 t-1 t-2 t-3]
+              Ok(2) [t-0 t-1 t-2 t-3]
             N
-              Ok(1) [t-0 t-1 t-2 t-3]
+              Ok(2) [t-0 t-1 t-2 t-3]
             eager join
-              generation 2
+              generation 3
             eager sync
               works on []
             N
-              Ok(1) [t-1 t-3]
-            N
               Ok(2) [t-1 t-3]
+            N
+              Ok(3) [t-1 t-3]
             eager beat
               REBALANCE_IN_PROGRESS
             eager join
-              generation 2
+              generation 3
             eager sync
               works on [0, 2]
             eager beat
               ok
             M
-              Ok(3) []
+              Ok(4) []
             wait 7999
-            N
-              Ok(3) [t-1 t-3]
-            M
-              Ok(3) []
-            wait 1
             N
               Ok(4) [t-1 t-3]
             M
-              Ok(4) [t-0 t-2]
+              Ok(4) []
+            wait 1
+            N
+              Ok(5) [t-1 t-3]
+            M
+              Ok(5) [t-0 t-2]
             eager beat
               UNKNOWN_MEMBER_ID
         "#]],

@@ -58,7 +58,7 @@ impl Shard {
 
     fn activate(&mut self) {
         self.driver.activate().unwrap();
-        self.ask(Request::Activated(self.image.clone())).unwrap();
+        self.ask(Request::Activated(self.image.clone().into())).unwrap();
     }
 
     /// `Err(None)`: parked.
@@ -170,7 +170,7 @@ impl Shard {
             }
         }
         self.image = image.clone();
-        self.ask(Request::Metadata(image)).unwrap();
+        self.ask(Request::Metadata(image.into())).unwrap();
     }
 
     fn group(&self) -> Option<&ConsumerGroup> {

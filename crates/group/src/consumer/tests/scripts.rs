@@ -152,42 +152,42 @@ fn a_newcomer_gets_its_part_when_it_is_free() {
         &expect![[r#"
             topics t=4
             a join t
-              epoch 1 [t-0 t-1 t-2 t-3], again in 500
+              epoch 2 [t-0 t-1 t-2 t-3], again in 500
             a does
               [t-0 t-1 t-2 t-3]
             a beat
-              epoch 1, again in 500
+              epoch 2, again in 500
             b join t
-              epoch 2 [], again in 100
+              epoch 3 [], again in 100
             a beat
-              epoch 1 [t-1 t-3], again in 500
+              epoch 2 [t-1 t-3], again in 500
             b beat
-              epoch 2, again in 100
+              epoch 3, again in 100
             a does
               [t-1 t-3]
             a beat
-              epoch 2, again in 500
+              epoch 3, again in 500
             b beat
-              epoch 2 [t-0 t-2], again in 500
+              epoch 3 [t-0 t-2], again in 500
             b does
               [t-0 t-2]
             b beat
-              epoch 2, again in 500
+              epoch 3, again in 500
             describe
-              Stable 2 by uniform because b joined
-              a at 2: t[1, 3]; to have t[1, 3]
-              b at 2: t[0, 2]; to have t[0, 2]
+              Stable 3 by uniform because b joined
+              a at 3: t[1, 3]; to have t[1, 3]
+              b at 3: t[0, 2]; to have t[0, 2]
             b leave
               epoch -1, again in 0
             a beat
-              epoch 3 [t-0 t-1 t-2 t-3], again in 500
+              epoch 4 [t-0 t-1 t-2 t-3], again in 500
             a does
               [t-0 t-1 t-2 t-3]
             a beat
-              epoch 3, again in 500
+              epoch 4, again in 500
             describe
-              Stable 3 by uniform because b left
-              a at 3: t[0, 1, 2, 3]; to have t[0, 1, 2, 3]
+              Stable 4 by uniform because b left
+              a at 4: t[0, 1, 2, 3]; to have t[0, 1, 2, 3]
         "#]],
     );
 }
@@ -210,43 +210,43 @@ fn answers_are_lost_and_members_fall_silent() {
          wait 1000
          b beat
          a beat
-         a beat at=1
-         c beat at=1
+         a beat at=2
+         c beat at=2
          fail over
          b beat",
         &expect![[r#"
             topics t=2
             a join t
-              epoch 1 [t-0 t-1], again in 500
+              epoch 2 [t-0 t-1], again in 500
             a does
               [t-0 t-1]
             b join t
-              epoch 2 [], again in 100
+              epoch 3 [], again in 100
             a unheard
             a beat
-              epoch 1 [t-1], again in 500
+              epoch 2 [t-1], again in 500
             a does
               [t-1]
             a unheard
             a beat
-              epoch 2 [t-1], again in 500
+              epoch 3 [t-1], again in 500
             b beat
-              epoch 2 [t-0], again in 500
+              epoch 3 [t-0], again in 500
             wait 44000
             b beat
-              epoch 2, again in 500
+              epoch 3, again in 500
             wait 1000
             b beat
-              epoch 3 [t-0 t-1], again in 500
+              epoch 4 [t-0 t-1], again in 500
             a beat
               UNKNOWN_MEMBER_ID
-            a beat at=1
+            a beat at=2
               UNKNOWN_MEMBER_ID
-            c beat at=1
+            c beat at=2
               UNKNOWN_MEMBER_ID
             fail over
             b beat
-              epoch 3, again in 500
+              epoch 4, again in 500
         "#]],
     );
 }
@@ -270,27 +270,27 @@ fn one_that_does_not_give_up_its_partitions_is_put_out() {
         &expect![[r#"
             topics t=2
             a join t
-              epoch 1 [t-0 t-1], again in 500
+              epoch 2 [t-0 t-1], again in 500
             a does
               [t-0 t-1]
             a beat
-              epoch 1, again in 500
+              epoch 2, again in 500
             b join t
-              epoch 2 [], again in 100
+              epoch 3 [], again in 100
             a beat
-              epoch 1 [t-1], again in 500
+              epoch 2 [t-1], again in 500
             wait 9999
             a beat
-              epoch 1, again in 500
+              epoch 2, again in 500
             b beat
-              epoch 2, again in 100
+              epoch 3, again in 100
             wait 1
             b beat
-              epoch 3 [t-0 t-1], again in 500
+              epoch 4 [t-0 t-1], again in 500
             a beat
               UNKNOWN_MEMBER_ID
             a beat
-              epoch 4 [], again in 100
+              epoch 5 [], again in 100
         "#]],
     );
 }
@@ -320,42 +320,42 @@ fn static_members_come_back_to_what_they_had() {
         &expect![[r#"
             topics t=4
             a join t i=x
-              epoch 1 [t-0 t-1 t-2 t-3], again in 500
+              epoch 2 [t-0 t-1 t-2 t-3], again in 500
             a does
               [t-0 t-1 t-2 t-3]
             a beat
-              epoch 1, again in 500
+              epoch 2, again in 500
             b join t i=y
-              epoch 2 [], again in 100
+              epoch 3 [], again in 100
             a beat
-              epoch 1 [t-1 t-3], again in 500
+              epoch 2 [t-1 t-3], again in 500
             a does
               [t-1 t-3]
             a beat
-              epoch 2, again in 500
+              epoch 3, again in 500
             b beat
-              epoch 2 [t-0 t-2], again in 500
+              epoch 3 [t-0 t-2], again in 500
             c join t i=x
               UNRELEASED_INSTANCE_ID
             a away
               epoch -2, again in 0
             describe
-              Reconciling 2 by uniform because b joined
+              Reconciling 3 by uniform because b joined
               a at -2: t[1, 3]; to have t[1, 3]
-              b at 2: t[0, 2]; to have t[0, 2]
+              b at 3: t[0, 2]; to have t[0, 2]
             c join t i=x
-              epoch 2 [t-1 t-3], again in 500
+              epoch 3 [t-1 t-3], again in 500
             a beat
               UNRELEASED_INSTANCE_ID
             c leave
               epoch -1, again in 0
             b beat
-              epoch 3 [t-0 t-1 t-2 t-3], again in 500
+              epoch 4 [t-0 t-1 t-2 t-3], again in 500
             b away
               epoch -2, again in 0
             wait 45000
             describe
-              Empty 4 by uniform because b was not heard of for its session timeout
+              Empty 5 by uniform because b was not heard of for its session timeout
         "#]],
     );
 }
@@ -384,29 +384,29 @@ fn topics_come_and_go() {
         &expect![[r#"
             topics t=1
             a join re=t.*
-              epoch 1 [t-0], again in 500
+              epoch 2 [t-0], again in 500
             b join u
-              epoch 2 [], again in 500
+              epoch 3 [], again in 500
             topics t=2 tt=1 u=1 v=1
             a beat
-              epoch 2, again in 500
+              epoch 3, again in 500
             wait 1000
             a beat
-              epoch 3 [t-0 t-1 tt-0], again in 500
+              epoch 4 [t-0 t-1 tt-0], again in 500
             b beat
-              epoch 3 [u-0], again in 500
+              epoch 4 [u-0], again in 500
             topics u=2
             wait 1000
             b beat
-              epoch 4 [u-0 u-1], again in 500
+              epoch 5 [u-0 u-1], again in 500
             a beat
-              epoch 3 [], again in 500
+              epoch 4 [], again in 500
             a does
               []
             a beat
-              epoch 4, again in 500
+              epoch 5, again in 500
             b beat
-              epoch 4, again in 500
+              epoch 5, again in 500
             c join re=(
               INVALID_REGULAR_EXPRESSION
             c join re=t)|(u
@@ -429,9 +429,9 @@ fn bad_requests_are_refused_by_name() {
          b join t
          b away
          a commit t-0
-         a commit t-0 at=0
-         a commit t-0 at=2
-         b commit t-0 at=1
+         a commit t-0 at=1
+         a commit t-0 at=3
+         b commit t-0 at=2
          describe",
         &expect![[r#"
             topics t=2
@@ -440,22 +440,22 @@ fn bad_requests_are_refused_by_name() {
             a join t by=best
               UNSUPPORTED_ASSIGNOR
             a join t by=range
-              epoch 1 [t-0 t-1], again in 500
+              epoch 2 [t-0 t-1], again in 500
             b join t
               GROUP_MAX_SIZE_REACHED
             b away
               INVALID_REQUEST
             a commit t-0
               ok
-            a commit t-0 at=0
+            a commit t-0 at=1
               STALE_MEMBER_EPOCH
-            a commit t-0 at=2
+            a commit t-0 at=3
               STALE_MEMBER_EPOCH
-            b commit t-0 at=1
+            b commit t-0 at=2
               UNKNOWN_MEMBER_ID
             describe
-              Stable 1 by range because a joined
-              a at 1: t[0, 1]; to have t[0, 1]
+              Stable 2 by range because a joined
+              a at 2: t[0, 1]; to have t[0, 1]
         "#]],
     );
 }
@@ -472,30 +472,30 @@ fn commits_of_an_earlier_epoch_count_for_what_the_member_kept() {
          a beat
          a does
          a beat
-         a commit t-0 at=1
-         a commit t-1 at=1
-         a commit t-0 at=2",
+         a commit t-0 at=2
+         a commit t-1 at=2
+         a commit t-0 at=3",
         &expect![[r#"
             topics t=2
             a join t
-              epoch 1 [t-0 t-1], again in 500
+              epoch 2 [t-0 t-1], again in 500
             a does
               [t-0 t-1]
             a beat
-              epoch 1, again in 500
+              epoch 2, again in 500
             b join t
-              epoch 2 [], again in 100
+              epoch 3 [], again in 100
             a beat
-              epoch 1 [t-1], again in 500
+              epoch 2 [t-1], again in 500
             a does
               [t-1]
             a beat
-              epoch 2, again in 500
-            a commit t-0 at=1
-              STALE_MEMBER_EPOCH
-            a commit t-1 at=1
-              ok
+              epoch 3, again in 500
             a commit t-0 at=2
+              STALE_MEMBER_EPOCH
+            a commit t-1 at=2
+              ok
+            a commit t-0 at=3
               ok
         "#]],
     );

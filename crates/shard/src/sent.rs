@@ -1,0 +1,81 @@
+//! Where a request stands in its connection. In the older protocol of transactions nothing else tells a late request from one
+//! of the next transaction; both coordinators go by it.
+
+use semel_model::{BrokerEpoch, BrokerId};
+
+/// A client's connection to a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Connection {
+    /// Which broker.
+    pub broker: BrokerId,
+    /// In which of its lives.
+    pub broker_epoch: BrokerEpoch,
+    /// Tells the connections of that life apart: see [`Connections`].
+    pub number: u64,
+}
+
+/// Where an older client's request stands among all of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Sent {
+    /// Through which connection.
+    pub connection: Connection,
+    /// Counts the requests of that connection, in the order in which they were sent.
+    pub request: u64,
+}
+
+impl Sent {
+    /// Whether it was sent behind `earlier`, through the same connection.
+    #[must_use]
+    pub fn follows(self, earlier: Self) -> bool {
+        self.connection == earlier.connection && self.request > earlier.request
+    }
+}
+
+/// The numbers under which coordinators know a broker's connections.
+///
+/// A request that comes twice through one connection proves that its client has heard the first one refused. That holds only if
+/// the first was answered: two that were held up together look the same. So once the fate of a request is unknown, its
+/// connection counts as another.
+#[derive(Clone, Debug)]
+pub struct Connections {
+    /// Connections share counters, so nothing is to be forgotten when one closes. Sharing costs a client one repetition.
+    losses: Box<[u16; COUNTERS]>,
+}
+
+const COUNTERS: usize = 4096;
+
+impl Default for Connections {
+    fn default() -> Self {
+        Self { losses: Box::new([0; COUNTERS]) }
+    }
+}
+
+impl Connections {
+    /// What to call the connection with this id (below 2^48) in its next request.
+    #[must_use]
+    pub fn number(&self, id: u64) -> u64 {
+        id | u64::from(self.losses[id as usize % COUNTERS]) << 48
+    }
+
+    /// Nobody knows what becomes of a request of that connection, named by its id or by one of its numbers.
+    pub fn lost_track(&mut self, id: u64) {
+        let losses = &mut self.losses[id as usize % COUNTERS];
+        *losses = losses.wrapping_add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_is_another_behind_a_request_of_unknown_fate() {
+        let mut connections = Connections::default();
+        let mut numbers = std::collections::BTreeSet::from([connections.number(8)]);
+        for _ in 0..3 {
+            assert!(numbers.insert(connections.number(7)));
+            connections.lost_track(connections.number(7));
+        }
+        assert_eq!(connections.number(8), 8);
+    }
+}
