@@ -93,7 +93,10 @@ transactionCoordinator:
     maxReplicas: 10
     # Percent of the CPU request.
     targetCPU: 70
-    # Scales by requests too, where KEDA is installed.
+    # Requests a second to the shards of one pod. Needs an adapter of custom metrics that gives the rate of
+    # semel_coordinator_requests_total as semel_coordinator_requests, as prometheus-adapter's default rules do.
+    targetRequests: null
+    # The same without such an adapter, where KEDA is installed.
     keda:
       enabled: false
       # Such as http://prometheus-operated.monitoring:9090.
@@ -132,6 +135,22 @@ topics: []
 #   partitions: 6
 #   replicationFactor: 3
 #   config: {retention.ms: "604800000"}
+
+# With a Secret or an issuer, Kafka clients speak TLS and all gRPC is mutual TLS. Chosen at the installation; README.md says more.
+tls:
+  # Of a Secret with tls.crt, tls.key and ca.crt. With an issuer: where that puts them, default RELEASE-tls.
+  secretName: ""
+  # Of cert-manager, and for Semel alone: whoever gets a certificate from it may administer the cluster.
+  issuer: {name: "", kind: Issuer, group: cert-manager.io}
+  # Further names that the issuer is asked for: those of broker.external.
+  dnsNames: []
+
+users:
+  # Of a Secret whose keys are users and whose values their passwords. Kafka clients must then log in (SCRAM). Set after the
+  # installation and each upgrade; who isn't listed is left alone.
+  secretName: ""
+  # false: they are made, but nobody is asked. Where a cluster serves already, upgrade with that first.
+  required: true
 
 # A pod for `kubectl exec deploy/semel-toolbox -- semel …`; its log is what happens in the cluster.
 toolbox:

@@ -2,6 +2,7 @@
 import json
 import subprocess
 
+from . import secrets
 from .tools import fail
 
 # A bank whose money is right, and whose services never saw an error that they could not go on from.
@@ -16,13 +17,14 @@ class Load:
         restricted = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
         container = {
             "name": "bank", "image": cluster.image("semel"), "securityContext": restricted,
-            "args": ["demo", "bank", "--cluster=semel:9190", "--seconds=86400", "--no-kills"],
-            "volumeMounts": [{"name": "books", "mountPath": "/tmp"}],
+            "args": ["demo", "bank", "--cluster=semel:9190", "--seconds=86400", "--no-kills",
+                     "--tls-dir=/tls", f"--tls-server-name={secrets.server_name(cluster)}"],
+            "volumeMounts": [{"name": "books", "mountPath": "/tmp"}, {"name": "tls", "mountPath": "/tls"}],
         }
         spec = {
             "restartPolicy": "Never", "automountServiceAccountToken": False, "containers": [container],
             "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "fsGroup": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
-            "volumes": [{"name": "books", "emptyDir": {}}],
+            "volumes": [{"name": "books", "emptyDir": {}}, {"name": "tls", "secret": {"secretName": "certificate"}}],
         }
         # gRPC is for the release's own pods.
         labels = {"app.kubernetes.io/name": "semel", "app.kubernetes.io/instance": "semel"}

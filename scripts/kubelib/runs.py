@@ -5,12 +5,12 @@ import random
 import re
 import time
 
-from . import chart
+from . import chart, secrets
 from .load import Load
 from .tools import fail
 
 # Not in every cluster: their objects can't be checked there.
-EXTENSIONS = ("monitoring.coreos.com/", "keda.sh/")
+EXTENSIONS = ("monitoring.coreos.com/", "keda.sh/", "cert-manager.io/")
 KINDS = ("controller", "broker", "transaction-coordinator", "group-coordinator")
 HTTP = {"transaction-coordinator": 9292, "group-coordinator": 9293}
 
@@ -46,16 +46,45 @@ def install(found, *settings):
     return time.monotonic() - begin
 
 
+def uninstall(found):
+    found.helm("uninstall", "semel", "--wait")
+    found.wait("the pods to end", lambda: not found.get("pods", "--field-selector=status.phase=Running")["items"], 240)
+
+
+def semel(found, *words):
+    return found.kubectl("exec", "deploy/semel-toolbox", "--", "semel", *words)
+
+
+def refused(found, why, *settings):
+    done = found.helm("upgrade", "semel", chart.CHART, "--reuse-values", *settings, check=False)
+    if why not in done.stderr:
+        fail(f"an upgrade with {settings} must be refused with {why!r}:\n{done.stderr}")
+
+
+def secured(found):
+    """Again on the volumes that were left, with TLS and a user."""
+    secrets.make(found)
+    install(found, *secrets.SETTINGS)
+    found.helm("test", "semel", "--logs", "--timeout=5m")
+    for what, name in ("user", secrets.USER), ("topic", "kept"):
+        if name not in semel(found, what, "list"):
+            fail(f"there is no {what} {name}")
+    refused(found, "let everybody in", "--set=users.secretName=")
+
+
 def short(found):
     try:
         with namespace(found):
             dry_run(found)
             seconds = install(found)
             said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
-            found.helm("uninstall", "semel", "--wait")
+            semel(found, "topic", "create", "kept")
+            refused(found, "pod by pod", *secrets.SETTINGS)
+            uninstall(found)
             claims = found.get("pvc")["items"]
             if len(claims) != 6:
                 fail(f"the data of 3 brokers and 3 controllers must stay when the release goes, not {len(claims)} volumes")
+            secured(found)
         print(f"kube: ready {seconds:.0f} s after `helm install`; {said}")
     finally:
         found.release()
@@ -150,8 +179,9 @@ def delete_at_random(found, minutes):
 def long(found, minutes):
     try:
         with namespace(found):
+            secrets.make(found)
             # Four brokers and five controllers fit no three nodes one by one.
-            seconds = install(found, "--set=spread.nodes=preferred")
+            seconds = install(found, "--set=spread.nodes=preferred", *secrets.SETTINGS)
             print(f"ready {seconds:.0f} s after `helm install`", flush=True)
             print("| under load | took | transfers | aborted and done again | longest pause, ms |\n| --- | --- | --- | --- | --- |")
             report = Report(found)
@@ -166,7 +196,6 @@ def long(found, minutes):
             notes = [f"--set-string={kind}.podAnnotations.upgrade=1" for kind in ("controller", "broker", "transactionCoordinator", "groupCoordinator")]
             report.under_load("every pod replaced by an upgrade", lambda: upgrade(found, *notes))
             report.under_load(f"pods deleted at random for {minutes:g} min", lambda: delete_at_random(found, minutes))
-            found.helm("uninstall", "semel", "--wait")
-            found.wait("the pods to end", lambda: not found.get("pods")["items"], 240)
+            uninstall(found)
     finally:
         found.release()

@@ -24,8 +24,9 @@ advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel
 [grpc]
 listen = "0.0.0.0:9190"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9190"
+{{- $sasl := and .root.Values.users.secretName .root.Values.users.required | empty | ternary dict (dict "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256") }}
 
-{{ include "semel.settings" (merge dict .root.Values.broker.settings (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
+{{ include "semel.settings" (merge dict .root.Values.broker.settings $sasl (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}
@@ -53,7 +54,7 @@ spec:
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
-    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
     - {name: http, port: 9290, targetPort: http}
 ---
 # Any broker, for clients that begin.
@@ -66,7 +67,7 @@ spec:
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
-    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
 ---
 {{ include "semel.disruption" $this }}
 ---
@@ -103,6 +104,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [--config, /etc/semel/broker.toml]
           env:
+            {{- include "semel.tlsEnv" (list $ 12) }}
             - name: SEMEL_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             # Empty is no rack.
@@ -125,9 +127,11 @@ spec:
           resources: {{- toYaml .Values.broker.resources | nindent 12 }}
           {{- include "semel.containerSecurity" . | nindent 10 }}
           volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
         - name: config
           configMap: {name: {{ $name }}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}

@@ -41,7 +41,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
-    - {name: grpc, port: 9191, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9191, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
     - {name: http, port: 9291, targetPort: http}
 ---
 {{ include "semel.disruption" $this }}
@@ -80,6 +80,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [--config, /etc/semel/controller.toml]
           env:
+            {{- include "semel.tlsEnv" (list $ 12) }}
             - name: SEMEL_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: POD_NAME
@@ -93,9 +94,11 @@ spec:
           resources: {{- toYaml .Values.controller.resources | nindent 12 }}
           {{- include "semel.containerSecurity" . | nindent 10 }}
           volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
         - name: config
           configMap: {name: {{ $name }}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}

@@ -29,7 +29,7 @@ spec:
   clusterIP: None
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
-    - {name: grpc, port: {{ .grpc }}, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: {{ .grpc }}, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
     - {name: http, port: {{ .http }}, targetPort: http}
 ---
 {{ include "semel.disruption" $this }}
@@ -67,6 +67,7 @@ spec:
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           args: [--config, /etc/semel/coordinator.toml]
           env:
+            {{- include "semel.tlsEnv" (list $ 12) }}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
@@ -78,9 +79,11 @@ spec:
           resources: {{- toYaml .values.resources | nindent 12 }}
           {{- include "semel.containerSecurity" $ | nindent 10 }}
           volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
         - name: config
           configMap: {name: {{ $name }}}
         # Spares reading whole logs when a container, not the pod, starts again.
@@ -122,6 +125,12 @@ spec:
   metrics:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: {{ .targetCPU }}}}
+    {{- with .targetRequests }}
+    - type: Pods
+      pods:
+        metric: {name: semel_coordinator_requests}
+        target: {type: AverageValue, averageValue: {{ int64 . | quote }}}
+    {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

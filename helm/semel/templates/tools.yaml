@@ -14,6 +14,7 @@ terminationGracePeriodSeconds: 2
 image: {{ include "semel.image" (dict "root" . "program" "semel") }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 env:
+  {{- include "semel.tlsEnv" (list $ 2) }}
   - name: SEMEL_SERVER
     value: {{ include "semel.fullname" . }}:9190
 resources:
@@ -49,8 +50,10 @@ spec:
           args: [cluster, watch, --wait]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
             - {name: scratch, mountPath: /tmp}
       volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
         - name: scratch
           emptyDir: {}
 ---
@@ -93,6 +96,13 @@ spec:
             - --throttle={{ int64 . }}
             {{- end }}
           {{- include "semel.tool" $ | nindent 10 }}
+          volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
+            - {name: scratch, mountPath: /tmp}
+      volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
+        - name: scratch
+          emptyDir: {}
 ---
 {{- end }}
 {{- if .Values.topics }}
@@ -126,7 +136,7 @@ spec:
       labels: {{- include "semel.labels" $tool | nindent 8 }}
     spec:
       {{- include "semel.toolPod" $tool | nindent 6 }}
-      {{- if .Values.topics }}
+      {{- if or .Values.topics .Values.users.secretName }}
       initContainers:
       {{- else }}
       containers:
@@ -145,17 +155,40 @@ spec:
             - --throttle={{ int64 . }}
             {{- end }}
           {{- include "semel.tool" . | nindent 10 }}
-      {{- if .Values.topics }}
+          volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
+            - {name: scratch, mountPath: /tmp}
+      {{- if or .Values.topics .Values.users.secretName }}
       containers:
+      {{- end }}
+        {{- if .Values.topics }}
         - name: topics
           args: [topic, apply, /etc/semel/topics.json]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
             - {name: topics, mountPath: /etc/semel, readOnly: true}
+        {{- end }}
+        {{- if .Values.users.secretName }}
+        - name: users
+          args: [user, apply, /etc/semel]
+          {{- include "semel.tool" . | nindent 10 }}
+          volumeMounts:
+            {{- include "semel.tlsMount" (list $ 12) }}
+            - {name: users, mountPath: /etc/semel, readOnly: true}
+        {{- end }}
       volumes:
+        {{- include "semel.tlsVolume" (list $ 8) }}
+        - name: scratch
+          emptyDir: {}
+        {{- if .Values.topics }}
         - name: topics
           configMap: {name: {{ $full }}-topics}
-      {{- end }}
+        {{- end }}
+        {{- with .Values.users.secretName }}
+        - name: users
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
 ---
 # `helm test`: a small bank moves money in transactions while its own services are killed, then every transfer is counted.
 apiVersion: v1
@@ -173,7 +206,9 @@ spec:
       args: [demo, bank, --cluster, "{{ $full }}:9190", --seconds, "10"]
       {{- include "semel.tool" . | nindent 6 }}
       volumeMounts:
+        {{- include "semel.tlsMount" (list $ 8) }}
         - {name: books, mountPath: /tmp}
   volumes:
+    {{- include "semel.tlsVolume" (list $ 4) }}
     - name: books
       emptyDir: {}

@@ -116,6 +116,7 @@ data:
     [settings]
     "log.retention.hours" = "72"
     "min.insync.replicas" = "2"
+    "sasl.enabled.mechanisms" = "SCRAM-SHA-512,SCRAM-SHA-256"
     
     [telemetry]
     log-filter = "info,semel_partition=debug"
@@ -393,7 +394,7 @@ spec:
     app.kubernetes.io/component: broker
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
-    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: tls}
     - {name: http, port: 9290, targetPort: http}
 ---
 # Source: semel/templates/broker.yaml
@@ -416,7 +417,7 @@ spec:
     app.kubernetes.io/component: broker
   ports:
     - {name: kafka, port: 9092, targetPort: kafka}
-    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9190, targetPort: grpc, appProtocol: tls}
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
@@ -630,7 +631,7 @@ spec:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
   ports:
-    - {name: grpc, port: 9191, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9191, targetPort: grpc, appProtocol: tls}
     - {name: http, port: 9291, targetPort: http}
 ---
 # Source: semel/templates/coordinators.yaml
@@ -652,7 +653,7 @@ spec:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
   ports:
-    - {name: grpc, port: 9192, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9192, targetPort: grpc, appProtocol: tls}
     - {name: http, port: 9292, targetPort: http}
 ---
 # Source: semel/templates/coordinators.yaml
@@ -674,7 +675,7 @@ spec:
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
   ports:
-    - {name: grpc, port: 9193, targetPort: grpc, appProtocol: kubernetes.io/h2c}
+    - {name: grpc, port: 9193, targetPort: grpc, appProtocol: tls}
     - {name: http, port: 9293, targetPort: http}
 ---
 # Source: semel/templates/coordinators.yaml
@@ -744,6 +745,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
@@ -777,9 +780,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
           configMap: {name: semel-transaction-coordinator}
         # Spares reading whole logs when a container, not the pod, starts again.
@@ -853,6 +858,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
@@ -886,9 +893,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
           configMap: {name: semel-group-coordinator}
         # Spares reading whole logs when a container, not the pod, starts again.
@@ -914,6 +923,10 @@ spec:
   metrics:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
+    - type: Pods
+      pods:
+        metric: {name: semel_coordinator_requests}
+        target: {type: AverageValue, averageValue: "5000"}
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: apps/v1
@@ -946,7 +959,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 0aff3f35fedc22d1bcc59ee675f8bf79d54cf0a16e5b7bf613e306726f9d5209
+        checksum/config: dca87e90761f25d4081c14e28c94731c197656e5546709e657317fed4e0dc206
         example/note: "1"
     spec:
       automountServiceAccountToken: false
@@ -993,6 +1006,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: SEMEL_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             # Empty is no rack.
@@ -1035,9 +1050,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
           configMap: {name: semel-broker}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -1120,6 +1137,8 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: SEMEL_NODE_ID
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - name: POD_NAME
@@ -1155,9 +1174,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
           configMap: {name: semel-controller}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -1168,6 +1189,35 @@ spec:
         accessModes: [ReadWriteOnce]
         storageClassName: fast
         resources: {requests: {storage: 4Gi}}
+---
+# Source: semel/templates/tls.yaml
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: semel
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: tls
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  secretName: semel-tls
+  issuerRef:
+    group: cert-manager.io
+    kind: Issuer
+    name: semel-authority
+  commonName: semel
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
+  usages: [digital signature, server auth, client auth]
+  dnsNames:
+    - semel
+    - semel.log
+    - semel.log.svc
+    - semel.log.svc.cluster.local
+    - '*.semel-broker.log.svc.cluster.local'
+    - '*.example.com'
 ---
 # Source: semel/templates/monitoring.yaml
 apiVersion: monitoring.coreos.com/v1
@@ -1386,6 +1436,8 @@ spec:
       image: registry.example/semel/semel:0.1.0-rc.1
       imagePullPolicy: IfNotPresent
       env:
+        - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+        - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
         - name: SEMEL_SERVER
           value: semel:9190
       resources:
@@ -1398,8 +1450,10 @@ spec:
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
       volumeMounts:
+        - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
         - {name: books, mountPath: /tmp}
   volumes:
+    - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
     - name: books
       emptyDir: {}
 ---
@@ -1459,6 +1513,8 @@ spec:
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
           env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: SEMEL_SERVER
               value: semel:9190
           resources:
@@ -1470,6 +1526,13 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
+            - {name: scratch, mountPath: /tmp}
+      volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
+        - name: scratch
+          emptyDir: {}
 ---
 # Source: semel/templates/tools.yaml
 apiVersion: batch/v1
@@ -1527,24 +1590,8 @@ spec:
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
           env:
-            - name: SEMEL_SERVER
-              value: semel:9190
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 512Mi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          # What it said last is in the pod's status.
-          terminationMessagePolicy: FallbackToLogsOnError
-      containers:
-        - name: topics
-          args: [topic, apply, /etc/semel/topics.json]
-          
-          image: registry.example/semel/semel:0.1.0-rc.1
-          imagePullPolicy: IfNotPresent
-          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
             - name: SEMEL_SERVER
               value: semel:9190
           resources:
@@ -1557,7 +1604,58 @@ spec:
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
+            - {name: scratch, mountPath: /tmp}
+      containers:
+        - name: topics
+          args: [topic, apply, /etc/semel/topics.json]
+          
+          image: registry.example/semel/semel:0.1.0-rc.1
+          imagePullPolicy: IfNotPresent
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # What it said last is in the pod's status.
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: topics, mountPath: /etc/semel, readOnly: true}
+        - name: users
+          args: [user, apply, /etc/semel]
+          
+          image: registry.example/semel/semel:0.1.0-rc.1
+          imagePullPolicy: IfNotPresent
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          # What it said last is in the pod's status.
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
+            - {name: users, mountPath: /etc/semel, readOnly: true}
       volumes:
+        - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
+        - name: scratch
+          emptyDir: {}
         - name: topics
           configMap: {name: semel-topics}
+        - name: users
+          secret: {secretName: "semel-users", defaultMode: 0440}

@@ -22,7 +22,7 @@ broker:
     port: 9094
     annotations: {external-dns.alpha.kubernetes.io/hostname: "kafka-{id}.example.com"}
 transactionCoordinator:
-  autoscaling: {enabled: true, maxReplicas: 20}
+  autoscaling: {enabled: true, maxReplicas: 20, targetRequests: 5000}
 groupCoordinator:
   settings: {offsets.retention.minutes: "20160"}
   autoscaling: {keda: {enabled: true, prometheus: "http://prometheus.monitoring:9090"}}
@@ -30,6 +30,8 @@ spread: {zones: required}
 topics:
   - {name: orders, partitions: 6, replicationFactor: 3, config: {retention.ms: "604800000"}}
   - {name: audit}
+tls: {issuer: {name: semel-authority}, dnsNames: ["*.example.com"]}
+users: {secretName: semel-users}
 toolbox: {enabled: false}
 keepVolumes: false
 networkPolicy: {enabled: false}
