@@ -46,6 +46,10 @@ RATIO_TARGETS = [
     ("txn-small", "commit_p99_us", 1, True),
     ("txn-100ms", "mb_per_s", 2, False),
     ("txn-relay", "p50_us", 2 / 3, True),
+    ("txn-relay-fsync", "p50_us", 2 / 3, True),
+    ("txn-small-fsync", "commits_per_s", 1.5, False),
+    ("txn-small-fsync", "commit_p99_us", 1, True),
+    ("group-offsets-fsync", "commits_per_cpu_s", 3, False),
     *((f"cluster-produce-{size}{synced}", field, bound, upper)
       for synced in ("", "-fsync") for size in ("1k", "100b")
       for field, bound, upper in (("cpu_s_per_gb", 1 / 3, True), ("mb_per_s", 2, False))),
@@ -142,6 +146,9 @@ def show(results):
     m = results["machine"]
     print(f"{m['cpu']}, {m['cores']} cores, {m['memory_mib']} MiB, Linux {m['kernel']}, "
           f"load before {m['load_before']:.2f}; {results['rounds']} rounds; {results['versions']}; took {results['took_s']:.0f} s")
+    if disk := results.get("disk"):
+        print(f"the disk alone, each write synced: {disk['synced_1m_mb_per_s']:.0f} MB/s in writes of 1 MB, "
+              f"{disk['synced_1k_us']:.0f} us for 1 KiB at 100 a second")
     print("median [least to most]; ratio = Semel / Kafka\n")
     print(f"{'measure':28} {'unit':16} {'Semel':28} {'Kafka':28} ratio")
     for name, scenario in results["scenarios"].items():

@@ -59,7 +59,7 @@ def raw(verb, server, topic, *arguments):
 
 def create(server, topic, scenario):
     configs = [f"--config={k}={v}" for k, v in server.topic_config(scenario.durability).items()]
-    if scenario.fleet in ("single", "clients"):
+    if scenario.fleet in ("single", "synced", "clients"):
         raw("create", server, topic, "--partitions", scenario.partitions, *configs)
     else:
         command([CLUSTER_LOAD, "create", server.bootstrap, topic, "--partitions", scenario.partitions,
@@ -219,7 +219,8 @@ class WarmCode:
             return 0
         # Fixed rates and fsync take long for what they teach a compiler.
         kind = "produce" if scenario.kind.endswith("produce") else scenario.kind
-        first = (scenario.fleet, kind) not in self.known and scenario.kind != "latency" and scenario.durability == "os"
+        is_slow = scenario.kind == "latency" or scenario.durability == "fsync" and scenario.fleet != "synced"
+        first = (scenario.fleet, kind) not in self.known and not is_slow
         self.known.add((scenario.fleet, kind))
         return self.FIRST if first else self.MORE
 
@@ -278,10 +279,27 @@ def machine():
             "load_before": os.getloadavg()[0]}
 
 
+def disk(work, memory):
+    """What a bare loop gets that appends and syncs, one write at a time. Medians."""
+    def seconds(size, count, pause=0):
+        data, took = os.urandom(size), []
+        with tempfile.TemporaryFile(dir=work, buffering=0) as file, memory.lent(size * count):
+            for _ in range(count):
+                time.sleep(pause)
+                begin = time.monotonic()
+                file.write(data)
+                os.fdatasync(file.fileno())
+                took.append(time.monotonic() - begin)
+        return sorted(took)[count // 2]
+    os.sync()
+    return {"synced_1m_mb_per_s": 1 / seconds(1_000_000, 400), "synced_1k_us": seconds(1024, 200, 0.01) * 1e6}
+
+
 # Who is measured together. Kafka's second cluster finds a dead broker as fast as Semel does with its defaults: Semel by the
 # broken connection, after a grace of 500 ms; Kafka by heartbeats that stay away for as long.
 FLEETS = {
-    "single": (Semel, Kafka),
+    "single": (lambda work: Semel(work).set("semel.durability=os"), Kafka),
+    "synced": (Semel, lambda work: Kafka(work).set("log.flush.interval.messages=1")),
     "clients": clients.fleet(),
     "cluster": (SemelCluster, KafkaCluster),
     "tuned": (SemelCluster, lambda work: KafkaCluster(
@@ -302,6 +320,7 @@ def everything(chosen, options):
     work = Path(tempfile.mkdtemp(prefix="work-", dir=base))
     memory = WarmMemory(work)
     try:
+        results["disk"] = disk(work, memory)
         for fleet, scenarios in itertools.groupby(chosen, lambda scenario: scenario.fleet):
             run_fleet(fleet, scenarios, Run(options, rounds, work / fleet, memory), results)
     except KeyboardInterrupt:

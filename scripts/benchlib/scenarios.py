@@ -1,5 +1,5 @@
 """What is measured: each scenario's load, in full and quick size."""
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 MB = 1_000_000
 
@@ -11,7 +11,7 @@ class Scenario:
     # startup, separate, raw-produce, raw-fetch, rdkafka-produce, rdkafka-fetch, latency, and those of coordinator-load:
     # transactions, steady, offsets, relay, rebalance; txn-fetch, by both; failover, for clusters; and client-produce
     kind: str
-    fleet: str = "single"  # single, clients (two clients of one Semel), cluster (three brokers, three replicas, two in sync at least), tuned
+    fleet: str = "single"  # single, synced (internal topics too), clients (two clients of one Semel), cluster (three brokers, three replicas, two in sync at least), tuned
     durability: str = "os"  # os or fsync
     record: int = 1024  # bytes of a record's value
     partitions: int = 1
@@ -83,7 +83,7 @@ def _all():
         s("latency-1k-fsync", "100 requests/s of one 1 KiB record, fsync", "latency", durability="fsync", rate=100,
           seconds=10, quick_size=1),
     ]
-    # Transactions and groups, each broker with its own defaults for internal topics: Semel's are on stable storage.
+    # Transactions and groups, with internal topics in the page cache on both sides.
     out += [
         s("txn-small", "one small transaction after another: a record, a commit", "transactions", seconds=5, quick_size=1),
         s("txn-none", "16 KB batches, idempotent, no transactions", "steady", seconds=5, quick_size=1),
@@ -101,6 +101,8 @@ def _all():
           arguments=("--protocol", "cooperative")),
         s("group-consumer", "the same by KIP-848", "rebalance", partitions=1000, quick_size=1, arguments=("--protocol", "consumer")),
     ]
+    out += [replace(one, name=f"{one.name}-fsync", about=f"{one.about}; fsync", fleet="synced", durability="fsync")
+            for one in out if one.name in ("txn-small", "txn-relay", "group-offsets")]
     # The Rust client and librdkafka, both idempotent with acks=all, 5 ms linger and a buffer of 64 MiB.
     out += [
         s(f"client-produce-{name}", f"Semel's client / librdkafka, both to Semel, {record} B records; CPU of the client",

@@ -42,6 +42,8 @@ class Server:
     name = ""
     ready_limit_s = 120
     is_controller = False
+    # Broker settings, each NAME=VALUE.
+    settings = ()
 
     def __init__(self, work):
         Path(work).mkdir(parents=True, exist_ok=True)
@@ -50,6 +52,10 @@ class Server:
         self.process = None
         self.address = None
         self.ready_s = None
+
+    def set(self, *settings):
+        self.settings = settings
+        return self
 
     def command(self):
         raise NotImplementedError
@@ -130,7 +136,7 @@ class Semel(Server):
     def command(self):
         any_port = "127.0.0.1:0"
         return [str(binary("semel")), "dev", "--data", str(self.data), "--kafka", any_port, "--grpc", any_port,
-                "--http", any_port]
+                "--http", any_port, *(f"--set={setting}" for setting in self.settings)]
 
     def ready(self, line):
         if line.startswith("semel ready "):
@@ -193,7 +199,7 @@ class Kafka(Server):
 
     def command(self):
         self.port = free_port()
-        return [str(ROOT / "scripts/kafka"), "run", str(self.data), str(self.port)]
+        return [str(ROOT / "scripts/kafka"), "run", str(self.data), str(self.port), *self.settings]
 
     def environment(self):
         return {**os.environ, "KAFKA_HEAP": "2g"}

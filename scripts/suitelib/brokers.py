@@ -33,7 +33,7 @@ class Semel(One, servers.Semel):
     def command(self):
         command = super().command()
         command[command.index("--kafka") + 1] = self.bootstrap
-        return command + [part for setting in self.settings for part in ("--set", setting)]
+        return command
 
 
 class Kafka(One, servers.Kafka):

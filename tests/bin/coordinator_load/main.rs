@@ -123,6 +123,17 @@ fn through(what: &str, mut ask: impl FnMut() -> Result<E>) -> Result<()> {
     }
 }
 
+/// As whom the producer goes on.
+fn commit_transaction(client: &mut Client, id: &str, producer: Producer) -> Result<Producer> {
+    let mut next = producer;
+    through("commit", || {
+        let (code, after) = client.end(5, id, producer, true)?;
+        next = after;
+        Ok(code)
+    })?;
+    Ok(next)
+}
+
 fn transactions(load: &Load) -> Result<Value> {
     let mut client = Client::open(load.address)?;
     let id = format!("{}-small", load.topic);
@@ -135,13 +146,7 @@ fn transactions(load: &Load) -> Result<Value> {
         let began = clock::now();
         through("produce", || Ok(client.produce_in(12, &id, producer, &load.topic, 0, 0)?.0))?;
         let ending = clock::now();
-        let mut next = producer;
-        through("commit", || {
-            let (code, after) = client.end(5, &id, producer, true)?;
-            next = after;
-            Ok(code)
-        })?;
-        producer = next;
+        producer = commit_transaction(&mut client, &id, producer)?;
         if began >= warm {
             record(&mut whole, began)?;
             record(&mut commits, ending)?;
@@ -209,12 +214,7 @@ fn steady(load: &Load, commit_every: Duration) -> Result<Value> {
             while client.in_flight() > 0 {
                 receive(&mut client)?;
             }
-            let mut next = producer;
-            through("commit", || {
-                let (code, after) = client.end(5, &id, producer, true)?;
-                next = after;
-                Ok(code)
-            })?;
+            let next = commit_transaction(&mut client, &id, producer)?;
             (producer, sequence, committed) = (next, 0, clock::now());
             commits += 1;
         }
@@ -409,12 +409,7 @@ fn relay(load: &Load, rate: u32) -> Result<Value> {
                     through("produce", || Ok(client.produce_batch(12, Some(&id), &target, 0, &batch)?.0))?;
                 }
                 through("offsets", || commit_in(&mut client, &id, producer, &source, next))?;
-                let mut after = producer;
-                through("commit", || {
-                    let (code, who) = client.end(5, &id, producer, true)?;
-                    after = who;
-                    Ok(code)
-                })?;
+                let after = commit_transaction(&mut client, &id, producer)?;
                 (producer, at) = (after, next);
                 moved += stamps.len() as u64;
             }
