@@ -1,5 +1,5 @@
 """The tests of segmentio's kafka-go, a client in Go. They know a broker with id 1 at localhost:9092, and SASL on port 9093:
-the tests for SASL, TLS, ACLs and SCRAM are left out."""
+the tests for SASL, TLS and ACLs are left out."""
 from suitelib.suite import Go
 
 SUITE = Go(
@@ -7,7 +7,7 @@ SUITE = Go(
     version="0.4.51",
     module="github.com/segmentio/kafka-go",
     port=9092,
-    skip="SASL|Sasl|TLS|ACL|UserScram",
+    skip="SASL|Sasl|TLS|ACL",
     environment={"KAFKA_VERSION": "3.7.0", "KAFKA_SKIP_NETTEST": "1"},
     reasons={
         "Quotas": "Semel has no quotas for clients yet",

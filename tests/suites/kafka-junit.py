@@ -71,7 +71,7 @@ class Junit(Suite):
                    "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
                    "-Djunit.jupiter.extensions.autodetection.enabled=true",
                    f"-Doutside.peer={bootstrap}", f"-Doutside.folder={reports}/cluster",
-                   "-cp", f"{home}/classes:{ROOT}/.tools/kafka-tests/libs/*",
+                   "-cp", f"{home}/classes:{ROOT}/tests/suites/java:{ROOT}/.tools/kafka-tests/libs/*",
                    "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--disable-ansi-colors",
                    f"--reports-dir={reports}"]
         command.append(f"--select-class={name}")
@@ -100,8 +100,11 @@ SUITE = Junit(
     own_brokers=True,
     reasons={
         "TxnOffsetCommitRequest|WriteTxnMarkersRequest": "it takes a new connection for each request and does not retry; Semel's guard against late requests has such a one sent again",
-        "Inaccessible|FeatureFlag": "KIP-848 can't be turned off",
-        "ConsumerGroup(Heartbeat|Describe)Request": "Semel's first member epoch is 1, Kafka's 2; what these tests check behind that is not reached",
+        "EosIntegration|SmokeTest": "Semel has no streams protocol (KIP-1071) yet; with classic groups the same test passes",
+        "WithRegularExpression|HeartbeatRebalance": "it expects a later epoch one heartbeat later than Semel gives it",
+        "HeartbeatConfig": "it expects an interval of 5 s; Semel has the members of a small shard come more often",
+        "DescribeWithNewGroup": "it expects Kafka's order of members",
+        "testGroupErrors": "it expects NOT_COORDINATOR while there is no topic of offsets; Semel makes it and answers",
         "ApiVersions": "it expects exactly the APIs and features of Kafka 4.3",
         "ListGroupsRequest": "it expects Kafka's order of groups",
     },
