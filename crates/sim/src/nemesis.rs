@@ -284,7 +284,8 @@ impl Cluster {
         self.world.history.note(self.world.now, None, None, || "all faults end".to_owned());
         self.world.settings.faults.clear();
         self.world.settings.loss = 0;
-        // A time-out that a healthy cluster can't keep is a fault too.
+        // Clients that wait less than a healthy cluster takes are a fault too.
+        self.world.settings.is_impatient = false;
         self.world.settings.request_timeout = self.world.settings.request_timeout.max(Duration::from_secs(2));
         self.world.cuts.clear();
         for machine in &mut self.world.machines {

@@ -55,6 +55,7 @@ fn seeds_that_failed_pass() {
         (1205, "a power cut left a hole in a log that no checkpoint named"),
         (1226, "a replica was in sync again before it had heard that it was taken away"),
         (1888, "late offsets of an older client entered its next transaction"),
+        (4272, "a partition that was given up between join and sync stayed nobody's"),
     ] {
         assert_eq!(run(seed, None, 0).violation, None, "{fault}");
     }

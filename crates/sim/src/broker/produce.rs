@@ -44,8 +44,12 @@ pub(super) fn write(
 ) -> Result<(), Refused> {
     let written = store.write(to.batch, to.marker, to.base_offset, to.leader_epoch, to.now);
     written.map(drop).map_err(|error| {
+        let code = match error {
+            WriteError::Append(AppendError::RecordListTooLarge { .. }) => ErrorCode::RecordListTooLarge,
+            _ => ErrorCode::KafkaStorageError,
+        };
         *trouble = Some(error);
-        Refused::Code(ErrorCode::KafkaStorageError)
+        Refused::Code(code)
     })
 }
 

@@ -59,6 +59,8 @@ pub(in crate::consumer) struct Classic {
     leads: bool,
     /// What it had last, for assignors that remember.
     previous: Partitions,
+    /// What it said it had when it joined last: the leader gives none of that to others, even if it is given up meanwhile.
+    claimed: Partitions,
     /// Whether something was given up after the last sync, which others are to get by one more rebalance.
     gave_up: bool,
     asked: Option<Asked>,
@@ -90,6 +92,7 @@ impl Classic {
             protocol: "".into(),
             leads: false,
             previous: Partitions::new(),
+            claimed: Partitions::new(),
             gave_up: false,
             asked: None,
             next_heartbeat: Timestamp(i64::MIN),
@@ -210,6 +213,7 @@ impl Classic {
     fn join(&mut self, turn: &Turn<'_>, reason: &'static str) -> (Request, Millis) {
         self.phase = Phase::Joining;
         self.asked = Some(Asked::Join);
+        self.claimed.clone_from(turn.owned);
         let join = Join {
             member: member(&self.id, -1, turn.config),
             session_timeout: turn.config.session_timeout,
@@ -286,7 +290,7 @@ impl Classic {
                 }
             }
             (Response::Synced(assigned), Phase::Syncing(_)) => {
-                self.gave_up = !turn.owned.is_subset(&assigned);
+                self.gave_up = !self.claimed.is_subset(&assigned) || !turn.owned.is_subset(&assigned);
                 self.previous.clone_from(&assigned);
                 self.next_heartbeat = turn.now.plus(turn.config.heartbeat_interval);
                 self.phase = Phase::Settling(assigned);
