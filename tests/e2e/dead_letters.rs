@@ -2,6 +2,7 @@
 //! once, and what is put back arrives once.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -22,6 +23,8 @@ const RECORDS: u64 = 3000;
 const BAD_EVERY: u64 = 15;
 /// What `out` takes.
 const BYTES_MAX: usize = 4000;
+/// The work comes in so many portions, and in each its process is killed: how fast it is decides nothing.
+const PORTIONS: u64 = 8;
 
 /// Members that are killed are forgotten soon.
 const SETTINGS: [&str; 6] = [
@@ -72,10 +75,10 @@ impl Stage {
     }
 
     /// Numbers into all partitions in turn; some are followed by much that nobody needs.
-    fn write(&self) -> Result<()> {
+    fn write(&self, numbers: Range<u64>) -> Result<()> {
         self.runtime.block_on(async {
             let producer = self.client.producer(ProducerConfig::default()).await?;
-            for number in 0..RECORDS {
+            for number in numbers {
                 let partition = PartitionIndex(i32::try_from(number % 3)?);
                 let value = match is_bad(number) {
                     true => format!("{number} {}", "x".repeat(BYTES_MAX)),
@@ -89,18 +92,20 @@ impl Stage {
 
     /// Everything that counts in a topic, partition after partition.
     fn read(&self, topic: &str) -> Result<Vec<v1::Record>> {
+        let partitions = (0..PARTITIONS).map(|partition| self.read_partition(topic, partition));
+        Ok(partitions.collect::<Result<Vec<_>>>()?.concat())
+    }
+
+    fn read_partition(&self, topic: &str, partition: i32) -> Result<Vec<v1::Record>> {
         self.runtime.block_on(async {
-            let mut records = Vec::new();
-            for partition in (0..PARTITIONS).map(PartitionIndex) {
-                let options = ReadOptions {
-                    stop_at_end: true,
-                    isolation: Isolation::ReadCommitted,
-                    ..ReadOptions::new(topic, partition, Offset(0))
-                };
-                let mut reader = self.client.read(options);
-                while let Some(answer) = reader.next().await {
-                    records.extend(answer?.records.unwrap_or_default().records);
-                }
+            let options = ReadOptions {
+                stop_at_end: true,
+                isolation: Isolation::ReadCommitted,
+                ..ReadOptions::new(topic, PartitionIndex(partition), Offset(0))
+            };
+            let (mut reader, mut records) = (self.client.read(options), Vec::new());
+            while let Some(answer) = reader.next().await {
+                records.extend(answer?.records.unwrap_or_default().records);
             }
             Ok(records)
         })
@@ -110,25 +115,27 @@ impl Stage {
         topics.iter().map(|topic| Ok(self.read(topic)?.len())).sum()
     }
 
-    /// Starts a command again and again, and kills it whenever it has come so much further; at last it may finish.
-    fn kill_while(&self, arguments: &[&str], topics: &[&str], until: usize, rng: &mut Rng) -> Result<u32> {
-        let (mut kills, begun) = (0, self.count(topics)?);
-        loop {
-            let step = usize::try_from(rng.below(u64::try_from((until - begun) / 5)?))? + 1;
-            let target = (self.count(topics)? + step).min(until);
-            let mut process = self.spawn(arguments)?;
-            wait::until(format!("{target} records in {topics:?}"), LIMIT, || {
-                // One that ends by itself has no more to do.
-                Ok((self.count(topics)? >= target || !process.alive()?).then_some(()))
-            })
-            .with_context(|| process.tail())?;
-            if self.count(topics)? >= until {
-                process.kill()?;
-                return Ok(kills);
-            }
-            process.kill()?;
-            kills += 1;
-        }
+    /// Starts a command, and kills it as soon as the topics have `target` records.
+    fn kill_at(&self, arguments: &[&str], topics: &[&str], target: usize) -> Result<()> {
+        let mut process = self.spawn(arguments)?;
+        wait::until(format!("{target} records in {topics:?}"), LIMIT, || {
+            Ok((self.count(topics)? >= target).then_some(()))
+        })
+        .with_context(|| process.tail())?;
+        process.kill()
+    }
+
+    /// Starts a command that has work up to `until` records, and kills it somewhere in the first half of what is left.
+    fn kill_on_the_way(
+        &self,
+        arguments: &[&str],
+        topics: &[&str],
+        until: usize,
+        rng: &mut Rng,
+    ) -> Result<()> {
+        let done = self.count(topics)?;
+        let step = rng.below(u64::try_from(until.saturating_sub(done) / 2)?.max(1)) + 1;
+        self.kill_at(arguments, topics, (done + usize::try_from(step)?).min(until))
     }
 }
 
@@ -171,11 +178,14 @@ fn letter(record: v1::Record) -> Result<DeadLetter> {
 fn each_bad_record_dies_once_and_comes_back_once_through_kills() -> Result<()> {
     let mut stage = Stage::new()?;
     let mut rng = Rng::from_env(20);
-    stage.write()?;
     let copy = ["copy", "in", "out", "--group", "copy", "--id", "copy-1", "--dead-letters", "dead"];
     let all = usize::try_from(RECORDS)?;
-    let kills = stage.kill_while(&copy, &["out", "dead"], all, &mut rng)?;
-    ensure!(kills >= 4, "only {kills} kills");
+    for portion in 0..PORTIONS {
+        let end = (portion + 1) * RECORDS / PORTIONS;
+        stage.write(portion * RECORDS / PORTIONS..end)?;
+        stage.kill_on_the_way(&copy, &["out", "dead"], usize::try_from(end)?, &mut rng)?;
+    }
+    stage.kill_at(&copy, &["out", "dead"], all)?;
     let good = || (0..RECORDS).filter(|number| !is_bad(*number));
     let bad = || (0..RECORDS).filter(|number| is_bad(*number));
     let out = stage.read("out")?;
@@ -201,19 +211,24 @@ fn each_bad_record_dies_once_and_comes_back_once_through_kills() -> Result<()> {
     let planned = stage.semel(&["dlq", "replay", "dead", "--dry-run", "--output", "json"])?;
     let planned: serde_json::Value = serde_json::from_str(&planned)?;
     ensure!(planned["put_back"] == bad().count(), "{planned}");
-    let replay = ["dlq", "replay", "dead", "--at-once", "1"];
-    let kills = stage.kill_while(&replay, &["in"], all + bad().count(), &mut rng)?;
-    ensure!(kills >= 2, "only {kills} kills");
+    let mut letters = Vec::new();
+    for partition in 0..PARTITIONS {
+        let records = stage.read_partition("dead", partition)?;
+        letters.extend(records.iter().map(|record| format!("{partition}/{}", record.offset)));
+    }
+    let portions = usize::try_from(PORTIONS)?;
+    for end in (1..=portions).map(|portion| portion * letters.len() / portions) {
+        let replay = ["dlq", "replay", "dead", "--at-once", "1", "--letter", &letters[..end].join(",")];
+        stage.kill_on_the_way(&replay, &["in"], all + end, &mut rng)?;
+    }
+    stage.semel(&["dlq", "replay", "dead"])?;
     let counts = counted(&stage.read("in")?)?;
     let wrong: Vec<_> =
         counts.iter().filter(|(number, count)| **count != 1 + u32::from(is_bad(**number))).take(20).collect();
     ensure!(wrong.is_empty(), "not put back exactly once: {wrong:?}");
     // Whoever asks again gets nothing more.
     stage.semel(&["dlq", "replay", "dead"])?;
-    let copied = stage.spawn(&copy)?;
-    wait::until("everything in `out`", LIMIT, || Ok((stage.count(&["out"])? >= all).then_some(())))
-        .with_context(|| copied.tail())?;
-    drop(copied);
+    stage.kill_at(&copy, &["out"], all)?;
     once("out in the end", &stage.read("out")?, 0..RECORDS)?;
     ensure!(stage.count(&["dead"])? == bad().count(), "more has died");
     drop(stage.client);
