@@ -20,6 +20,7 @@ REFUSED = [
     ("controller.replicas=2", "at '/controller/replicas': value must be one of 1, 3, 5"),
     ("broker.storage.size=10", "at '/broker/storage/size': got number, want string"),
     (r"broker.settings.log\.retention\.hours=72", "at '/broker/settings/log.retention.hours': got number, want string"),
+    ("ssl.enabled=true", "additional properties 'ssl' not allowed"),
     ("users.secretName=users", "set tls.secretName or tls.issuer.name"),
     ("replicationFactor=5", "a topic can't have more replicas than there are brokers"),
     ("minInSyncReplicas=4", "acks=all would never be answered"),

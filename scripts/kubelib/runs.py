@@ -48,7 +48,7 @@ def install(found, *settings):
 
 def uninstall(found):
     found.helm("uninstall", "semel", "--wait")
-    found.wait("the pods to end", lambda: not found.get("pods", "--field-selector=status.phase=Running")["items"], 240)
+    found.wait("the pods to end", lambda: not found.get("pods")["items"], 240)
 
 
 def semel(found, *words):
@@ -80,6 +80,8 @@ def short(found):
             said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
             semel(found, "topic", "create", "kept")
             refused(found, "pod by pod", *secrets.SETTINGS)
+            # Helm leaves the pod of its test behind.
+            found.kubectl("delete", "pod", "semel-exactly-once")
             uninstall(found)
             claims = found.get("pvc")["items"]
             if len(claims) != 6:
