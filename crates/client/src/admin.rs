@@ -2,8 +2,11 @@
 
 use semel_env::{Entropy as _, RealEntropy};
 use semel_model::BrokerId;
-use semel_proto::v1::{self, ErrorCode, alter_configs_request::change::Operation};
+use semel_proto::v1::{
+    self, ErrorCode, admin_service_client::AdminServiceClient, alter_configs_request::change::Operation,
+};
 use semel_sasl::{Credential, Mechanism, Unacceptable};
+use tonic::{Response, Status, transport::Channel};
 
 use crate::{
     Cluster, Error,
@@ -66,6 +69,23 @@ pub enum ConfigChange {
 impl Admin {
     pub(crate) fn new(cluster: Cluster) -> Self {
         Self { cluster }
+    }
+
+    /// A call that every broker can answer, repeated as far as `safety` allows.
+    async fn ask_any<T, Call: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        doing: &str,
+        safety: Safety,
+        call: impl Fn(AdminServiceClient<Channel>) -> Call,
+    ) -> Result<T, Error> {
+        let (cluster, call) = (&self.cluster, &call);
+        cluster
+            .retry(doing, safety, || async move {
+                let address = cluster.any();
+                let client = cluster.admin_client(&address)?;
+                cluster.settle(&address, call(client)).await
+            })
+            .await
     }
 
     /// Creates a topic, or only checks whether that would work.
@@ -139,13 +159,11 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn create_partitions(&self, request: v1::CreatePartitionsRequest) -> Result<(), Error> {
-        let (cluster, request) = (&self.cluster, &request);
+        let request = &request;
         let safety = if request.validate_only { Safety::Read } else { Safety::Once };
-        let result = cluster
-            .retry(&format!("add partitions to topic {}", request.topic), safety, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                cluster.settle(&address, client.create_partitions(request.clone())).await
+        let result = self
+            .ask_any(&format!("add partitions to topic {}", request.topic), safety, |mut client| async move {
+                client.create_partitions(request.clone()).await
             })
             .await;
         self.cluster.forget_topic(&request.topic);
@@ -160,15 +178,13 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn list_topics(&self) -> Result<Vec<v1::Topic>, Error> {
-        let cluster = &self.cluster;
-        let mut topics = cluster
-            .retry("list topics", Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
+        let mut topics = self
+            .ask_any("list topics", Safety::Read, |mut client| async move {
                 let request = v1::DescribeTopicsRequest::default();
-                Ok(cluster.settle(&address, client.describe_topics(request)).await?.topics)
+                client.describe_topics(request).await
             })
-            .await?;
+            .await?
+            .topics;
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
@@ -185,14 +201,12 @@ impl Admin {
         if names.is_empty() {
             return Ok(Vec::new());
         }
-        let (cluster, request) = (&self.cluster, &v1::DescribeTopicsRequest { names });
-        cluster
-            .retry("describe topics", Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                Ok(cluster.settle(&address, client.describe_topics(request.clone())).await?.topics)
-            })
-            .await
+        let request = &v1::DescribeTopicsRequest { names };
+        self.ask_any("describe topics", Safety::Read, |mut client| async move {
+            client.describe_topics(request.clone()).await
+        })
+        .await
+        .map(|response| response.topics)
     }
 
     /// One topic. Errors: [`ErrorCode::UnknownTopicOrPartition`].
@@ -238,16 +252,18 @@ impl Admin {
         &self,
         resource: &Resource,
     ) -> Result<Vec<v1::describe_configs_response::Entry>, Error> {
-        let cluster = &self.cluster;
-        let mut entries = cluster
-            .retry(&format!("describe the configuration of {resource}"), Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let request =
-                    v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
-                Ok(cluster.settle(&address, client.describe_configs(request)).await?.entries)
-            })
-            .await?;
+        let mut entries = self
+            .ask_any(
+                &format!("describe the configuration of {resource}"),
+                Safety::Read,
+                |mut client| async move {
+                    let request =
+                        v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
+                    client.describe_configs(request).await
+                },
+            )
+            .await?
+            .entries;
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
@@ -267,7 +283,6 @@ impl Admin {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<(), Error> {
-        let cluster = &self.cluster;
         let request = v1::AlterConfigsRequest {
             r#type: resource.kind().into(),
             name: resource.name(),
@@ -276,14 +291,13 @@ impl Admin {
         };
         let request = &request;
         // To set, delete, append or subtract a value twice leaves what once leaves.
-        cluster
-            .retry(&format!("change the configuration of {resource}"), Safety::Repeatable, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                cluster.settle(&address, client.alter_configs(request.clone())).await
-            })
-            .await
-            .map(|_| ())
+        self.ask_any(
+            &format!("change the configuration of {resource}"),
+            Safety::Repeatable,
+            |mut client| async move { client.alter_configs(request.clone()).await },
+        )
+        .await
+        .map(|_| ())
     }
 
     /// Who may connect as a Kafka client where brokers ask for SASL, by name.
@@ -294,14 +308,11 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn describe_users(&self) -> Result<Vec<v1::describe_users_response::User>, Error> {
-        let cluster = &self.cluster;
-        cluster
-            .retry("list the users", Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                Ok(cluster.settle(&address, client.describe_users(v1::DescribeUsersRequest {})).await?.users)
-            })
-            .await
+        self.ask_any("list the users", Safety::Read, |mut client| async move {
+            client.describe_users(v1::DescribeUsersRequest {}).await
+        })
+        .await
+        .map(|response| response.users)
     }
 
     /// Brokers, controllers and totals.
@@ -370,14 +381,12 @@ impl Admin {
         topics: Vec<v1::elect_leaders_request::Topic>,
         unclean: bool,
     ) -> Result<Vec<v1::elect_leaders_response::Result>, Error> {
-        let (cluster, request) = (&self.cluster, &v1::ElectLeadersRequest { topics, unclean });
-        cluster
-            .retry("elect leaders", Safety::Repeatable, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                Ok(cluster.settle(&address, client.elect_leaders(request.clone())).await?.results)
-            })
-            .await
+        let request = &v1::ElectLeadersRequest { topics, unclean };
+        self.ask_any("elect leaders", Safety::Repeatable, |mut client| async move {
+            client.elect_leaders(request.clone()).await
+        })
+        .await
+        .map(|response| response.results)
     }
 
     /// Begins, changes or cancels moves of partitions to other brokers. [`describe_topic`](Self::describe_topic) says how
@@ -397,18 +406,15 @@ impl Admin {
         &self,
         request: v1::AlterPartitionReassignmentsRequest,
     ) -> Result<Vec<v1::alter_partition_reassignments_response::Result>, Error> {
-        let (cluster, request) = (&self.cluster, &request);
+        let request = &request;
         // Where a partition goes already it may be sent again; a second cancellation fails.
         let cancels = request.partitions.iter().any(|one| one.replicas.is_empty());
         let safety = if cancels { Safety::Once } else { Safety::Repeatable };
-        cluster
-            .retry("reassign partitions", safety, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let answer = client.alter_partition_reassignments(request.clone());
-                Ok(cluster.settle(&address, answer).await?.results)
-            })
-            .await
+        self.ask_any("reassign partitions", safety, |mut client| async move {
+            client.alter_partition_reassignments(request.clone()).await
+        })
+        .await
+        .map(|response| response.results)
     }
 
     /// Removes a broker that was stopped for good. Errors: [`ErrorCode::BrokerIdNotRegistered`].
@@ -420,16 +426,12 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn unregister_broker(&self, broker: BrokerId) -> Result<(), Error> {
-        let cluster = &self.cluster;
-        cluster
-            .retry(&format!("unregister broker {broker}"), Safety::Once, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let request = v1::UnregisterBrokerRequest { broker_id: broker.get() };
-                cluster.settle(&address, client.unregister_broker(request)).await
-            })
-            .await
-            .map(|_| ())
+        self.ask_any(&format!("unregister broker {broker}"), Safety::Once, |mut client| async move {
+            let request = v1::UnregisterBrokerRequest { broker_id: broker.get() };
+            client.unregister_broker(request).await
+        })
+        .await
+        .map(|_| ())
     }
 
     /// Which versions of its features the cluster uses, and which it could.
@@ -440,15 +442,12 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn describe_features(&self) -> Result<Vec<v1::describe_features_response::Feature>, Error> {
-        let cluster = &self.cluster;
-        cluster
-            .retry("describe the features", Safety::Read, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                let request = v1::DescribeFeaturesRequest {};
-                Ok(cluster.settle(&address, client.describe_features(request)).await?.features)
-            })
-            .await
+        self.ask_any("describe the features", Safety::Read, |mut client| async move {
+            let request = v1::DescribeFeaturesRequest {};
+            client.describe_features(request).await
+        })
+        .await
+        .map(|response| response.features)
     }
 
     /// Changes the versions in use, all or none. Errors: as Kafka's `UpdateFeatures`.
@@ -461,15 +460,12 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn update_features(&self, request: v1::UpdateFeaturesRequest) -> Result<(), Error> {
-        let (cluster, request) = (&self.cluster, &request);
-        cluster
-            .retry("update the features", Safety::Repeatable, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                cluster.settle(&address, client.update_features(request.clone())).await
-            })
-            .await
-            .map(|_| ())
+        let request = &request;
+        self.ask_any("update the features", Safety::Repeatable, |mut client| async move {
+            client.update_features(request.clone()).await
+        })
+        .await
+        .map(|_| ())
     }
 
     /// Adds a controller that runs to the voters, or removes one; returns when the change is in force.
@@ -483,15 +479,12 @@ impl Admin {
     /// # Ok(()) }
     /// ```
     pub async fn change_voters(&self, change: v1::change_voters_request::Change) -> Result<(), Error> {
-        let (cluster, request) = (&self.cluster, &v1::ChangeVotersRequest { change: Some(change) });
-        cluster
-            .retry("change the voters", Safety::Once, || async move {
-                let address = cluster.any();
-                let mut client = cluster.admin_client(&address)?;
-                cluster.settle(&address, client.change_voters(request.clone())).await
-            })
-            .await
-            .map(|_| ())
+        let request = &v1::ChangeVotersRequest { change: Some(change) };
+        self.ask_any("change the voters", Safety::Once, |mut client| async move {
+            client.change_voters(request.clone()).await
+        })
+        .await
+        .map(|_| ())
     }
 }
 

@@ -40,6 +40,7 @@ fn record() -> impl Strategy<Value = Record> {
         (0..3_u8).prop_map(|n| ConfigResource::Topic(name(n))),
         (0..3_i32).prop_map(|n| ConfigResource::Broker(BrokerId(n))),
         Just(ConfigResource::Cluster),
+        Just(ConfigResource::Group("g".into())),
     ];
     prop_oneof![
         1 => Just(Record::ClusterCreated { cluster_id: "AAAAAAAAAAAAAAAAAAAAAQ".into() }),
@@ -136,7 +137,8 @@ fn look_up(image: &ClusterImage, change: &Change) -> String {
         Change::TopicConfigs(id) => format!("{:?}", image.topic(*id).map(|topic| &topic.configs)),
         Change::BrokerConfigs(id) => format!("{:?}", image.broker_configs(*id)),
         Change::ClusterConfigs => format!("{:?}", image.cluster_configs()),
-        Change::GroupConfigs | Change::ProducerIds => format!("{:?}", image.next_producer_id()),
+        Change::GroupConfigs => format!("{:?}", image.group_configs("g")),
+        Change::ProducerIds => format!("{:?}", image.next_producer_id()),
         Change::Coordinator(id) | Change::CoordinatorLeft(id) => format!("{:?}", image.coordinator(*id)),
         Change::ShardLease(shard) => format!("{:?}", image.lease(*shard)),
     }
@@ -144,7 +146,8 @@ fn look_up(image: &ClusterImage, change: &Change) -> String {
 
 /// Everything there is to know, by the change that would tell of it.
 fn facts(image: &ClusterImage) -> BTreeMap<String, (Change, String)> {
-    let mut all = vec![Change::ClusterCreated, Change::ClusterConfigs, Change::ProducerIds];
+    let mut all =
+        vec![Change::ClusterCreated, Change::ClusterConfigs, Change::GroupConfigs, Change::ProducerIds];
     all.extend((-1..5).map(|id| Change::Broker(BrokerId(id))));
     all.extend((-1..5).map(|id| Change::BrokerConfigs(BrokerId(id))));
     for kind in CoordinatorKind::ALL {

@@ -29,6 +29,16 @@ impl Sent {
     pub fn follows(self, earlier: Self) -> bool {
         self.connection == earlier.connection && self.request > earlier.request
     }
+
+    /// Whether it is proven not to be late: it follows the last request that was `taken`, or repeats the one `refused` since.
+    /// In the connection of the one taken a repetition proves nothing: what was sent before that one is late.
+    #[must_use]
+    pub fn is_in_order(self, taken: Option<Self>, refused: Option<Self>) -> bool {
+        match taken {
+            Some(taken) if taken.connection == self.connection => self.follows(taken),
+            _ => refused.is_some_and(|refused| self.follows(refused)),
+        }
+    }
 }
 
 /// The numbers under which coordinators know a broker's connections.

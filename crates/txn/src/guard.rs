@@ -82,11 +82,9 @@ impl Transactions {
             return None;
         }
         let unproven = Unproven { sent, wanted: wanted() };
-        // Behind the last one through the same connection there is nothing to prove: it is late.
-        let is_repeated = sent.connection != last.connection
-            && self.unproven.get(id).is_some_and(|refused| {
-                sent.follows(refused.sent) && unproven.wanted.repeats(&refused.wanted)
-            });
+        let is_repeated = self.unproven.get(id).is_some_and(|refused| {
+            sent.is_in_order(Some(last), Some(refused.sent)) && unproven.wanted.repeats(&refused.wanted)
+        });
         (!is_repeated).then(|| {
             let unproven = Arc::new(unproven);
             Outcome::write(vec![Record::Unproven { id: id.clone(), unproven }], Reply::Unproven)

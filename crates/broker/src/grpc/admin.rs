@@ -201,9 +201,10 @@ impl AdminService for Admin {
     ) -> Result<Response<v1::AlterConfigsResponse>, Status> {
         let v1::AlterConfigsRequest { r#type, name, changes, validate_only } = request.into_inner();
         let resource = internal::alter_configs_request::Resource { r#type, name, changes, replace: false };
-        self.door.node()?.check_changes(resource.r#type(), &resource.changes)?;
+        let node = self.door.node()?;
+        node.check_changes(resource.r#type(), &resource.changes)?;
         let carried = internal::AlterConfigsRequest { resources: vec![resource], validate_only };
-        let result = only(self.door.node()?.alter_configs(carried, WITHIN).await?.results)?;
+        let result = only(node.alter_configs(carried, WITHIN).await?.results)?;
         match result.error {
             Some(error) => Err(error.into_status()),
             None => Ok(Response::new(v1::AlterConfigsResponse {})),

@@ -117,17 +117,11 @@ pub(super) async fn consumer_group_heartbeat(
     request: ConsumerGroupHeartbeatRequest,
     version: i16,
 ) -> ConsumerGroupHeartbeatResponse {
+    let refused = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
     if !node.speaks_consumer_protocol() {
-        return ConsumerGroupHeartbeatResponse {
-            error_code: ErrorCode::UnsupportedVersion,
-            ..Default::default()
-        };
+        return refused(ErrorCode::UnsupportedVersion);
     }
-    one(node, caller, &request.group_id, version, &request, |error_code| ConsumerGroupHeartbeatResponse {
-        error_code,
-        ..Default::default()
-    })
-    .await
+    one(node, caller, &request.group_id, version, &request, refused).await
 }
 
 /// Partitions that don't exist are answered here, and topics that are named by id get their names. OffsetCommit and

@@ -140,7 +140,11 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
     match &resource {
         ConfigResource::Topic(name) if may_elect => reelect_topic(changes, name.as_str()),
         ConfigResource::Broker(_) | ConfigResource::Cluster if may_elect => reelect_all(changes),
-        _ => {}
+        ConfigResource::Topic(_)
+        | ConfigResource::Broker(_)
+        | ConfigResource::Cluster
+        | ConfigResource::Group(_)
+        | ConfigResource::User(_) => {}
     }
     Ok(())
 }

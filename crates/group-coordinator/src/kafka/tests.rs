@@ -293,6 +293,7 @@ async fn groups_of_the_new_protocol() {
 
     assert_eq!(client.commit(9, "m", 2, 4).await, ErrorCode::None);
     assert_eq!(client.commit(9, "m", 0, 5).await, ErrorCode::StaleMemberEpoch);
+    assert_eq!(client.commit(8, "m", 0, 5).await, ErrorCode::UnsupportedVersion);
     assert_eq!(client.commit(8, "m", 2, 5).await, ErrorCode::UnsupportedVersion);
     assert_eq!(client.committed().await, 4);
 

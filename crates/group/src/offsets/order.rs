@@ -27,11 +27,7 @@ pub struct Order {
 impl Order {
     /// Whether this commit is taken, and what is known then.
     pub(super) fn judge(self, sent: Sent) -> (bool, Self) {
-        let is_taken = match self.taken {
-            _ if !self.has_past => true,
-            Some(taken) if taken.connection == sent.connection => sent.follows(taken),
-            _ => self.refused.is_some_and(|refused| sent.follows(refused)),
-        };
+        let is_taken = !self.has_past || sent.is_in_order(self.taken, self.refused);
         let (taken, refused) = if is_taken { (Some(sent), None) } else { (self.taken, Some(sent)) };
         (is_taken, Self { taken, refused, ..self })
     }
