@@ -868,10 +868,10 @@ impl<R: Role, T> Shard<R, T> {
         matches!(self.stage, Stage::Draining(_))
     }
 
-    /// This coordinator has nothing to do with the shard any more, or is about to stop.
+    /// This coordinator has nothing to do with the shard any more, or is about to stop. An append under way is waited for.
     pub fn leave(&mut self, at: Moment) {
         self.told = ClusterImage::new();
-        if matches!(self.stage, Stage::Active(_)) { self.drain(at) } else { self.end() }
+        if matches!(self.stage, Stage::Active(_) | Stage::Draining(_)) { self.drain(at) } else { self.end() }
     }
 
     /// Nobody here is interested any more.

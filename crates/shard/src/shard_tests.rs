@@ -355,6 +355,24 @@ fn an_append_that_came_before_the_next_lease_is_answered_by_its_owner() {
 }
 
 #[test]
+fn the_last_append_is_waited_for_in_whatever_order_its_owner_hears_of_the_end() {
+    let moved: fn(&mut Rig) = |old| old.cluster(&cluster(B, 2, None));
+    let left: fn(&mut Rig) = |old| old.shard.leave(old.at);
+    for order in [[moved, left], [left, moved], [left, left], [moved, moved]] {
+        let (mut log, mut old) = (Log::new(), Rig::new(A));
+        old.cluster(&cluster(A, 1, None));
+        old.settle(&mut log);
+        old.ask(1, Ask::Add(name("x"), 1));
+        for hear in order {
+            hear(&mut old);
+            old.obey();
+        }
+        old.settle(&mut log);
+        assert_eq!((old.answers[&1], old.shard.phase()), (Ok(1), Phase::Idle));
+    }
+}
+
+#[test]
 fn what_another_owner_may_have_changed_is_told_only_with_proof() {
     let (mut log, mut rig) = (Log::new(), Rig::new(A));
     rig.cluster(&cluster(A, 1, None));
