@@ -41,6 +41,11 @@ fn small() -> ProducerConfig {
     ProducerConfig { batch_bytes: 80, linger: Duration::from_millis(1), ..ProducerConfig::default() }
 }
 
+/// Gives up by count and not by time: a time-out that meets an attempt under way leaves a record in doubt, at random.
+fn impatient() -> ProducerConfig {
+    ProducerConfig { retries: 2, in_flight_max: 1, ..small() }
+}
+
 #[tokio::test]
 async fn records_arrive_once_and_in_order_whatever_befalls_the_answers() {
     let faults = [
@@ -146,11 +151,10 @@ async fn a_batch_without_a_verdict_fails_as_uncertain_when_its_time_is_over() {
 }
 
 #[tokio::test]
-async fn a_fresh_identity_follows_a_batch_that_ran_out_of_time() {
+async fn a_fresh_identity_follows_a_batch_that_was_given_up() {
     let fake = FakeCluster::start(1).await;
     fake.create_topic("t", 1);
-    let config = ProducerConfig { delivery_timeout: Duration::from_secs(1), ..small() };
-    let producer = connect(&fake).await.producer(config).await.unwrap();
+    let producer = connect(&fake).await.producer(impatient()).await.unwrap();
     for receipt in send(&producer, 0, 0..1).await {
         receipt.await.unwrap();
     }
@@ -257,7 +261,7 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     let at = fake.addresses()[0].clone();
 
     refuse(5, Fault::Refuse(ErrorCode::NotEnoughReplicas));
-    let error = one(&cluster, ProducerConfig { retries: 2, ..config.clone() }).await;
+    let error = one(&cluster, impatient()).await;
     assert_eq!(undelivered(&error).reason, Reason::RetriesExhausted);
     assert_eq!(error.code(), Some(ErrorCode::NotEnoughReplicas));
     assert_eq!(
@@ -282,7 +286,7 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     fake.heal("t", 0);
 
     refuse(1, Fault::Refuse(ErrorCode::InvalidRecord));
-    let error = one(&cluster, config.clone()).await;
+    let error = one(&cluster, small()).await;
     assert_eq!((undelivered(&error).reason, error.is_uncertain()), (Reason::Refused, false));
     assert_eq!(
         error.to_string(),
@@ -469,8 +473,7 @@ async fn what_cannot_be_delivered_goes_to_the_dead_letter_topic_or_the_file() {
 
 /// Keeps what fails in this log, and gives up soon.
 fn keeping(log: &crate::FailureLog) -> ProducerConfig {
-    let delivery_timeout = Duration::from_millis(200);
-    ProducerConfig { failure_log: Some(log.clone()), delivery_timeout, ..small() }
+    ProducerConfig { failure_log: Some(log.clone()), ..impatient() }
 }
 
 #[tokio::test]
