@@ -93,6 +93,8 @@ transactionCoordinator:
     maxReplicas: 10
     # Percent of the CPU request.
     targetCPU: 70
+    # How long fewer pods must have been enough before they become fewer.
+    scaleDownAfterSeconds: 300
     # Requests a second to the shards of one pod. Needs an adapter of custom metrics that gives the rate of
     # semel_coordinator_requests_total as semel_coordinator_requests, as prometheus-adapter's default rules do.
     targetRequests: null

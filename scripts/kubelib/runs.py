@@ -123,18 +123,27 @@ def shards(found, kind):
     return served
 
 
-def scale_coordinators(found, replicas):
-    """As an autoscaler does it; until each serves its part."""
-    begin, took = time.monotonic(), []
-    for kind in HTTP:
-        found.kubectl("scale", f"deployment/semel-{kind}", f"--replicas={replicas}")
+def await_even(found, replicas):
+    """Until there are so many coordinators of each kind, and each serves its part."""
     for kind in HTTP:
         def is_even(kind=kind):
             served = shards(found, kind)
             return len(served) == replicas and sum(served) == 50 and max(served) - min(served) <= 1
-        found.wait(f"{kind}: shards to be even", is_even, 180)
-        took.append(time.monotonic() - begin)
-    return f"{max(took):.0f} s"
+        found.wait(f"{kind}: shards to be even on {replicas}", is_even, 300)
+
+
+def scale_coordinators(found, replicas):
+    for kind in HTTP:
+        found.kubectl("scale", f"deployment/semel-{kind}", f"--replicas={replicas}")
+    await_even(found, replicas)
+
+
+def autoscale(found, target_cpu, replicas):
+    """The autoscaler is given a share of CPU that the load exceeds by far, or that it never reaches."""
+    values = {"enabled": "true", "maxReplicas": 4, "targetCPU": target_cpu, "scaleDownAfterSeconds": 5}
+    upgrade(found, *(f"--set={kind}Coordinator.autoscaling.{name}={value}"
+                     for kind in ("transaction", "group") for name, value in values.items()))
+    await_even(found, replicas)
 
 
 def upgrade(found, *settings):
@@ -190,6 +199,8 @@ def long(found, minutes):
             report.under_load("nothing", lambda: time.sleep(20))
             report.under_load("coordinators of each kind 2 → 4", lambda: scale_coordinators(found, 4))
             report.under_load("coordinators of each kind 4 → 2", lambda: scale_coordinators(found, 2))
+            report.under_load("the same by their autoscalers, 2 → 4", lambda: autoscale(found, 1, 4))
+            report.under_load("… and 4 → 2", lambda: autoscale(found, 1000, 2))
             report.under_load("brokers 3 → 4, balanced", lambda: upgrade(found, "--set=broker.replicas=4"))
             report.under_load("brokers 4 → 3, emptied first", lambda: upgrade(found, "--set=broker.replicas=3"))
             report.under_load("controllers 3 → 5", lambda: upgrade(found, "--set=controller.replicas=5"))

@@ -2,7 +2,7 @@
   (dict "component" "transaction-coordinator" "values" .Values.transactionCoordinator "grpc" 9192 "http" 9292
     "apis" "InitProducerId|AddPartitionsToTxn|AddOffsetsToTxn|EndTxn")
   (dict "component" "group-coordinator" "values" .Values.groupCoordinator "grpc" 9193 "http" 9293
-    "apis" "OffsetCommit|OffsetFetch|TxnOffsetCommit|JoinGroup|SyncGroup|Heartbeat|ConsumerGroupHeartbeat")
+    "apis" "OffsetCommit|OffsetFetch|TxnOffsetCommit|JoinGroup|SyncGroup|Heartbeat|ConsumerGroupHeartbeat|StreamsGroupHeartbeat|ShareGroupHeartbeat")
 }}
 {{- $this := merge (dict "root" $) $kind }}
 {{- $name := printf "%s-%s" (include "semel.fullname" $) .component }}
@@ -42,6 +42,11 @@ metadata:
 spec:
   {{- if not (or .values.autoscaling.enabled .values.autoscaling.keda.enabled) }}
   replicas: {{ .values.replicas }}
+  {{- else }}
+  {{- /* The upgrade that turns an autoscaler on would take the number away, and one pod would be left. */}}
+  {{- with lookup "apps/v1" "Deployment" $.Release.Namespace $name }}
+  replicas: {{ .spec.replicas }}
+  {{- end }}
   {{- end }}
   strategy:
     # With hard anti-affinity there may be no node for one more.
@@ -101,6 +106,9 @@ spec:
   scaleTargetRef: {name: {{ $name }}}
   minReplicaCount: {{ .minReplicas }}
   maxReplicaCount: {{ .maxReplicas }}
+  advanced:
+    horizontalPodAutoscalerConfig:
+      behavior: {scaleDown: {stabilizationWindowSeconds: {{ .scaleDownAfterSeconds }}}}
   triggers:
     - type: cpu
       metricType: Utilization
@@ -122,6 +130,7 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: {{ $name }}}
   minReplicas: {{ .minReplicas }}
   maxReplicas: {{ .maxReplicas }}
+  behavior: {scaleDown: {stabilizationWindowSeconds: {{ .scaleDownAfterSeconds }}}}
   metrics:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: {{ .targetCPU }}}}

@@ -920,6 +920,7 @@ spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: semel-transaction-coordinator}
   minReplicas: 2
   maxReplicas: 20
+  behavior: {scaleDown: {stabilizationWindowSeconds: 300}}
   metrics:
     - type: Resource
       resource: {name: cpu, target: {type: Utilization, averageUtilization: 70}}
@@ -1331,6 +1332,9 @@ spec:
   scaleTargetRef: {name: semel-group-coordinator}
   minReplicaCount: 2
   maxReplicaCount: 10
+  advanced:
+    horizontalPodAutoscalerConfig:
+      behavior: {scaleDown: {stabilizationWindowSeconds: 300}}
   triggers:
     - type: cpu
       metricType: Utilization
@@ -1339,7 +1343,7 @@ spec:
       metadata:
         serverAddress: "http://prometheus.monitoring:9090"
         # What brokers carry to coordinators of this kind, each second.
-        query: sum(rate(semel_kafka_requests_total{namespace="log",api=~"OffsetCommit|OffsetFetch|TxnOffsetCommit|JoinGroup|SyncGroup|Heartbeat|ConsumerGroupHeartbeat"}[1m]))
+        query: sum(rate(semel_kafka_requests_total{namespace="log",api=~"OffsetCommit|OffsetFetch|TxnOffsetCommit|JoinGroup|SyncGroup|Heartbeat|ConsumerGroupHeartbeat|StreamsGroupHeartbeat|ShareGroupHeartbeat"}[1m]))
         threshold: "5000"
 ---
 # Source: semel/templates/monitoring.yaml
