@@ -97,14 +97,17 @@ impl Member {
         }
     }
 
-    fn heartbeat(&self, client: &mut Client) -> Result<E> {
-        let request = m::HeartbeatRequest {
+    fn heartbeat_request(&self) -> m::HeartbeatRequest {
+        m::HeartbeatRequest {
             group_id: self.group.into(),
             generation_id: self.generation,
             member_id: self.id.as_str().into(),
             group_instance_id: self.instance.map(Into::into),
-        };
-        Ok(client.ask(4, request)?.error_code)
+        }
+    }
+
+    fn heartbeat(&self, client: &mut Client) -> Result<E> {
+        Ok(client.ask(4, self.heartbeat_request())?.error_code)
     }
 }
 
@@ -429,5 +432,37 @@ fn coordinators_are_found() -> Result<()> {
         let answer = client.ask(range.stable_max, shares)?;
         ensure!(answer.coordinators.first().context("an answer")?.error_code == E::InvalidRequest);
     }
+    node.stop()
+}
+
+/// Only Semel: to a library that bears it, "all is well" comes late, unless it is in the way; a rebalance is told at once.
+#[test]
+fn a_heartbeat_waits_for_news() -> Result<()> {
+    let (mut node, mut client) = node("t", 1)?;
+    if node.kind() == Kind::Kafka {
+        return node.stop();
+    }
+    let (client_software_name, client_software_version) = ("librdkafka".into(), "2".into());
+    client.ask(
+        3,
+        m::ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() },
+    )?;
+    let mut first = Member::of("held");
+    first.join(&mut client)?;
+    client.ask(5, first.sync_request(&[&first.id]))?;
+    let began = clock::now();
+    ensure!(first.heartbeat(&mut client)? == E::None && began.elapsed() > Duration::from_secs(2));
+
+    // Each ends the wait of the one before it; the last is still there when another member comes.
+    let began = clock::now();
+    (0..5).try_for_each(|_| client.send(4, first.heartbeat_request()))?;
+    for _ in 0..4 {
+        ensure!(client.receive::<m::HeartbeatRequest>(4)?.error_code == E::None);
+    }
+    ensure!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    let mut other = Client::open(node.kafka())?;
+    other.send(3, Member::of("held").join_request())?;
+    ensure!(client.receive::<m::HeartbeatRequest>(4)?.error_code == E::RebalanceInProgress);
+    drop(other);
     node.stop()
 }

@@ -31,11 +31,22 @@ const STREAMS_TOPICS: [&str; 13] = [
     "tagg",
 ];
 
-/// Kafka's `StreamsSmokeTest`: 20,000 records through joins, windows, aggregates and suppression; the driver compares
-/// every result with its own. One instance dies and leaves its transactions open, another takes over, the node dies.
 #[test]
 fn java_streams_process_exactly_once() -> Result<()> {
-    let mut node = Dev::start()?;
+    // So that the dead are missed within the test.
+    smoke_test(Dev::start()?, "consumer.session.timeout.ms=6000\nconsumer.heartbeat.interval.ms=1000")
+}
+
+#[test]
+fn java_streams_get_their_tasks_from_the_coordinator() -> Result<()> {
+    let settings = ["session.timeout.ms=6000", "heartbeat.interval.ms=1000", "num.standby.replicas=1"];
+    let settings = settings.map(|setting| format!("group.streams.{setting}"));
+    smoke_test(Dev::set(&settings.each_ref().map(String::as_str))?, "group.protocol=streams")
+}
+
+/// Kafka's `StreamsSmokeTest`: 20,000 records through joins, windows, aggregates and suppression; the driver compares
+/// every result with its own. One instance dies and leaves its transactions open, another takes over, the node dies.
+fn smoke_test(mut node: Dev, group_settings: &str) -> Result<()> {
     let mut conn = Conn::open(node.kafka())?;
     for topic in STREAMS_TOPICS {
         conn.create_topic(topic, 5, &[])?;
@@ -50,9 +61,7 @@ fn java_streams_process_exactly_once() -> Result<()> {
             format!("state.dir={}", dir.join("state").display()),
             "processing.guarantee=exactly_once_v2".into(),
             "replication.factor=1".into(),
-            // So that the dead are missed within the test.
-            "consumer.session.timeout.ms=6000".into(),
-            "consumer.heartbeat.interval.ms=1000".into(),
+            group_settings.into(),
             "producer.transaction.timeout.ms=6000".into(),
         ];
         fs::write(&properties, lines.join("\n") + "\n")?;

@@ -101,6 +101,8 @@ pub struct Cluster {
     net: Option<Net>,
     /// The brokers', by Kafka's names.
     settings: String,
+    /// Whether brokers have a second log directory.
+    has_spare_dirs: bool,
     dir: TempDir,
 }
 
@@ -148,6 +150,7 @@ impl Cluster {
             brokers: Vec::new(),
             coordinators: Vec::new(),
             net,
+            has_spare_dirs: false,
         };
         for id in 1..=voters {
             let door = cluster.door(&format!("c{id}"))?;
@@ -236,15 +239,31 @@ impl Cluster {
         let name = format!("b{}", index + 1);
         let head = format!(
             // Each in a rack of its own, which leaves placement free.
-            "node-id = {0}\nrack = \"r{0}\"\nlog-dirs = [\"{1}\"]\n[settings]\n{2}[kafka]\n{3}",
+            "node-id = {0}\nrack = \"r{0}\"\nlog-dirs = {1:?}\n[settings]\n{2}[kafka]\n{3}",
             index + 1,
-            self.path(&name).display(),
+            &self.log_dirs(index)[..=usize::from(self.has_spare_dirs)],
             self.settings,
             kafka.lines(),
         );
         let config = self.config(&name, &head, grpc, http)?;
         self.brokers[index].process = Some(self.spawn("semel-broker", &name, &config)?);
         Ok(())
+    }
+
+    /// A broker's log directory, and the one that it gets by [`add_log_dirs`](Self::add_log_dirs).
+    #[must_use]
+    pub fn log_dirs(&self, index: usize) -> [PathBuf; 2] {
+        ["", "-spare"].map(|suffix| self.path(&format!("b{}{suffix}", index + 1)))
+    }
+
+    /// Starts each broker again, with a second log directory.
+    ///
+    /// # Errors
+    /// One does not stop or start.
+    pub fn add_log_dirs(&mut self) -> Result<()> {
+        self.has_spare_dirs = true;
+        (0..self.brokers.len())
+            .try_for_each(|index| self.stop_broker(index).and_then(|()| self.start_broker(index)))
     }
 
     /// `kill -9` of a broker.

@@ -12,6 +12,7 @@ use semel_kafka_wire::{
     ErrorCode, KString, Reader, Request, Response, ResponseHeader, decode_response, encode_request,
     messages as m,
 };
+use semel_model::TopicId;
 
 use crate::batch::{Batch, Producer};
 use crate::{clock, wait, wire};
@@ -110,6 +111,41 @@ impl Client {
     pub fn ask<R: ApiRequest>(&mut self, version: i16, request: R) -> Result<R::Response> {
         self.send(version, request)?;
         self.receive::<R>(version)
+    }
+
+    /// A topic's id, as soon as this broker knows it.
+    ///
+    /// # Errors
+    /// It never does.
+    pub fn topic_id(&mut self, topic: &str) -> Result<TopicId> {
+        let topic = m::metadata::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
+        wait::until("the topic's id", wire::LIMIT, || {
+            let answer =
+                self.ask(12, m::MetadataRequest { topics: Some(vec![topic.clone()]), ..Default::default() })?;
+            Ok(answer.topics.first().filter(|topic| topic.error_code.is_none()).map(|topic| topic.topic_id))
+        })
+    }
+
+    /// Sets entries of a configuration; `kind` is 2 for a topic, 4 for a broker, 32 for a group.
+    ///
+    /// # Errors
+    /// An error code, or a failed connection.
+    pub fn set_configs(&mut self, kind: i8, name: &str, entries: &[(&str, &str)]) -> Result<()> {
+        use m::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+        let entry = |(name, value): &(&str, &str)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: 0,
+            value: Some((*value).into()),
+        };
+        let resource = AlterConfigsResource {
+            resource_type: kind,
+            resource_name: name.into(),
+            configs: entries.iter().map(entry).collect(),
+        };
+        let answer = self
+            .ask(1, m::IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false })?;
+        ensure!(answer.responses[0].error_code.is_none(), "{answer:?}");
+        Ok(())
     }
 
     /// `InitProducerId` v4, repeated while the coordinator says "not yet".

@@ -24,7 +24,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     // What both kinds of coordinator have in common, decided without I/O.
     ("shard", &["metadata", "rsm", "kafka-wire"]),
     // Their records stand in Kafka's own schemas, which the codec generates.
-    ("group", &["metadata", "rsm", "shard", "kafka-wire"]),
+    ("share", &[]),
+    ("group", &["metadata", "rsm", "shard", "share", "kafka-wire"]),
     ("txn", &["metadata", "rsm", "shard", "kafka-wire"]),
     ("client-core", &[]),
     // Storage
@@ -47,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "store",
             "partition",
+            "share",
             "shard",
             "log",
             "kafka-wire",
@@ -65,7 +67,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "group-coordinator",
-        &["group", "coordinator-runtime", "kafka-wire", "metadata", "rsm", "service", "proto", "env"],
+        &[
+            "group",
+            "share",
+            "coordinator-runtime",
+            "kafka-wire",
+            "metadata",
+            "rsm",
+            "service",
+            "proto",
+            "env",
+        ],
     ),
     // Products
     ("cli", &["client", "sql", "proto"]),
@@ -117,6 +129,7 @@ const CORES: &[&str] = &[
     "metadata",
     "control",
     "partition",
+    "share",
     "shard",
     "group",
     "txn",

@@ -1,4 +1,5 @@
-//! Compaction: one thread that cleans the log with the largest dirty part, then looks again.
+//! Compaction: one thread that cleans the log with the largest dirty part, then looks again. It also does the
+//! [moves between directories](crate::relocations).
 //!
 //! What to keep is [`semel_log`]'s decision; a partition's lock is held only to look and to put the result in place.
 
@@ -18,11 +19,8 @@ use semel_log::{CleanError, CleanPlan, CleanRequest};
 use semel_model::{Millis, Timestamp, TopicPartition};
 
 use crate::{
-    directory::{Attention, Call},
-    failure::chain,
-    metrics::PartitionMetrics,
-    node::Node,
-    partition::Partition,
+    directory::Call, failure::chain, metrics::PartitionMetrics, node::Node, partition::Partition,
+    relocations::relocate_one,
 };
 
 /// Kafka's `log.cleaner.backoff.ms`: how long the thread rests when nothing is worth cleaning.
@@ -36,7 +34,7 @@ const REST_AFTER_ERROR: Millis = Millis(3_600_000);
 
 /// The thread.
 pub(crate) struct Cleaner {
-    attention: Arc<Attention>,
+    node: Arc<Node>,
     stopping: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
@@ -47,14 +45,14 @@ impl Cleaner {
         metrics: Arc<PartitionMetrics>,
         entropy: Arc<dyn Entropy>,
     ) -> io::Result<Self> {
-        let attention = Arc::new(Attention::default());
         let stopping = Arc::new(AtomicBool::new(false));
-        let (called, stop) = (attention.clone(), stopping.clone());
+        let (kept, stop) = (node.clone(), stopping.clone());
         let thread = std::thread::Builder::new().name("cleaner".to_owned()).spawn(move || {
             let mut resting = BTreeMap::new();
             loop {
-                let cleaned = clean_one(&node, &metrics, &*entropy, &stop, &mut resting);
-                if !cleaned && called.wait(BACKOFF).stop {
+                let mut clean = || clean_one(&node, &metrics, &*entropy, &stop, &mut resting);
+                let has_worked = relocate_one(&node, &*entropy, &stop, &mut || _ = clean()) || clean();
+                if !has_worked && node.relocations.attention.wait(BACKOFF).stop {
                     return;
                 }
                 if stop.load(Ordering::Relaxed) {
@@ -62,13 +60,13 @@ impl Cleaner {
                 }
             }
         })?;
-        Ok(Self { attention, stopping, thread })
+        Ok(Self { node: kept, stopping, thread })
     }
 
     /// Ends the thread; a run that is under way is given up, and nothing has changed.
     pub(crate) fn stop(self) {
         self.stopping.store(true, Ordering::Relaxed);
-        self.attention.call(Call::Stop);
+        self.node.relocations.attention.call(Call::Stop);
         if self.thread.join().is_err() {
             tracing::error!("the cleaner thread had panicked");
         }
@@ -89,8 +87,9 @@ fn clean_one(
     for partition in node.partitions.all() {
         let settings = partition.settings();
         if !settings.log.cleanup_policy.compact
-            || partition.directory.dir.has_failed()
+            || partition.directory().dir.has_failed()
             || resting.contains_key(&partition.id)
+            || node.relocations.target_of(partition.id).is_some()
         {
             continue;
         }
@@ -133,7 +132,7 @@ fn clean_one(
         Err(_) if partition.is_retired() => return true,
         Err(error) => {
             if let CleanError::Storage(cause) = &error {
-                partition.directory.trouble(cause);
+                partition.directory().trouble(cause);
             }
             tracing::warn!(
                 partition = partition.name(),
@@ -156,11 +155,11 @@ fn clean_one(
                 keys = stats.keys,
                 "compacted"
             );
-            partition.directory.checkpoint_soon();
+            partition.directory().checkpoint_soon();
             true
         }
         Some(Err(error)) => {
-            partition.directory.trouble(&error);
+            partition.directory().trouble(&error);
             false
         }
     }

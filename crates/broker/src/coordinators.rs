@@ -13,7 +13,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use semel_kafka_gateway::RequestContext;
-use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode, decode_body, encode_body};
+use semel_kafka_wire::{ApiKey, ApiRequest, ErrorCode, decode_body, encode_body, messages::HeartbeatRequest};
 use semel_metadata::{CoordinatorKind, Shard, config::StaticConfigs, shard_of};
 use semel_model::{BrokerId, PartitionIndex};
 use semel_proto::{
@@ -31,7 +31,7 @@ use semel_shard::{
 use tokio::time::Instant;
 
 use self::{
-    links::{Links, Trouble, Way},
+    links::{Links, Trouble, WATCH_LANE, Way},
     order::{Order, Place},
 };
 use crate::{failure::Failure, lifecycle::Registration, metadata_cache::MetadataCache};
@@ -115,7 +115,7 @@ impl Coordinators {
     }
 
     /// Asks the coordinator that holds the shard of `key` (a group id or transactional id, as the API has it) and
-    /// brings its answer. The internal topic is created if it isn't there yet.
+    /// brings its answer.
     ///
     /// Takes as long as the request waits there for others (JoinGroup: up to the rebalance timeout). Dropping the
     /// future withdraws the request.
@@ -131,7 +131,7 @@ impl Coordinators {
         caller: &Caller,
     ) -> Result<R::Response, Failure> {
         let rules = rules_of(R::KEY, version)?;
-        let partitions = self.partitions_of(rules.kind).await?;
+        let partitions = self.partitions_for(rules.kind, caller).await?;
         let Some(index) = shard_of(key, partitions) else {
             return Err(unavailable(rules.kind, "its topic has no partitions"));
         };
@@ -140,6 +140,45 @@ impl Coordinators {
         let place = place.map(|(connection, number)| self.order.enter(connection, number, key));
         let body = self.deliver(Shard { kind: rules.kind, index }, rules, &carried, place.as_ref()).await?;
         answer::<R>(body, version)
+    }
+
+    /// Ends when the generation that a heartbeat names does; earlier if its answers must not be held for `hold`, or if its
+    /// coordinator can't be asked or changes.
+    pub(crate) fn watch(
+        &self,
+        request: &HeartbeatRequest,
+        version: i16,
+        hold: Duration,
+    ) -> impl Future<Output = ()> + use<> {
+        let (image, kind) = (self.metadata.image(), CoordinatorKind::Group);
+        let prepared = || {
+            let index = shard_of(&request.group_id, image.topic_by_name(kind.topic())?.partition_count())?;
+            let channel = self
+                .links
+                .channel(&image, &Owner::of(&image, Shard { kind, index })?.address, WATCH_LANE)
+                .ok()?;
+            let carried = self.carry(
+                rules_of(ApiKey::Heartbeat, version).ok()?,
+                index.get(),
+                version,
+                request,
+                &Caller::broker(),
+            );
+            Some((
+                channel,
+                CoordinatorCallRequest {
+                    hold_ms: hold.as_millis().try_into().ok()?,
+                    ..carried.ok()?.request
+                },
+            ))
+        };
+        let prepared = prepared();
+        async move {
+            if let Some((channel, call)) = prepared {
+                // However it ends, the members ask for themselves.
+                let _ = GroupCoordinatorServiceClient::new(channel).call(call).await;
+            }
+        }
     }
 
     /// Asks every live coordinator of the API's kind once about all that it holds: for the requests that list.
@@ -276,6 +315,7 @@ impl Coordinators {
                     number: self.connections.lock().number(number),
                     request,
                 }),
+                hold_ms: 0,
             },
             way,
         })

@@ -135,6 +135,8 @@ pub(crate) enum Call {
     /// A log or a directory has failed.
     Heal,
     Checkpoint,
+    /// For the cleaner: a replica is to move.
+    Relocate,
     Stop,
 }
 
@@ -143,6 +145,7 @@ pub(crate) enum Call {
 pub(crate) struct Calls {
     pub(crate) heal: bool,
     pub(crate) checkpoint: bool,
+    relocate: bool,
     pub(crate) stop: bool,
 }
 
@@ -159,6 +162,7 @@ impl Attention {
         match call {
             Call::Heal => calls.heal = true,
             Call::Checkpoint => calls.checkpoint = true,
+            Call::Relocate => calls.relocate = true,
             Call::Stop => calls.stop = true,
         }
         drop(calls);

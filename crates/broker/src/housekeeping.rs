@@ -108,7 +108,7 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
                 let behind = partition
                     .tend(|_, log| log.segments().last().is_some_and(|active| log.flushed_end() < active));
                 if behind == Some(true) {
-                    partition.directory.flusher.enqueue(&partition);
+                    partition.directory().flusher.enqueue(&partition);
                 }
             }
         }
@@ -135,7 +135,7 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
         if removal.due(now) {
             for partition in &partitions {
                 if let Some(Err(error)) = partition.tend(|_, log| log.remove_due(wall)) {
-                    partition.directory.trouble(&error);
+                    partition.directory().trouble(&error);
                 }
             }
             node.partitions.remove_doomed();
@@ -147,7 +147,7 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
 fn flush_by_time(partition: &Arc<Partition>, now: Timestamp) {
     let settings = partition.settings();
     if settings.durability == Durability::Interval && partition.unflushed_since(now, settings.flush_ms) {
-        partition.directory.flusher.enqueue(partition);
+        partition.directory().flusher.enqueue(partition);
     }
 }
 
@@ -175,7 +175,7 @@ fn enforce_retention(partition: &Partition, now: Timestamp, late: Millis, metric
                 partition.waiters().changed();
             }
         }
-        (Err(RetentionError::Storage(error)), _) => partition.directory.trouble(&error),
+        (Err(RetentionError::Storage(error)), _) => partition.directory().trouble(&error),
         (Err(error), _) => {
             tracing::warn!(partition = partition.name(), error = chain(&error), "cannot enforce retention");
         }

@@ -12,8 +12,8 @@
 //! - once a door is closed nothing that came through it changes a log, and logs are closed only after both doors;
 //! - a directory that fails takes its partitions offline, not the broker; a full disk refuses appends and nothing else.
 //!
-//! Start with [`Broker::start`], then `node.rs` and `partition.rs`. Deliberately absent: replication between brokers,
-//! and every decision about transactions and groups, which are their coordinators'.
+//! Start with [`Broker::start`], then `node.rs` and `partition.rs`. Deliberately absent: every
+//! decision about transactions and groups, which are their coordinators'.
 
 mod assignment;
 mod cleaner;
@@ -33,8 +33,10 @@ mod ops;
 mod partition;
 mod partitions;
 mod producer_ids;
+mod relocations;
 mod replication;
 mod rollout;
+mod shares;
 mod startup;
 mod topic_settings;
 mod waiters;
@@ -244,6 +246,10 @@ impl Broker {
                 effective.long("replica.lag.time.max.ms").unwrap_or(30_000).max(1),
             ))),
             fetch_sessions: SessionCache::new(startup::session_config(&effective), entropy.next_u64()),
+            shares: shares::Shares::new(&effective),
+            held_heartbeats: kafka::held_heartbeats::HeldHeartbeats::new(&effective),
+            usage: kafka::quotas::Usage::default(),
+            relocations: relocations::Relocations::default(),
             clock,
             statics,
             metadata,

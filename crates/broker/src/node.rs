@@ -11,11 +11,14 @@ use semel_service::controllers::{ControllerClient, Proofs};
 use crate::{
     coordinators::Coordinators,
     failure::Failure,
+    kafka::{held_heartbeats::HeldHeartbeats, quotas::Usage},
     lifecycle::{Pulse, Registration},
     metadata_cache::MetadataCache,
     partitions::Partitions,
     producer_ids::ProducerIds,
+    relocations::Relocations,
     replication::{isr::IsrKeeper, throttle::Throttle},
+    shares::Shares,
     startup::UnusableDir,
 };
 
@@ -49,6 +52,11 @@ pub(crate) struct Node {
     /// What leaders here send to replicas that are being filled.
     pub(crate) sending: Throttle,
     pub(crate) fetch_sessions: crate::kafka::fetch::Sessions,
+    pub(crate) shares: Shares,
+    pub(crate) held_heartbeats: HeldHeartbeats,
+    /// Of clients' quotas.
+    pub(crate) usage: Usage,
+    pub(crate) relocations: Relocations,
 }
 
 /// A log directory as a client may ask about it.

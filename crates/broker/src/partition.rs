@@ -4,15 +4,16 @@
 //! something is synced. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
 //! Here are reads, roles and durability; [`append`] has what producers send, [`coordinated`] what coordinators do,
-//! [`replicated`] what goes from leader to follower.
+//! [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
 
 mod append;
 mod coordinated;
+mod relocated;
 mod replicated;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
@@ -53,7 +54,8 @@ const ABORTED_MAX: usize = 100_000;
 pub(crate) struct Partition {
     pub(crate) id: TopicPartition,
     pub(crate) topic: TopicName,
-    pub(crate) directory: Arc<Directory>,
+    /// Changed only under the lock of `state`.
+    directory: ArcSwap<Directory>,
     settings: ArcSwap<TopicSettings>,
     waiters: Arc<Waiters>,
     /// Followers' streams, or this broker's own following.
@@ -158,7 +160,7 @@ impl Partition {
         Self {
             id,
             topic,
-            directory,
+            directory: ArcSwap::new(directory),
             settings: ArcSwap::new(settings),
             waiters: Arc::default(),
             subscribers: Subscribers::default(),
@@ -178,6 +180,11 @@ impl Partition {
     /// As messages name it: `topic-partition`.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.id.partition)
+    }
+
+    /// Where its log is now.
+    pub(crate) fn directory(&self) -> Guard<Arc<Directory>> {
+        self.directory.load()
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {
@@ -235,7 +242,11 @@ impl Partition {
                     .aborted_transactions(spec.offset, slice.next_offset, ABORTED_MAX)
                     .map_err(|error| self.read_failed(&error))?
                     .into_iter()
-                    .map(|one| Aborted { producer_id: one.producer_id, first_offset: one.first_offset })
+                    .map(|one| Aborted {
+                        producer_id: one.producer_id,
+                        first_offset: one.first_offset,
+                        last_offset: one.last_offset,
+                    })
                     .collect();
             }
             read.more_follows = slice.next_offset < bound;
@@ -246,7 +257,7 @@ impl Partition {
 
     fn read_failed(&self, error: &ReadError) -> Failure {
         if let ReadError::Storage(cause) = error {
-            self.directory.trouble(cause);
+            self.directory().trouble(cause);
         }
         read_failure(error)
     }
@@ -278,6 +289,11 @@ impl Partition {
             .validate_fetch_epoch(leader_epoch, ServedBy::Leader)
             .map_err(|error| partition_failure(&error))?;
         look(&state.store.replica, &state.store.log)
+    }
+
+    /// Under which this replica leads. Errors: NOT_LEADER_OR_FOLLOWER.
+    pub(crate) fn leadership(&self) -> Result<LeaderEpoch, Failure> {
+        self.as_leader(None, |replica, _| Ok(replica.leader_epoch()))
     }
 
     /// The latest offset a reader of that isolation may reach (exclusive).
@@ -377,7 +393,7 @@ impl Partition {
         let Store { replica, log } = &mut state.store;
         log.delete_before(to, high_watermark).map_err(|error| {
             if let RetentionError::Storage(cause) = &error {
-                self.directory.trouble(cause);
+                self.directory().trouble(cause);
             }
             Failure::new(ErrorCode::KafkaStorageError, crate::failure::chain(&error))
         })?;
@@ -386,7 +402,7 @@ impl Partition {
         drop(state);
         // Durable at the next checkpoint; a crash before it brings records back that were asked to go, none that
         // were never there. Kafka promises no more.
-        self.directory.checkpoint_soon();
+        self.directory().checkpoint_soon();
         self.waiters.changed();
         Ok(log_start_offset)
     }
@@ -469,7 +485,7 @@ impl Partition {
         if let Err(error) = synced {
             state.store.log.mark_failed();
             drop(state);
-            self.directory.fail(&error);
+            self.directory().fail(&error);
             return Err(error);
         }
         if state.store.log.has_failed() {

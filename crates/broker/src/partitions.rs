@@ -311,7 +311,7 @@ impl Partitions {
         let obeyed = self.obeyed.lock();
         let image = &*obeyed;
         for partition in self.all() {
-            if partition.directory.dir.has_failed() {
+            if partition.directory().dir.has_failed() {
                 partition.go_offline();
                 self.given_up.look();
             } else if partition.has_failed() && !partition.is_retired() {
@@ -333,7 +333,7 @@ impl Partitions {
         let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
         tracing::warn!(partition = %name, "log has failed and is opened again");
         let log = partition.tend(|replica, log| FoundLog {
-            directory: partition.directory.clone(),
+            directory: Arc::clone(&partition.directory()),
             at: PartitionDir {
                 name: name.clone(),
                 path: log.dir().to_owned(),
@@ -362,7 +362,7 @@ impl Partitions {
     pub(crate) fn unserved(&self, image: &ClusterImage) -> BTreeSet<TopicPartition> {
         let mut unserved = self.unopened.lock().clone();
         if self.directories.iter().any(|directory| directory.dir.has_failed()) {
-            let offline = self.all().into_iter().filter(|partition| partition.directory.dir.has_failed());
+            let offline = self.all().into_iter().filter(|partition| partition.directory().dir.has_failed());
             unserved.extend(offline.map(|partition| partition.id));
         }
         unserved.extend(self.given_up.failed.lock().untold(self.me, image));
@@ -526,7 +526,11 @@ impl Partitions {
 
     /// Makes sure that the directory's checkpoints don't speak of an earlier partition of this name: a start after a
     /// crash would take its offsets for promises of the new one.
-    fn forget_name(&self, directory: &Arc<Directory>, name: &PartitionName) -> Result<(), anyhow::Error> {
+    pub(crate) fn forget_name(
+        &self,
+        directory: &Arc<Directory>,
+        name: &PartitionName,
+    ) -> Result<(), anyhow::Error> {
         let may_name = || directory.checkpoints.lock().may_name(name);
         if may_name() {
             self.checkpoint(directory);
@@ -579,7 +583,7 @@ impl Partitions {
         for (_, partition) in hosted.by_id.range(first..).take_while(|(id, _)| id.topic == topic) {
             partition.reconfigure(settings.clone(), config);
             // What waited for a sync under the old durability must not wait for the next append.
-            partition.directory.flusher.enqueue(partition);
+            partition.directory().flusher.enqueue(partition);
         }
     }
 
@@ -590,8 +594,8 @@ impl Partitions {
         self.fetchers.leave(id);
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
-        touched.insert(partition.directory.dir.path().to_owned());
-        if let Err(error) = self.doom(&partition.directory, &name) {
+        touched.insert(partition.directory().dir.path().to_owned());
+        if let Err(error) = self.doom(&partition.directory(), &name) {
             tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
         }
     }
@@ -599,9 +603,14 @@ impl Partitions {
     /// Renames a partition's directory, to be removed later.
     fn doom(&self, directory: &Arc<Directory>, name: &PartitionName) -> Result<(), anyhow::Error> {
         let path = directory.dir.doom_partition(name, self.entropy.uuid().as_u128())?;
-        const DELAY: Millis = Millis(60_000);
-        self.doomed.lock().push((self.clock.now().plus(DELAY), directory.clone(), path));
+        self.remove_later(directory.clone(), path);
         Ok(())
+    }
+
+    /// Of a partition's directory that was renamed to be removed.
+    pub(crate) fn remove_later(&self, directory: Arc<Directory>, path: PathBuf) {
+        const DELAY: Millis = Millis(60_000);
+        self.doomed.lock().push((self.clock.now().plus(DELAY), directory, path));
     }
 
     /// Writes what a start needs to know of the logs in a directory and can't read from them. A failure costs that
@@ -623,7 +632,7 @@ impl Partitions {
             }
         }
         let mut open = self.all();
-        open.retain(|partition| Arc::ptr_eq(&partition.directory, directory));
+        open.retain(|partition| Arc::ptr_eq(&partition.directory(), directory));
         for partition in &open {
             let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
             partition.tend(|replica, log| {
@@ -653,7 +662,7 @@ impl Partitions {
             while let Some(partition) = { left.lock().next() } {
                 if let Err(error) = partition.close() {
                     tracing::error!(partition = partition.name(), error = chain(&error), "cannot close log");
-                    dirty.lock().insert(partition.directory.dir.path().to_owned());
+                    dirty.lock().insert(partition.directory().dir.path().to_owned());
                 }
             }
         };
@@ -725,7 +734,7 @@ impl Partitions {
             .map(|directory| {
                 let replicas = partitions
                     .iter()
-                    .filter(|partition| Arc::ptr_eq(&partition.directory, directory))
+                    .filter(|partition| Arc::ptr_eq(&partition.directory(), directory))
                     .map(|partition| {
                         let watermarks = partition.watermarks();
                         ReplicaInfo {

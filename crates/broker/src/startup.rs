@@ -113,6 +113,11 @@ impl LogDirs {
             }
             dirs.opened.push((dir, found));
         }
+        while let Err((at, error)) = semel_log::finish_relocations(&mut dirs.opened, dirs.unusable.is_empty())
+        {
+            let (dir, _) = dirs.opened.remove(at);
+            dirs.leave_out(dir.path().to_owned(), error.into());
+        }
         dirs.or_none_is_left()
     }
 

@@ -104,7 +104,12 @@ impl Row {
 async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Result<(), Failure> {
     let group = cluster.group(id);
     let described = group.describe().await?;
-    let rows = rows(cluster, &described, group.positions(Vec::new()).await?).await;
+    let mut positions = group.positions(Vec::new()).await?;
+    let starts = described.start_offsets.iter();
+    positions.extend(
+        starts.map(|one| GroupPosition::new(&one.topic, PartitionIndex(one.partition), Offset(one.offset))),
+    );
+    let rows = rows(cluster, &described, positions).await;
     let total: i64 = rows.iter().filter_map(Row::lag).sum();
     if json {
         let members = described.members.iter().map(|member| {
@@ -187,7 +192,7 @@ async fn rows(
     for member in &described.members {
         for assigned in &member.assigned {
             for partition in &assigned.partitions {
-                let id = member.member_id.clone();
+                let id = if described.r#type == "share" { "all" } else { &member.member_id }.to_owned();
                 row(&assigned.topic, PartitionIndex(*partition), &|row| row.member = Some(id.clone()));
             }
         }

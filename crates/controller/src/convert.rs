@@ -305,6 +305,7 @@ pub(crate) fn alter_configs(request: pb::AlterConfigsRequest) -> Result<Request,
             Ok(v1::ResourceType::Broker) => ResourceRef::Broker(resource.name),
             Ok(v1::ResourceType::Group) => ResourceRef::Group(resource.name),
             Ok(v1::ResourceType::User) => ResourceRef::User(resource.name),
+            Ok(v1::ResourceType::Quota) => ResourceRef::Quota(resource.name),
             Ok(v1::ResourceType::Unspecified) | Err(_) => return Err(unknown("type", resource.r#type)),
         };
         let mut changes = Vec::with_capacity(resource.changes.len());
@@ -332,6 +333,7 @@ pub(crate) fn altered_configs(reply: Reply, _: ControllerEpoch) -> Result<pb::Al
             ResourceRef::Broker(name) => (v1::ResourceType::Broker, name),
             ResourceRef::Group(name) => (v1::ResourceType::Group, name),
             ResourceRef::User(name) => (v1::ResourceType::User, name),
+            ResourceRef::Quota(name) => (v1::ResourceType::Quota, name),
         };
         let error = result.err().as_ref().map(error);
         pb::alter_configs_response::Result { r#type: kind.into(), name, error }

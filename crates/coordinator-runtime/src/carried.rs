@@ -5,8 +5,9 @@
 
 use std::future::Future;
 
+use futures::future::BoxFuture;
 use semel_kafka_wire::{ApiKey, ApiRequest, decode_body, encode_body, versions};
-use semel_model::{BrokerEpoch, BrokerId, PartitionIndex};
+use semel_model::{BrokerEpoch, BrokerId, Millis, PartitionIndex};
 use semel_proto::{
     internal::v1::{ClientConnection, CoordinatorCallRequest, CoordinatorCallResponse},
     v1::{Error, ErrorCode},
@@ -33,6 +34,8 @@ pub struct Asked {
     pub client_host: String,
     /// Where it stands in its connection; `None` if a broker asks for itself.
     pub sent: Option<Sent>,
+    /// Of a Heartbeat by which a broker watches a generation: how long it holds its members' answers.
+    pub hold: Option<Millis>,
 }
 
 /// The API of a carried request; `None` for a number that is no API's.
@@ -44,7 +47,20 @@ pub fn api_of(call: &CoordinatorCallRequest) -> Option<ApiKey> {
 /// Decodes a request, has it answered by `answer`, which gets `front`, and encodes the response.
 ///
 /// Errors: INVALID_REQUEST for a version or a body that Kafka's protocol does not have; the shard's if it is not available.
-pub async fn answer<'a, T, R, F>(
+pub fn answer<'a, T: Sync, R, F>(
+    front: &'a T,
+    call: CoordinatorCallRequest,
+    answer: impl FnOnce(&'a T, Asked, R) -> F + Send + 'a,
+) -> BoxFuture<'a, Result<CoordinatorCallResponse, Status>>
+where
+    R: ApiRequest + Send + 'a,
+    F: Future<Output = Result<R::Response, Unavailable>> + Send + 'a,
+{
+    // Boxed one by one: else each request moves and allocates as much as the largest kind needs.
+    Box::pin(decode_and_answer(front, call, answer))
+}
+
+async fn decode_and_answer<'a, T, R, F>(
     front: &'a T,
     call: CoordinatorCallRequest,
     answer: impl FnOnce(&'a T, Asked, R) -> F,
@@ -53,15 +69,24 @@ where
     R: ApiRequest,
     F: Future<Output = Result<R::Response, Unavailable>>,
 {
-    let CoordinatorCallRequest { shard, api_key: _, api_version, body, client_id, client_host, connection } =
-        call;
+    let CoordinatorCallRequest {
+        shard,
+        api_key: _,
+        api_version,
+        body,
+        client_id,
+        client_host,
+        connection,
+        hold_ms,
+    } = call;
     let version = i16::try_from(api_version)
         .ok()
         .filter(|version| versions(R::KEY).is_some_and(|served| served.contains(version)))
         .ok_or_else(|| invalid(format!("{} has no version {api_version}", R::NAME)))?;
     let request = decode_body(body, version).map_err(|cause| invalid(cause.to_string()))?;
     let sent = connection.and_then(sent_of);
-    let asked = Asked { shard: PartitionIndex(shard), version, client_id, client_host, sent };
+    let hold = (hold_ms > 0).then_some(Millis(hold_ms.into()));
+    let asked = Asked { shard: PartitionIndex(shard), version, client_id, client_host, sent, hold };
     let response = answer(front, asked, request).await.map_err(status_of)?;
     let body = encode_body(&response, version)
         .map_err(|cause| Error::new(ErrorCode::UnknownServerError, cause.to_string()).into_status())?;

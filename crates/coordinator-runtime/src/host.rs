@@ -314,10 +314,14 @@ impl<R: Role> Supervisor<R> {
         let (gauge, ended) = (Arc::new(Gauge::default()), CancellationToken::new());
         let inner = &self.inner;
         let entropy = self.entropy.clone();
+        // Every request draws: one system call serves many.
+        let mut drawn = Vec::new();
         let draw = Box::new(move || {
-            let mut bits = [0; 16];
-            entropy.fill(&mut bits);
-            u128::from_le_bytes(bits)
+            if drawn.is_empty() {
+                drawn.resize(32, [0; 16]);
+                entropy.fill(drawn.as_flattened_mut());
+            }
+            drawn.pop().map_or(0, u128::from_le_bytes)
         });
         let worker = Worker {
             performer: inner.performer.clone(),

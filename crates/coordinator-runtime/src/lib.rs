@@ -29,7 +29,7 @@ mod worker;
 pub use config::{Config, File, Surroundings};
 pub use error::{StartError, status_of};
 pub use host::Host;
-pub use nodes::Nodes;
+pub use nodes::{Markers, Nodes};
 pub use perform::{NothingOwed, Perform, Tenure};
 pub use process::Coordinator;
 pub use semel_shard::{CallError, Effect, Limits, Refusal, Reply, Request, Role, Timer, Unavailable, Wait};

@@ -14,7 +14,6 @@ use semel_proto::{
         list_offsets_request,
     },
 };
-use semel_service::grpc::CallError;
 use semel_shard::{Append, AppendError, Appended};
 use tokio::sync::{mpsc, watch};
 
@@ -89,10 +88,7 @@ impl ShardLog {
                 Ok(Ok(ShardAppendResponse { end_offset, begun_at })) => {
                     Ok(Appended { end: Offset(end_offset), begun_at: Offset(begun_at.unwrap_or(end_offset)) })
                 }
-                Ok(Err(CallError::Refused(error))) => Err(error),
-                Ok(Err(error @ (CallError::NotSent | CallError::Broken(_)))) => {
-                    Err(Error::new(ErrorCode::NetworkException, error.to_string()))
-                }
+                Ok(Err(error)) => Err(error.into()),
                 Err(_) => Err(Error::new(ErrorCode::RequestTimedOut, format!("broker {broker} does not answer"))),
             },
             () = self.not_led_by(leader) => {

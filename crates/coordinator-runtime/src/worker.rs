@@ -1,13 +1,16 @@
 //! The loop around one shard: it owns the shard, tells it what happens, and does what it says.
 
-use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use std::{future::Future, panic::AssertUnwindSafe, pin::Pin, sync::Arc, task::Poll, time::Duration};
 
-use futures::FutureExt as _;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    stream::{self, BoxStream},
+};
 use semel_env::Clock;
 use semel_metadata::ClusterImage;
 use semel_model::{CoordinatorEpoch, Offset};
 use semel_service::controllers::Proofs;
-use semel_service::shutdown::ShutdownTracker;
+use semel_service::shutdown::{ShutdownTracker, Watcher};
 use semel_shard::{
     Action, Answer, Append, AppendError, Appended, Effect, Moment, Phase, Request, Role, Shard, Standing,
     snapshot,
@@ -15,6 +18,7 @@ use semel_shard::{
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{AbortHandle, JoinSet},
+    time::Sleep,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -89,6 +93,10 @@ struct Errands<R: Role> {
     /// Of which log the state is.
     origin: Option<Origin>,
     standing: Standing,
+    /// These are waited for at every turn. They are kept, as to begin and end a wait takes locks that all shards share.
+    stop: Watcher,
+    images: BoxStream<'static, ()>,
+    alarm: Option<(Duration, Pin<Box<Sleep>>)>,
 }
 
 /// Ends its task when it is dropped.
@@ -114,6 +122,12 @@ impl<R: Role> Worker<R> {
             checkpoint: (now, Offset::ZERO),
             origin: None,
             standing: Standing::Silent,
+            stop: Watcher::new(self.ended.clone()),
+            images: stream::unfold(self.image.clone(), |mut image| async {
+                image.changed().await.ok().map(|()| ((), image))
+            })
+            .boxed(),
+            alarm: None,
         };
         let mut event = Event::Cluster;
         let mut ended = false;
@@ -139,13 +153,19 @@ impl<R: Role> Worker<R> {
     /// Waits for what happens next; once it has `ended`, of the log alone. Dropping it loses nothing.
     async fn next(&mut self, errands: &mut Errands<R>, ended: bool) -> Event<R> {
         let wake_at = self.shard.wake_at();
-        let clock = self.clock.clone();
-        let time = async move {
-            match wake_at {
-                Some(at) => tokio::time::sleep(at.saturating_sub(clock.monotonic())).await,
+        if errands.alarm.as_ref().map(|(at, _)| *at) != wake_at {
+            let sleep =
+                |at: Duration| Box::pin(tokio::time::sleep(at.saturating_sub(self.clock.monotonic())));
+            errands.alarm = wake_at.map(|at| (at, sleep(at)));
+        }
+        let time = async {
+            match &mut errands.alarm {
+                Some((_, alarm)) => alarm.await,
                 None => std::future::pending().await,
             }
         };
+        let stop =
+            std::future::poll_fn(|cx| if errands.stop.poll(cx) { Poll::Ready(()) } else { Poll::Pending });
         let read = async {
             match &mut errands.reads {
                 Some((reads, _)) => reads.recv().await,
@@ -166,10 +186,10 @@ impl<R: Role> Worker<R> {
         };
         tokio::select! {
             biased;
-            () = self.ended.cancelled(), if !ended => Event::Ended,
+            () = stop, if !ended => Event::Ended,
             // The sender lives as long as the host.
-            changed = self.image.changed(), if !ended => {
-                if changed.is_ok() { Event::Cluster } else { Event::Ended }
+            changed = errands.images.next(), if !ended => {
+                if changed.is_some() { Event::Cluster } else { Event::Ended }
             }
             answer = appended => {
                 errands.append = None;
@@ -185,7 +205,10 @@ impl<R: Role> Worker<R> {
                 Event::Proven
             }
             Some(read) = read => Event::Read(read),
-            () = time => Event::TimePassed,
+            () = time => {
+                errands.alarm = None;
+                Event::TimePassed
+            }
             asked = self.inbox.recv(), if !ended && self.shard.has_room() => asked.map_or(Event::Ended, Event::Asked),
         }
     }

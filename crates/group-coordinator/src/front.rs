@@ -12,7 +12,7 @@ use semel_group::{
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
-use semel_model::PartitionIndex;
+use semel_model::{Offset, PartitionIndex, TopicPartition};
 
 use crate::{
     metrics::Metrics,
@@ -36,6 +36,9 @@ pub(crate) trait Shards: Send + Sync + 'static {
 
     /// Asks a transaction's coordinator whether a shard is, or may become, part of it.
     fn agree(&self, membership: Membership) -> impl Future<Output = Agreed> + Send;
+
+    /// Asks a partition's leader for its high watermark; `None` if it can't say soon.
+    fn end_of(&self, of: TopicPartition) -> impl Future<Output = Option<Offset>> + Send;
 
     /// The cluster as known here.
     fn image(&self) -> ClusterImage;

@@ -1,15 +1,15 @@
 //! `semel.v1.GroupService`: consumer groups for gRPC clients, by KIP-848's protocol or the classic one.
 
 mod classic;
+mod describe;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
 use semel_coordinator_runtime::{Unavailable, status_of};
 use semel_group::{
     Error, GroupId, InstanceId, Reply, Request as Ask,
     consumer::{self, assignor::Partitions, heartbeat::Heartbeat},
-    groups::{delete::DeleteGroup, describe::DescribeGroup, list::ListGroups},
+    groups::{delete::DeleteGroup, list::ListGroups},
     offsets::{
         commit::{Committer, NewOffset, OffsetCommit},
         delete::OffsetDelete,
@@ -17,12 +17,11 @@ use semel_group::{
         transaction::TxnOffsetCommit,
     },
 };
-use semel_kafka_wire::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use semel_metadata::{ClusterImage, CoordinatorKind, shard_of};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use semel_proto::v1::{
-    self, ErrorCode, GroupOffset, GroupPartitions, describe_group_response::Member,
-    group_service_server::GroupService, list_groups_response::Group as ListedGroup,
+    self, ErrorCode, GroupOffset, GroupPartitions, group_service_server::GroupService,
+    list_groups_response::Group as ListedGroup,
 };
 use tonic::{Request, Response, Status};
 
@@ -308,20 +307,7 @@ impl<S: Shards> GroupService for Groups<S> {
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
         let group_id = request.into_inner().group_id;
         let shard = self.shard(&group_id)?;
-        let id = GroupId::from(&*group_id);
-        let ask = Ask::Consumer(consumer::Request::Describe(id.clone()));
-        let described = match self.front.ask(shard, ask).await {
-            Ok(Reply::Consumer(consumer::Reply::Described(group))) => consumer_group(group),
-            Ok(reply) => return Err(wrong(&reply)),
-            // It speaks the classic protocol, or only has offsets.
-            Err(Failure::Refused(Error::GroupIdNotFound(_))) => {
-                match self.front.ask(shard, Ask::Describe(DescribeGroup { group_id: id })).await? {
-                    Reply::Described(group) => classic_group(group),
-                    reply => return Err(wrong(&reply)),
-                }
-            }
-            Err(failure) => return Err(failure.into()),
-        };
+        let described = describe::describe(&self.front, shard, GroupId::from(&*group_id)).await?;
         Ok(Response::new(v1::DescribeGroupResponse { group_id, ..described }))
     }
 
@@ -372,64 +358,6 @@ impl<S: Shards> GroupService for Groups<S> {
 /// Where a client calls from, as Kafka writes it.
 fn host<T>(request: &Request<T>) -> String {
     request.remote_addr().map(|address| format!("/{}", address.ip())).unwrap_or_default()
-}
-
-fn consumer_group(group: consumer::describe::Described) -> v1::DescribeGroupResponse {
-    let members = group.members.into_iter().map(|member| Member {
-        member_id: member.id.to_string(),
-        instance_id: member.instance_id.map(|id| id.to_string()).unwrap_or_default(),
-        client_id: member.client_id.to_string(),
-        client_host: member.client_host.to_string(),
-        member_epoch: member.epoch,
-        subscribed: member.topics.iter().chain(&member.regex).map(ToString::to_string).collect(),
-        assigned: member
-            .assigned
-            .into_iter()
-            .map(|share| GroupPartitions { topic: share.name.to_string(), partitions: share.partitions })
-            .collect(),
-    });
-    v1::DescribeGroupResponse {
-        group_id: String::new(),
-        r#type: "consumer".to_owned(),
-        state: group.state.to_owned(),
-        epoch: group.epoch,
-        assignor: group.assignor.name().to_owned(),
-        members: members.collect(),
-        last_rebalance: group.rebalance_reason.to_string(),
-    }
-}
-
-fn classic_group(group: semel_group::groups::describe::Described) -> v1::DescribeGroupResponse {
-    let is_of_consumers = &*group.protocol_type == "consumer";
-    // What other protocols write about themselves is their own.
-    let readable = |bytes: Bytes| if is_of_consumers { bytes } else { Bytes::new() };
-    let members = group.members.into_iter().map(|member| {
-        let subscription = ConsumerProtocolSubscription::from_bytes(readable(member.metadata));
-        let assignment = ConsumerProtocolAssignment::from_bytes(readable(member.assignment));
-        let topics = subscription.map(|(_, subscription)| subscription.topics).unwrap_or_default();
-        let assigned = assignment.map(|(_, assignment)| assignment.assigned_partitions).unwrap_or_default();
-        Member {
-            member_id: member.id.to_string(),
-            instance_id: member.instance_id.map(|id| id.to_string()).unwrap_or_default(),
-            client_id: member.client_id.to_string(),
-            client_host: member.client_host.to_string(),
-            member_epoch: group.generation,
-            subscribed: topics.into_iter().map(String::from).collect(),
-            assigned: assigned
-                .into_iter()
-                .map(|topic| GroupPartitions { topic: topic.topic.into(), partitions: topic.partitions })
-                .collect(),
-        }
-    });
-    v1::DescribeGroupResponse {
-        group_id: String::new(),
-        r#type: "classic".to_owned(),
-        state: group.state.to_owned(),
-        epoch: group.generation,
-        assignor: group.protocol.to_string(),
-        members: members.collect(),
-        last_rebalance: group.rebalance_reason.to_string(),
-    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,15 @@
 //! The shards of groups that this process holds.
 
+use std::time::Duration;
+
 use semel_coordinator_runtime::{CallError, Host};
 use semel_group::{Error, GroupRole, Reply, Request};
 use semel_metadata::ClusterImage;
-use semel_model::PartitionIndex;
+use semel_model::{Offset, PartitionIndex, TopicPartition};
+use semel_proto::v1::{
+    Isolation, ListOffsetsRequest,
+    list_offsets_request::{Position, Query, query::At},
+};
 
 use crate::{
     front::Shards,
@@ -33,6 +39,18 @@ impl Shards for Hosted {
 
     async fn agree(&self, membership: Membership) -> Agreed {
         agree(self.host.nodes(), || self.host.image(), membership).await
+    }
+
+    async fn end_of(&self, of: TopicPartition) -> Option<Offset> {
+        const WITHIN: Duration = Duration::from_secs(2);
+        let image = self.host.image();
+        let mut leader = self.host.nodes().log(&image, image.partition(of)?.leader?).ok()?;
+        let (topic, at) = (image.topic(of.topic)?.name.to_string(), At::Position(Position::Latest.into()));
+        let queries = vec![Query { topic, partition: of.partition.0, at: Some(at) }];
+        let asked =
+            leader.list_offsets(ListOffsetsRequest { queries, isolation: Isolation::ReadUncommitted.into() });
+        let answer = tokio::time::timeout(WITHIN, asked).await.ok()?.ok()?.into_inner().answers.pop()?;
+        answer.error.is_none().then_some(Offset(answer.offset))
     }
 
     fn image(&self) -> ClusterImage {

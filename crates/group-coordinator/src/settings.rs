@@ -3,7 +3,7 @@
 use std::{fmt::Display, str::FromStr};
 
 use semel_group::{
-    Config,
+    Config, Membership, StreamsConfig,
     consumer::{self, Migration, assignor::Assignor},
 };
 use semel_metadata::config::StaticConfigs;
@@ -30,15 +30,19 @@ pub(crate) fn config_of(settings: &StaticConfigs) -> Result<Config, String> {
         offsets_retention_check_interval: read
             .millis("offsets.retention.check.interval.ms", default.offsets_retention_check_interval)?,
         consumer: consumer::Config {
-            session_timeout: read.millis("group.consumer.session.timeout.ms", consumer.session_timeout)?,
-            heartbeat_interval: read
-                .millis("group.consumer.heartbeat.interval.ms", consumer.heartbeat_interval)?,
-            heartbeat_interval_min: read
-                .millis("semel.group.consumer.min.heartbeat.interval.ms", consumer.heartbeat_interval_min)?,
-            max_size: read.number("group.consumer.max.size", consumer.max_size)?,
+            members: read
+                .membership(consumer.members, Some("semel.group.consumer.min.heartbeat.interval.ms"))?,
             assignors: read.assignors(consumer.assignors)?,
             migration: read.migration(consumer.migration)?,
         },
+        streams: StreamsConfig {
+            members: read.membership(default.streams.members, None)?,
+            standby_replicas: read
+                .number("group.streams.num.standby.replicas", default.streams.standby_replicas)?,
+            initial_delay: read
+                .millis("group.streams.initial.rebalance.delay.ms", default.streams.initial_delay)?,
+        },
+        share: read.membership(default.share, None)?,
     };
     config.validate().map_err(|error| error.to_string())?;
     Ok(config)
@@ -56,6 +60,19 @@ impl Settings<'_> {
 
     fn millis(&self, name: &str, default: Millis) -> Result<Millis, String> {
         self.number(name, default.0).map(Millis)
+    }
+
+    /// An interval that an operator has set is kept to, unless the `shortest` is set beside it.
+    fn membership(&self, default: Membership, shortest: Option<&str>) -> Result<Membership, String> {
+        let interval = default.name("heartbeat.interval.ms");
+        let least = self.millis(&interval, default.heartbeat_interval_min)?;
+        Ok(Membership {
+            session_timeout: self.millis(&default.name("session.timeout.ms"), default.session_timeout)?,
+            heartbeat_interval: self.millis(&interval, default.heartbeat_interval)?,
+            heartbeat_interval_min: shortest.map_or(Ok(least), |name| self.millis(name, least))?,
+            max_size: self.number(&default.name("max.size"), default.max_size)?,
+            ..default
+        })
     }
 
     fn retention(&self, default: Millis) -> Result<Millis, String> {
@@ -118,6 +135,8 @@ mod tests {
             ("group.consumer.assignors", ""),
             ("group.consumer.migration.policy", "perhaps"),
             ("group.consumer.session.timeout.ms", "10"),
+            ("group.streams.heartbeat.interval.ms", "0"),
+            ("group.share.max.size", "0"),
             ("offsets.retention.minutes", "0"),
         ] {
             assert!(read(name, value).unwrap_err().contains(name), "{name}");

@@ -131,6 +131,10 @@ impl Shards for Memory {
         std::future::ready(state.agrees)
     }
 
+    async fn end_of(&self, _: TopicPartition) -> Option<semel_model::Offset> {
+        None
+    }
+
     fn image(&self) -> ClusterImage {
         self.image.clone()
     }

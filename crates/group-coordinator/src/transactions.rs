@@ -70,9 +70,8 @@ async fn ask(nodes: &Nodes, image: &ClusterImage, membership: &Membership) -> Re
         body,
         ..Default::default()
     };
-    let mut coordinator = nodes.transaction_coordinator(image, shard)?;
-    let response = coordinator.call(call).await.map_err(|status| Error::from_status(&status))?;
-    let response: AddPartitionsToTxnResponse = decode_body(response.into_inner().body, VERSION)
+    let response = nodes.transaction_coordinator(image, shard)?.call(&call).await?;
+    let response: AddPartitionsToTxnResponse = decode_body(response.body, VERSION)
         .map_err(|cause| Error::new(WireCode::UnknownServerError, cause.to_string()))?;
     Ok(answer_of(&response))
 }

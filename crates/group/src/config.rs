@@ -1,5 +1,8 @@
 //! What the group coordinator's decisions depend on besides its state.
 
+use std::str::FromStr;
+
+use semel_metadata::Configs;
 use semel_model::Millis;
 
 use crate::consumer;
@@ -24,16 +27,47 @@ pub struct Config {
     pub offsets_retention_check_interval: Millis,
     /// `group.consumer.*`: the protocol of KIP-848.
     pub consumer: consumer::Config,
+    /// `group.streams.*`: the protocol of KIP-1071.
+    pub streams: StreamsConfig,
+    /// `group.share.*`.
+    pub share: Membership,
+}
+
+/// What the kinds of groups have in common whose members are told by the coordinator how often to come: `group.KIND.*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// `consumer`, `streams` or `share`.
+    pub kind: &'static str,
+    /// `session.timeout.ms`: how long a member may be silent. 1 ms or more; 45 s.
+    pub session_timeout: Millis,
+    /// `heartbeat.interval.ms`: the longest time between a member's heartbeats. Less than the session timeout; 5 s.
+    pub heartbeat_interval: Millis,
+    /// While a shard has few members they are told to come more often, so that they hear of a rebalance sooner: down to this.
+    /// From 1 ms to `heartbeat_interval`; 500 ms.
+    pub heartbeat_interval_min: Millis,
+    /// `max.size`: members of a group. 1 or more; 200 for share groups, else no limit.
+    pub max_size: usize,
+}
+
+/// `group.streams.*`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamsConfig {
+    /// Sessions, heartbeats and size.
+    pub members: Membership,
+    /// `group.streams.num.standby.replicas`: further copies of each task's state. 0.
+    pub standby_replicas: usize,
+    /// `group.streams.initial.rebalance.delay.ms`: how long a group's first member waits for more. 3 s.
+    pub initial_delay: Millis,
 }
 
 /// A setting that is out of range, or two that disagree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// Out of range.
     #[error("{name} must be {expected}")]
     OutOfRange {
         /// Which.
-        name: &'static str,
+        name: String,
         /// What it must be.
         expected: &'static str,
     },
@@ -41,9 +75,9 @@ pub enum ConfigError {
     #[error("{smaller} must not exceed {larger}")]
     Disagree {
         /// Which.
-        smaller: &'static str,
+        smaller: String,
         /// Which.
-        larger: &'static str,
+        larger: String,
     },
 }
 
@@ -58,6 +92,12 @@ impl Default for Config {
             offsets_retention: Millis::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Millis::from_secs(10 * 60),
             consumer: consumer::Config::default(),
+            streams: StreamsConfig {
+                members: Membership::new("streams", usize::MAX),
+                standby_replicas: 0,
+                initial_delay: Millis::from_secs(3),
+            },
+            share: Membership::new("share", 200),
         }
     }
 }
@@ -65,8 +105,8 @@ impl Default for Config {
 impl Config {
     /// Errors: [`ConfigError`], naming the first setting that is wrong.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        let at_least = |is_fine: bool, name, expected| {
-            if is_fine { Ok(()) } else { Err(ConfigError::OutOfRange { name, expected }) }
+        let at_least = |is_fine: bool, name: &str, expected| {
+            if is_fine { Ok(()) } else { Err(ConfigError::OutOfRange { name: name.to_owned(), expected }) }
         };
         at_least(self.min_session_timeout.0 >= 1, "group.min.session.timeout.ms", "1 or more")?;
         at_least(self.max_size >= 1, "group.max.size", "1 or more")?;
@@ -79,10 +119,83 @@ impl Config {
         )?;
         if self.min_session_timeout > self.max_session_timeout {
             return Err(ConfigError::Disagree {
-                smaller: "group.min.session.timeout.ms",
-                larger: "group.max.session.timeout.ms",
+                smaller: "group.min.session.timeout.ms".to_owned(),
+                larger: "group.max.session.timeout.ms".to_owned(),
             });
         }
-        self.consumer.validate()
+        self.consumer.validate()?;
+        self.streams.members.validate()?;
+        self.share.validate()
+    }
+}
+
+impl Membership {
+    pub(crate) const fn new(kind: &'static str, max_size: usize) -> Self {
+        let (session_timeout, heartbeat_interval) = (Millis::from_secs(45), Millis::from_secs(5));
+        Self { kind, session_timeout, heartbeat_interval, heartbeat_interval_min: Millis(500), max_size }
+    }
+
+    /// The whole name of one of its settings.
+    #[must_use]
+    pub fn name(&self, setting: &str) -> String {
+        format!("group.{}.{setting}", self.kind)
+    }
+
+    /// Of a group with these settings of its own. An interval that its session would not outlast is shortened: the two are set one
+    /// by one.
+    pub(crate) fn of(&self, own: &Configs) -> Self {
+        let millis = |setting| {
+            let name = (!own.is_empty()).then(|| format!("{}.{setting}", self.kind))?;
+            own_number(own, &name).map(Millis)
+        };
+        let session_timeout = millis("session.timeout.ms").unwrap_or(self.session_timeout);
+        let [shortest, longest] = millis("heartbeat.interval.ms")
+            .map_or([self.heartbeat_interval_min, self.heartbeat_interval], |own| [own; 2]);
+        let longest =
+            if longest < session_timeout { longest } else { Millis((session_timeout.0 / 3).max(1)) };
+        Self {
+            session_timeout,
+            heartbeat_interval: longest,
+            heartbeat_interval_min: shortest.min(longest),
+            ..*self
+        }
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
+        let (interval, expected) = (self.name("heartbeat.interval.ms"), "1 or more");
+        if self.heartbeat_interval.min(self.heartbeat_interval_min).0 < 1 {
+            return Err(ConfigError::OutOfRange { name: interval, expected });
+        }
+        if self.max_size < 1 {
+            return Err(ConfigError::OutOfRange { name: self.name("max.size"), expected });
+        }
+        if self.heartbeat_interval >= self.session_timeout {
+            return Err(ConfigError::Disagree { smaller: interval, larger: self.name("session.timeout.ms") });
+        }
+        Ok(())
+    }
+}
+
+/// What a group has set for itself.
+pub(crate) fn own_number<T: FromStr>(own: &Configs, name: &str) -> Option<T> {
+    own.get(name)?.trim().parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_groups_own_settings_count_and_its_session_outlasts_its_heartbeats() {
+        for (name, value, expected) in [
+            ("share.session.timeout.ms", "1", [45_000, 500, 5000]),
+            ("consumer.heartbeat.interval.ms", "10000", [45_000, 10_000, 10_000]),
+            ("consumer.heartbeat.interval.ms", "45000", [45_000, 15_000, 15_000]),
+            ("consumer.session.timeout.ms", "900", [900, 300, 300]),
+        ] {
+            let own = Config::default().consumer.members.of(&Configs::unit(name.into(), value.into()));
+            let found = [own.session_timeout, own.heartbeat_interval_min, own.heartbeat_interval];
+            assert_eq!(found, expected.map(Millis), "{name}={value}");
+        }
     }
 }

@@ -10,9 +10,26 @@ pub enum Error {
     /// `FENCED_INSTANCE_ID`: another process has taken the static member's place.
     #[error("another member has this group instance id")]
     FencedInstanceId,
-    /// `FENCED_MEMBER_EPOCH`: the member is to join again.
-    #[error("the member epoch is not the member's: {0}")]
-    FencedMemberEpoch(String),
+    /// `FENCED_LEADER_EPOCH`: a later leader of the partition has been here.
+    #[error("the leader epoch is older than the newest known")]
+    FencedLeaderEpoch,
+    /// `FENCED_STATE_EPOCH`: a share group's progress is to be taken over again.
+    #[error("the progress was reset, deleted or taken over meanwhile")]
+    FencedStateEpoch,
+    /// `FENCED_MEMBER_EPOCH`: the member is to join again. The words are those that Kafka answers, and its tests compare.
+    #[error(
+        "The {kind} group member has a {} member epoch ({sent}) than the one known by the group coordinator ({known}). \
+         The member must abandon all its partitions and rejoin.",
+        if sent > known { "greater" } else { "smaller" }
+    )]
+    FencedMemberEpoch {
+        /// Of the group.
+        kind: &'static str,
+        /// By the member.
+        sent: i32,
+        /// Here.
+        known: i32,
+    },
     /// `GROUP_ID_NOT_FOUND`.
     #[error("Group {0} not found.")]
     GroupIdNotFound(String),
@@ -66,6 +83,12 @@ pub enum Error {
     /// `STALE_MEMBER_EPOCH`: the member is to learn its epoch and try again.
     #[error("the member epoch is older than the member's")]
     StaleMemberEpoch,
+    /// `STREAMS_INVALID_TOPOLOGY`.
+    #[error("invalid topology: {0}")]
+    StreamsInvalidTopology(String),
+    /// `STREAMS_INVALID_TOPOLOGY_EPOCH`.
+    #[error("{0}")]
+    StreamsInvalidTopologyEpoch(String),
     /// `TRANSACTION_COORDINATOR_FENCED`: a later coordinator has spoken.
     #[error("the transaction coordinator's epoch is older than the newest known")]
     TransactionCoordinatorFenced,
@@ -101,7 +124,9 @@ impl Error {
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::FencedInstanceId => ErrorCode::FencedInstanceId,
-            Self::FencedMemberEpoch(_) => ErrorCode::FencedMemberEpoch,
+            Self::FencedLeaderEpoch => ErrorCode::FencedLeaderEpoch,
+            Self::FencedStateEpoch => ErrorCode::FencedStateEpoch,
+            Self::FencedMemberEpoch { .. } => ErrorCode::FencedMemberEpoch,
             Self::GroupIdNotFound(_) => ErrorCode::GroupIdNotFound,
             Self::GroupMaxSizeReached => ErrorCode::GroupMaxSizeReached,
             Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
@@ -118,6 +143,8 @@ impl Error {
             Self::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
             Self::RebalanceInProgress => ErrorCode::RebalanceInProgress,
             Self::StaleMemberEpoch => ErrorCode::StaleMemberEpoch,
+            Self::StreamsInvalidTopology(_) => ErrorCode::StreamsInvalidTopology,
+            Self::StreamsInvalidTopologyEpoch(_) => ErrorCode::StreamsInvalidTopologyEpoch,
             Self::TransactionCoordinatorFenced => ErrorCode::TransactionCoordinatorFenced,
             Self::UnknownMemberId => ErrorCode::UnknownMemberId,
             Self::UnknownTopicId => ErrorCode::UnknownTopicId,

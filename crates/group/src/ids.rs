@@ -68,3 +68,9 @@ name! {
     /// `group.instance.id` of a static member (KIP-345): the same through its restarts.
     InstanceId
 }
+
+/// Tells whether something has changed: FNV-1a. Kept in the log, so it must stay as it is.
+pub(crate) fn fingerprint(bytes: impl IntoIterator<Item = u8>) -> i64 {
+    let mix = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
+    bytes.into_iter().fold(0xcbf2_9ce4_8422_2325, mix).cast_signed()
+}

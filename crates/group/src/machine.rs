@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use semel_metadata::ClusterImage;
-use semel_model::{ProducerId, Timestamp};
-use semel_rsm::{Ctx, Outcome, StateMachine};
+use semel_model::{ProducerId, Timestamp, TopicPartition};
+use semel_rsm::{Ctx, Draft, Outcome, StateMachine};
 
 use crate::{
     classic::{
         ClassicGroup,
-        heartbeat::Heartbeat,
+        heartbeat::{Heartbeat, Watch},
         join::{JoinGroup, Joined},
         leave::{LeaveGroup, Left},
         sync::{SyncGroup, Synced},
@@ -31,6 +31,8 @@ use crate::{
         fetch::{FetchedOffsets, OffsetFetch},
         transaction::{EndTransaction, Ended, TxnOffsetCommit, Verification, VerifyTransaction},
     },
+    share::{self, ShareGroup},
+    streams::{self, StreamsGroup},
 };
 
 /// The groups and committed offsets of one shard: one partition of `__consumer_offsets`.
@@ -44,19 +46,57 @@ pub struct Group {
     pub(crate) stored: OrdMap<GroupId, Arc<ClassicGroup>>,
     /// Committed offsets of all groups, those of undecided transactions, and when what expires.
     pub(crate) offsets: Offsets,
+    /// How far share groups are.
+    pub(crate) progress: OrdMap<(GroupId, TopicPartition), Arc<share::progress::Kept>>,
     /// The cluster as this coordinator sees it now. Soft: topics for assignors, and which are gone.
     pub(crate) image: Arc<ClusterImage>,
     /// How many rebalances there were since the shard was loaded. Soft.
     pub(crate) rebalances: u64,
 }
 
-/// A group with a protocol. The third kind, a group that only has offsets, has no entry of its own.
+/// A group with a protocol. A group that only has offsets has no entry of its own.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupState {
     /// JoinGroup and SyncGroup: the members' leader assigns.
     Classic(Arc<ClassicGroup>),
     /// KIP-848: the coordinator assigns.
     Consumer(Arc<ConsumerGroup>),
+    /// KIP-1071: the coordinator assigns the tasks of Kafka Streams.
+    Streams(Arc<StreamsGroup>),
+    /// KIP-932: members read the same partitions.
+    Share(Arc<ShareGroup>),
+}
+
+impl GroupState {
+    /// Kafka's words for its type and its state.
+    pub(crate) fn names(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Classic(group) => ("classic", group.state.name()),
+            Self::Consumer(group) => ("consumer", group.state().name()),
+            Self::Streams(group) => ("streams", group.state()),
+            Self::Share(group) => ("share", group.state().name()),
+        }
+    }
+
+    /// Or is about to have.
+    pub(crate) fn has_members(&self) -> bool {
+        match self {
+            Self::Classic(group) => !group.is_bare(),
+            Self::Consumer(group) => !group.is_empty(),
+            Self::Streams(group) => !group.is_empty(),
+            Self::Share(group) => !group.is_empty(),
+        }
+    }
+
+    /// What takes a group without members out of the log. Its offsets, or its progress, go by records of their own.
+    pub(crate) fn removed(&self, group_id: &GroupId) -> Vec<Record> {
+        match self {
+            Self::Classic(_) => vec![Record::ClassicRemoved(group_id.clone())],
+            Self::Consumer(group) => group.removed(group_id).into_iter().map(Record::Consumer).collect(),
+            Self::Streams(_) => streams::removed(group_id),
+            Self::Share(_) => share::records(group_id, [share::Change::Epoch(None)]),
+        }
+    }
 }
 
 /// What is asked of a shard. Each operation has its file.
@@ -76,6 +116,8 @@ pub enum Request {
     Sync(SyncGroup),
     /// Classic protocol: still here.
     Heartbeat(Heartbeat),
+    /// Classic protocol: a broker wants to know when a generation ends.
+    Watch(Watch),
     /// Members go.
     Leave(LeaveGroup),
     /// Commit offsets.
@@ -98,6 +140,10 @@ pub enum Request {
     Describe(DescribeGroup),
     /// The protocol of KIP-848.
     Consumer(consumer::Request),
+    /// The protocol of KIP-1071.
+    Streams(streams::Request),
+    /// Share groups.
+    Share(share::Request),
 }
 
 /// What is answered.
@@ -125,6 +171,10 @@ pub enum Reply {
     Described(Described),
     /// To `Consumer`.
     Consumer(consumer::Reply),
+    /// To `Streams`.
+    Streams(streams::Reply),
+    /// To `Share`.
+    Share(share::Reply),
 }
 
 /// What a caller waits for.
@@ -134,6 +184,8 @@ pub enum Wait {
     Join(GroupId, MemberId),
     /// The leader's assignment.
     Sync(GroupId, MemberId),
+    /// The next rebalance. A group's members all ask one broker, so there is one who waits.
+    Rebalance(GroupId),
 }
 
 /// What a timer is for. The shell keeps one of each.
@@ -151,6 +203,10 @@ pub enum Timer {
     Sync(GroupId),
     /// The protocol of KIP-848.
     Consumer(consumer::Timer),
+    /// A member of KIP-1071's protocol is late.
+    Streams(GroupId, MemberId, streams::Late),
+    /// A member of a share group has not been heard of.
+    Share(GroupId, MemberId),
 }
 
 /// What changes the state. See [`crate::records`] for how each is stored.
@@ -197,6 +253,10 @@ pub enum Record {
     Image(Arc<ClusterImage>),
     /// The protocol of KIP-848.
     Consumer(consumer::Record),
+    /// The protocol of KIP-1071.
+    Streams(GroupId, streams::Change),
+    /// Share groups.
+    Share(GroupId, share::Change),
 }
 
 impl Group {
@@ -208,9 +268,24 @@ impl Group {
             groups: OrdMap::new(),
             stored: OrdMap::new(),
             offsets: Offsets::default(),
+            progress: OrdMap::new(),
             image: Arc::new(ClusterImage::new()),
             rebalances: 0,
         }
+    }
+
+    /// A group without members changes its protocol and keeps its offsets: `join` decides as if it had none.
+    pub(crate) fn replacing(
+        &self,
+        group_id: &GroupId,
+        group: &GroupState,
+        join: impl FnOnce(&Self) -> Result<Outcome<Self>, Error>,
+    ) -> Result<Outcome<Self>, Error> {
+        let mut draft = Draft::on(self);
+        group.removed(group_id).into_iter().for_each(|record| draft.push(record));
+        let mut outcome = join(&draft)?;
+        outcome.records.splice(..0, draft.into_records());
+        Ok(outcome)
     }
 }
 
@@ -231,6 +306,10 @@ impl StateMachine for Group {
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Fired(Timer::Topics) => Ok(self.forget_lost_topics(ctx)),
             Request::Fired(Timer::Consumer(timer)) => self.consumer_fired(ctx, timer),
+            Request::Fired(Timer::Streams(group_id, id, late)) => {
+                Ok(self.streams_fired(ctx, &group_id, &id, late))
+            }
+            Request::Fired(Timer::Share(group_id, id)) => Ok(self.share_fired(&group_id, &id)),
             Request::Fired(timer @ (Timer::Session(..) | Timer::Join(_) | Timer::Sync(_))) => {
                 Ok(self.classic_fired(ctx, &timer))
             }
@@ -238,6 +317,7 @@ impl StateMachine for Group {
             Request::Join(request) => self.join(ctx, request),
             Request::Sync(request) => self.sync(ctx, request),
             Request::Heartbeat(request) => self.heartbeat(request),
+            Request::Watch(request) => Ok(self.watch(request)),
             Request::Leave(request) => self.leave(ctx, request),
             Request::Commit(request) => self.commit(ctx, request),
             Request::Fetch(request) => self.fetch(&request),
@@ -249,6 +329,8 @@ impl StateMachine for Group {
             Request::List(request) => Ok(self.list(&request)),
             Request::Describe(request) => self.describe(&request),
             Request::Consumer(request) => self.consumer(ctx, request),
+            Request::Streams(request) => self.streams(ctx, request),
+            Request::Share(request) => self.share(ctx, request),
         }
     }
 
@@ -274,6 +356,8 @@ impl StateMachine for Group {
             Record::ExpiryChecked(group_id, next) => self.offsets.apply_checked(group_id, *next),
             Record::Image(image) => self.image = image.clone(),
             Record::Consumer(record) => self.apply_consumer(record),
+            Record::Streams(group_id, change) => self.apply_streams(group_id, change),
+            Record::Share(group_id, change) => self.apply_share(group_id, change),
         }
     }
 

@@ -5,17 +5,20 @@
 //!          0, 1 offset of a group in a partition                0 to 4; 4 is written, 1 if the client gave a retention
 //!          2    classic group                                   0 to 4; 3 is written, as Kafka 4.4 does
 //!          3…8, 16 groups of KIP-848 (`consumer`)
+//!          10…14, 10000 share groups (`share`)
+//!          17…23 groups of KIP-1071 (`streams`)
 //! ```
 //!
-//! Other kinds (share groups, streams groups, whatever comes later) are passed over.
+//! Other kinds are passed over.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use semel_kafka_wire::{
     KString, Message, decode_body, encode_body,
-    messages::group_log::{
-        GroupLogMember, GroupMetadataKey, GroupMetadataValue, GroupOffsetKey, GroupOffsetValue,
+    messages::{
+        consumer_group_log_keys::GroupPartKey,
+        group_log::{GroupLogMember, GroupMetadataKey, GroupMetadataValue, GroupOffsetKey, GroupOffsetValue},
     },
 };
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp};
@@ -27,6 +30,7 @@ use crate::{
     ids::{GroupId, InstanceId, MemberId},
     machine::{Group, GroupState, Record},
     offsets::{CommittedOffset, PartitionKey, transaction::Ended},
+    share, streams,
 };
 
 const OFFSET_KINDS: std::ops::RangeInclusive<i16> = 0..=1;
@@ -43,10 +47,12 @@ impl Stored for Group {
     fn encode(record: &Record) -> Entry {
         match record {
             Record::Classic { group_id, group, stored: true } => Entry::Plain {
-                key: classic_key(group_id),
+                key: group_key(CLASSIC_KIND, group_id),
                 value: Some(versioned(CLASSIC_VERSION, &classic_value(group))),
             },
-            Record::ClassicRemoved(group_id) => Entry::Plain { key: classic_key(group_id), value: None },
+            Record::ClassicRemoved(group_id) => {
+                Entry::Plain { key: group_key(CLASSIC_KIND, group_id), value: None }
+            }
             Record::Offset { key, offset } => {
                 Entry::Plain { key: offset_key(key), value: offset.as_deref().map(offset_value) }
             }
@@ -63,6 +69,8 @@ impl Stored for Group {
                 committed: ended.committed,
             },
             Record::Consumer(record) => consumer::encode(record),
+            Record::Streams(group_id, change) => streams::encode(group_id, change),
+            Record::Share(group_id, change) => share::encode(group_id, change),
             Record::Classic { stored: false, .. }
             | Record::Verifying(..)
             | Record::Ordered(..)
@@ -98,12 +106,18 @@ impl Stored for Group {
             // As a new owner would read it: what was only in memory then is left out.
             Record::Classic { group_id: group_id.clone(), group: Arc::new(group.loaded()), stored: true }
         });
-        let consumer = self.groups.iter().filter_map(|(group_id, group)| match group {
-            GroupState::Classic(_) => None,
-            GroupState::Consumer(group) => Some((group_id, group)),
+        let others = self.groups.iter().flat_map(|(group_id, group)| match group {
+            GroupState::Classic(_) => Vec::new(),
+            GroupState::Consumer(group) => {
+                group.snapshot(group_id).into_iter().map(Record::Consumer).collect()
+            }
+            GroupState::Streams(group) => group.snapshot(group_id),
+            GroupState::Share(group) => group.snapshot(group_id),
         });
-        let consumer = consumer.flat_map(|(group_id, group)| group.snapshot(group_id)).map(Record::Consumer);
-        classic.chain(consumer).chain(self.offsets.snapshot()).collect()
+        let progress = self.progress.iter().map(|((group_id, of), kept)| {
+            Record::Share(group_id.clone(), share::Change::Progress(*of, Some(kept.clone())))
+        });
+        classic.chain(others).chain(progress).chain(self.offsets.snapshot()).collect()
     }
 }
 
@@ -121,8 +135,7 @@ fn decode_plain(key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Option<Record>, 
         return Ok(Some(Record::Offset { key, offset: offset.map(Arc::new) }));
     }
     if kind == CLASSIC_KIND {
-        let key: GroupMetadataKey = read(key, 0)?;
-        let group_id = GroupId::from(&*key.group);
+        let group_id = group_from(key)?;
         return Ok(Some(match value {
             Some(value) => {
                 let group = Arc::new(classic_from(Bytes::from(value))?);
@@ -131,7 +144,9 @@ fn decode_plain(key: Vec<u8>, value: Option<Vec<u8>>) -> Result<Option<Record>, 
             None => Record::ClassicRemoved(group_id),
         }));
     }
-    Ok(consumer::decode(kind, key, value.map(Bytes::from))?.map(Record::Consumer))
+    let value = value.map(Bytes::from);
+    let consumer = consumer::decode(kind, key.clone(), value.clone())?.map(Record::Consumer);
+    Ok(consumer.or(streams::decode(kind, key.clone(), value.clone())?).or(share::decode(kind, key, value)?))
 }
 
 fn offset_key(key: &PartitionKey) -> Vec<u8> {
@@ -164,10 +179,6 @@ fn offset_from(mut value: Bytes) -> Result<CommittedOffset, Malformed> {
         expire_timestamp: (value.expire_timestamp >= 0).then_some(Timestamp(value.expire_timestamp)),
         topic_id: value.topic_id,
     })
-}
-
-fn classic_key(group_id: &GroupId) -> Vec<u8> {
-    keyed(CLASSIC_KIND, &GroupMetadataKey { group: text(group_id) })
 }
 
 fn classic_value(group: &ClassicGroup) -> GroupMetadataValue {
@@ -250,6 +261,51 @@ impl ClassicGroup {
         }
         group
     }
+}
+
+/// The key of something that a group has once.
+pub(crate) fn group_key(kind: i16, group_id: &GroupId) -> Vec<u8> {
+    keyed(kind, &GroupMetadataKey { group: text(group_id) })
+}
+
+/// Behind its kind.
+pub(crate) fn group_from(key: Bytes) -> Result<GroupId, Malformed> {
+    Ok(GroupId::from(&*read::<GroupMetadataKey>(key, 0)?.group))
+}
+
+/// The key of something that a group has for each member, or for each expression.
+pub(crate) fn part_key(kind: i16, group_id: &GroupId, part: &str) -> Vec<u8> {
+    keyed(kind, &GroupPartKey { group: text(group_id), part: text(part) })
+}
+
+/// Behind its kind.
+pub(crate) fn part_from(key: Bytes) -> Result<(GroupId, MemberId), Malformed> {
+    let key: GroupPartKey = read(key, 0)?;
+    Ok((GroupId::from(&*key.group), MemberId::from(&*key.part)))
+}
+
+/// A value of which there is only version 0, or a tombstone.
+pub(crate) fn optional<M: Message, T>(
+    value: Option<Bytes>,
+    from: impl FnOnce(M) -> Result<T, Malformed>,
+) -> Result<Option<T>, Malformed> {
+    let Some(mut value) = value else { return Ok(None) };
+    let version = version_of(&mut value, "value")?;
+    if version != 0 {
+        return Err(Malformed(format!(
+            "{} version {version}: from a newer version of this software",
+            M::NAME
+        )));
+    }
+    from(read(value, version)?).map(Some)
+}
+
+/// In order and each once, whoever wrote them.
+pub(crate) fn names(names: &[KString]) -> Arc<[Arc<str>]> {
+    let mut names: Vec<Arc<str>> = names.iter().map(|name| Arc::from(&**name)).collect();
+    names.sort_unstable();
+    names.dedup();
+    names.into()
 }
 
 /// A key of this kind. Keys are never flexible.
@@ -372,8 +428,10 @@ mod tests {
                 members: vec![member],
                 ..Default::default()
             };
-            let entry =
-                Entry::Plain { key: classic_key(&"g".into()), value: Some(versioned(version, &value)) };
+            let entry = Entry::Plain {
+                key: group_key(CLASSIC_KIND, &"g".into()),
+                value: Some(versioned(version, &value)),
+            };
             let Some(Record::Classic { group, .. }) = Group::decode(entry).unwrap() else {
                 panic!("version {version}")
             };
@@ -386,10 +444,10 @@ mod tests {
     fn what_is_not_known_is_passed_over_and_what_is_damaged_is_named() {
         let plain =
             |key: &[u8], value: &[u8]| Entry::Plain { key: key.to_vec(), value: Some(value.to_vec()) };
-        for kind in [9_i16, 15, 17, 999, -1] {
+        for kind in [4_i16, 9, 15, 18, 999, -1] {
             assert_eq!(Group::decode(plain(&kind.to_be_bytes(), b"anything")), Ok(None), "kind {kind}");
         }
-        let group = classic_key(&"g".into());
+        let group = group_key(CLASSIC_KIND, &"g".into());
         for (key, value) in [
             (&b""[..], &b""[..]),
             (&[0], &[]),

@@ -1,6 +1,6 @@
 //! What the gateway asks of whoever answers requests.
 
-use std::{future::Future, io, net::SocketAddr, os::fd::BorrowedFd, pin::Pin, sync::Arc};
+use std::{future::Future, io, net::SocketAddr, os::fd::BorrowedFd, pin::Pin, sync::Arc, time::Duration};
 
 use semel_kafka_wire::{ApiKey, KString, Request, Response};
 use tokio::time::Instant;
@@ -23,6 +23,32 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// What ApiVersions says of this node besides its APIs. Asked at each ApiVersions.
     fn node(&self) -> NodeInfo;
+
+    /// Counts bytes against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready.
+    fn charge(&self, _client: &Client, _traffic: Traffic, _bytes: u64) -> Duration {
+        Duration::ZERO
+    }
+
+    /// A connection has ended.
+    fn closed(&self, _connection: &ConnectionInfo) {}
+}
+
+/// Whose quota counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Client {
+    /// As SASL has proved it, or `ANONYMOUS`.
+    pub user: Arc<str>,
+    /// The client id of the connection's last request.
+    pub id: Arc<str>,
+}
+
+/// What a quota limits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Traffic {
+    /// Produce requests.
+    Produced,
+    /// Records in answers.
+    Fetched,
 }
 
 /// A future of a reply. The gateway may poll it more often than it was woken, and drops it with its connection.
@@ -40,6 +66,14 @@ pub enum Reply<R> {
     /// As [`Reply::Later`], but it is not begun before each [`Reply::InTurn`] in front of it has its answer. Several of
     /// them are begun in their order and go on side by side: for requests whose first poll gives them their place.
     InOrder(Later<R>),
+    /// An answer that is held back for better news, as long as it keeps nobody waiting: it leaves as it is when another request
+    /// comes behind it, or the server stops.
+    Held {
+        /// What leaves then.
+        answer: Answer<R>,
+        /// What leaves in its place, if it comes first.
+        news: Later<R>,
+    },
     /// There is no answer: Produce with `acks=0`.
     Silent,
     /// The connection is closed, after the answers before this one: a Produce with `acks=0` that failed has no other
@@ -196,6 +230,8 @@ pub struct RequestContext {
     pub connection: Arc<ConnectionInfo>,
     /// The client's library, if it said.
     pub software: Option<Arc<ClientSoftware>>,
+    /// Whose quota counts.
+    pub client: Client,
     /// What the client calls itself. Keeps the frame alive: `detached` it to hold it for long.
     pub client_id: Option<KString>,
     /// The API.

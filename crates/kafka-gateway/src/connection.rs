@@ -26,8 +26,11 @@ use tracing::Span;
 
 use crate::{
     api_versions,
-    backend::{Answer, Backend, ClientSoftware, ConnectionInfo, Later, Reply, RequestContext},
-    gate::Gate,
+    backend::{
+        Answer, Backend, Client, ClientSoftware, ConnectionInfo, FileRange, Later, Reply, RequestContext,
+        Traffic,
+    },
+    gate::{ANONYMOUS, Gate},
     gateway::Shared,
     inbound::{self, BadLength, Inbound},
     outbound::{BadAnswer, Outbound, Sent},
@@ -140,6 +143,8 @@ enum State<R> {
     InTurn(Later<R>),
     /// Not polled, and so not begun, before each `InTurn` in front of it is done.
     InOrder(Later<R>),
+    /// The answer, unless the news come while it is the last.
+    Held(Answer<R>, Later<R>),
     Ready(Answer<R>),
     /// Encoded already: the one answer that is not in its request's version.
     Frame(Frame),
@@ -149,7 +154,7 @@ enum State<R> {
 
 impl<R> State<R> {
     fn is_pending(&self) -> bool {
-        matches!(self, Self::Later(_) | Self::InTurn(_) | Self::InOrder(_))
+        matches!(self, Self::Later(_) | Self::InTurn(_) | Self::InOrder(_) | Self::Held(..))
     }
 }
 
@@ -160,6 +165,7 @@ impl<R> From<Reply<R>> for State<R> {
             Reply::Later(later) => Self::Later(later),
             Reply::InTurn(later) => Self::InTurn(later),
             Reply::InOrder(later) => Self::InOrder(later),
+            Reply::Held { answer, news } => Self::Held(answer, news),
             Reply::Silent => Self::Silent,
             Reply::Close { reason } => Self::Close(reason),
         }
@@ -170,6 +176,9 @@ pub(crate) struct Connection<B: Backend> {
     shared: Arc<Shared<B>>,
     info: Arc<ConnectionInfo>,
     software: Option<Arc<ClientSoftware>>,
+    client: Client,
+    /// No request is begun while the client is over its quota.
+    muted: Option<Pin<Box<Sleep>>>,
     stream: Socket,
     gate: Gate,
     inbound: Inbound,
@@ -211,6 +220,8 @@ impl<B: Backend> Connection<B> {
             gate,
             info,
             software: None,
+            client: Client { user: ANONYMOUS.into(), id: "".into() },
+            muted: None,
             stream,
             inbound: Inbound::new(frame_bytes_max),
             slots: VecDeque::new(),
@@ -246,7 +257,10 @@ impl<B: Backend> Connection<B> {
         self.stopping = self.stopping || self.stop.poll(cx);
         let mut sent = Sent::default();
         for _ in 0..ROUNDS_MAX {
-            let mut moved = self.read(cx)?;
+            // What has waited goes first: nothing more is read, nor the end of the stream, before that is done.
+            let has_rested = self.muted.take_if(|until| until.as_mut().poll(cx).is_ready()).is_some();
+            let mut moved = has_rested && self.dispatch()?;
+            moved |= self.read(cx)?;
             moved |= self.dispatch()?;
             self.poll_slots(cx);
             moved |= self.collect()?;
@@ -346,6 +360,9 @@ impl<B: Backend> Connection<B> {
         if !self.gate.admits(key) || !self.gate.is_open() && self.requests > STRANGER_REQUESTS {
             return Err(Closed::Unauthenticated(format!("{key} came before SASL was done")));
         }
+        if let Some(id) = client_id.as_deref().filter(|id| **id != *self.client.id) {
+            self.client.id = id.into();
+        }
         let metrics = self.shared.metrics.api(key);
         metrics.requests.inc();
         metrics.request_bytes.inc_by(frame_bytes as u64);
@@ -382,6 +399,7 @@ impl<B: Backend> Connection<B> {
                     let context = RequestContext {
                         connection: self.info.clone(),
                         software: self.software.clone(),
+                        client: self.client.clone(),
                         client_id,
                         key,
                         version,
@@ -417,7 +435,8 @@ impl<B: Backend> Connection<B> {
                 Reply::now(response)
             }));
         }
-        if self.gate.is_open() {
+        if let Gate::Open(user) = &self.gate {
+            self.client.user = user.clone();
             self.inbound.allow(self.shared.config.frame_bytes_max);
         }
         State::Ready(Answer::new(response))
@@ -426,10 +445,18 @@ impl<B: Backend> Connection<B> {
     /// Polls what waits. All of it: there are few, and a poll without news costs less than a waker for each.
     fn poll_slots(&mut self, cx: &mut Context<'_>) {
         let (mut all_done, mut turns_done) = (true, true);
-        for slot in &mut self.slots {
+        let may_hold = (!self.stopping && self.closing.is_none()).then(|| self.slots.len().wrapping_sub(1));
+        for (at, slot) in self.slots.iter_mut().enumerate() {
             loop {
                 let later = match &mut slot.state {
                     State::Later(later) => later,
+                    State::Held(_, news) if may_hold == Some(at) => news,
+                    State::Held(..) => {
+                        if let State::Held(answer, _) = std::mem::replace(&mut slot.state, State::Silent) {
+                            slot.state = State::Ready(answer);
+                        }
+                        break;
+                    }
                     State::InTurn(later) if all_done => later,
                     State::InOrder(later) if turns_done => later,
                     State::InTurn(_) | State::InOrder(_) => break,
@@ -460,7 +487,8 @@ impl<B: Backend> Connection<B> {
             self.shared.metrics.in_flight.dec();
             self.share.give(slot.frame_bytes);
             self.slot_bytes -= slot.frame_bytes;
-            let Slot { state, key, version, correlation_id, received, .. } = slot;
+            let Slot { mut state, key, version, correlation_id, received, frame_bytes, .. } = slot;
+            self.throttle(key, frame_bytes, &mut state, now);
             let metrics = self.shared.metrics.api(key);
             let (frame, ranges) = match state {
                 State::Ready(answer) => {
@@ -472,7 +500,9 @@ impl<B: Backend> Connection<B> {
                     (Some(frame), answer.ranges)
                 }
                 State::Frame(frame) => (Some(frame), Vec::new()),
-                State::Silent | State::Later(_) | State::InTurn(_) | State::InOrder(_) => (None, Vec::new()),
+                State::Silent | State::Later(_) | State::InTurn(_) | State::InOrder(_) | State::Held(..) => {
+                    (None, Vec::new())
+                }
                 State::Close(reason) => {
                     // Whatever comes behind it has no one to be told to.
                     self.drop_slots();
@@ -487,6 +517,24 @@ impl<B: Backend> Connection<B> {
             }
         }
         Ok(moved)
+    }
+
+    /// Counts a request that is done against its client's quota. One that is over it is told so in the answer, and rests.
+    fn throttle(&mut self, key: ApiKey, frame_bytes: usize, state: &mut State<B::Range>, now: Instant) {
+        let (traffic, bytes) = match (key, &*state) {
+            (ApiKey::Produce, _) => (Traffic::Produced, frame_bytes as u64),
+            (_, State::Ready(answer)) if !answer.ranges.is_empty() => {
+                (Traffic::Fetched, answer.ranges.iter().map(FileRange::len).sum())
+            }
+            _ => return,
+        };
+        let pause = self.shared.backend.charge(&self.client, traffic, bytes);
+        if !pause.is_zero() {
+            self.muted = Some(Box::pin(tokio::time::sleep_until(now + pause)));
+            if let State::Ready(answer) = state {
+                responses::throttled(&mut answer.response, pause);
+            }
+        }
     }
 
     fn send(&mut self, cx: &mut Context<'_>, sent: &mut Sent) -> Result<bool, Closed> {
@@ -531,7 +579,7 @@ impl<B: Backend> Connection<B> {
                 return Err(Closed::Stopped);
             }
         }
-        if sent_all && self.end_of_stream {
+        if sent_all && self.end_of_stream && self.muted.is_none() {
             // Nobody reads what would still come.
             return Err(self.closing.take().unwrap_or(Closed::ByClient));
         }
@@ -541,7 +589,7 @@ impl<B: Backend> Connection<B> {
             }
             let now = Instant::now();
             // Waiting for us is not idling: for an answer, or for a turn to be read.
-            if (!self.slots.is_empty() && sent_all) || self.share.is_waiting() {
+            if (!self.slots.is_empty() && sent_all) || self.share.is_waiting() || self.muted.is_some() {
                 self.last_active = now;
             }
             let deadline = self.last_active + self.shared.config.idle_max;
@@ -572,7 +620,8 @@ impl<B: Backend> Connection<B> {
 
     fn has_room(&self) -> bool {
         let config = &self.shared.config;
-        self.slots.len() + self.outbound.frames() < config.requests_per_connection_max
+        self.muted.is_none()
+            && self.slots.len() + self.outbound.frames() < config.requests_per_connection_max
             && self.slot_bytes < config.request_bytes_per_connection_max
             && self.outbound.memory() < config.answer_bytes_per_connection_max
     }

@@ -10,6 +10,9 @@ use semel_kafka_wire::{
 };
 use semel_sasl::{Challenge, Credential, Denied, Greeting, Mechanism};
 
+/// Who a client is where nobody asks.
+pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
+
 /// Who may connect.
 pub trait Users: Send + Sync + 'static {
     /// `sasl.enabled.mechanisms`.
@@ -28,24 +31,25 @@ pub(crate) enum Gate {
     Greeting(Arc<dyn Users>, Mechanism),
     /// With who it says it is.
     Proof(String, Box<Challenge>),
-    Open,
+    /// To this user.
+    Open(Arc<str>),
     /// For good, with the reason for the log.
     Shut(String),
 }
 
 impl Gate {
     pub(crate) fn new(users: Option<Arc<dyn Users>>) -> Self {
-        users.map_or(Self::Open, Self::Handshake)
+        users.map_or_else(|| Self::Open(ANONYMOUS.into()), Self::Handshake)
     }
 
     pub(crate) const fn is_open(&self) -> bool {
-        matches!(self, Self::Open)
+        matches!(self, Self::Open(_))
     }
 
     /// Whether such a request may be looked at.
     pub(crate) fn admits(&self, key: ApiKey) -> bool {
         match self {
-            Self::Open => true,
+            Self::Open(_) => true,
             Self::Handshake(_) => matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake),
             Self::Greeting(..) | Self::Proof(..) => key == ApiKey::SaslAuthenticate,
             Self::Shut(_) => false,
@@ -85,9 +89,9 @@ impl Gate {
             }),
             Self::Proof(user, challenge) => {
                 who = user;
-                challenge.check(message).map(|answer| (Self::Open, answer))
+                challenge.check(message).map(|answer| (Self::Open(who.as_str().into()), answer))
             }
-            other @ (Self::Handshake(_) | Self::Open | Self::Shut(_)) => {
+            other @ (Self::Handshake(_) | Self::Open(_) | Self::Shut(_)) => {
                 *self = other;
                 return refused(ErrorCode::IllegalSaslState, "no authentication is under way".to_owned());
             }

@@ -255,6 +255,7 @@ async fn serve_one<B: Backend>(
         connection.linger().await;
     }
     drop(connection);
+    shared.backend.closed(&info);
     drop(place);
     shared.metrics.closed.with_label_values(&[closed.label()]).inc();
     closed.log(&info);

@@ -30,8 +30,8 @@ mod pool;
 mod responses;
 
 pub use backend::{
-    Answer, ApiRange, Backend, ClientSoftware, ConnectionInfo, FeatureLevel, FeatureRange, FileRange, Later,
-    NodeInfo, Reply, RequestContext,
+    Answer, ApiRange, Backend, Client, ClientSoftware, ConnectionInfo, FeatureLevel, FeatureRange, FileRange,
+    Later, NodeInfo, Reply, RequestContext, Traffic,
 };
 pub use config::{Config, ConfigError, ListenerConfig};
 pub use gate::Users;

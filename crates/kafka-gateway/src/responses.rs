@@ -53,6 +53,18 @@ pub(crate) fn unsupported(key: ApiKey, version: i16) -> Option<Response> {
     })
 }
 
+/// Tells a client that is over its quota how long it is to rest.
+pub(crate) fn throttled(response: &mut Response, pause: std::time::Duration) {
+    let millis = i32::try_from(pause.as_millis()).unwrap_or(i32::MAX);
+    match response {
+        Response::Produce(response) => response.throttle_time_ms = millis,
+        Response::Fetch(response) => response.throttle_time_ms = millis,
+        Response::ShareFetch(response) => response.throttle_time_ms = millis,
+        // No others are counted.
+        _ => {}
+    }
+}
+
 /// The first error in a response, for the metrics.
 pub(crate) fn first_error(response: &Response) -> Option<ErrorCode> {
     use Response as R;
@@ -96,6 +108,14 @@ pub(crate) fn first_error(response: &Response) -> Option<ErrorCode> {
         R::OffsetFetch(r) => one(r.error_code),
         R::ListGroups(r) => one(r.error_code),
         R::ConsumerGroupHeartbeat(r) => one(r.error_code),
+        R::StreamsGroupHeartbeat(r) => one(r.error_code),
+        R::ShareGroupHeartbeat(r) => one(r.error_code),
+        R::ShareFetch(r) => one(r.error_code).or_else(|| {
+            let partitions = r.responses.iter().flat_map(|topic| &topic.partitions);
+            first(partitions.flat_map(|p| [p.error_code, p.acknowledge_error_code]))
+        }),
+        R::ShareAcknowledge(r) => one(r.error_code)
+            .or_else(|| first(r.responses.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))),
         R::AddPartitionsToTxn(r) => one(r.error_code),
         R::AddOffsetsToTxn(r) => one(r.error_code),
         R::EndTxn(r) => one(r.error_code),
@@ -125,6 +145,13 @@ pub(crate) fn first_error(response: &Response) -> Option<ErrorCode> {
         | R::DescribeTransactions(_)
         | R::ListTransactions(_)
         | R::ConsumerGroupDescribe(_)
+        | R::StreamsGroupDescribe(_)
+        | R::ShareGroupDescribe(_)
+        | R::ReadShareGroupState(_)
+        | R::WriteShareGroupState(_)
+        | R::DescribeShareGroupOffsets(_)
+        | R::AlterShareGroupOffsets(_)
+        | R::DeleteShareGroupOffsets(_)
         | R::ListConfigResources(_)
         | R::DescribeTopicPartitions(_)
         | R::AddRaftVoter(_)

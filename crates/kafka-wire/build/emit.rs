@@ -224,6 +224,9 @@ impl Emit<'_> {
             if field.array {
                 value = format!("g.vec(|g| {value})");
             }
+            if matches!(field.base, Base::ExternalRecords) && field.null.is_none() {
+                value = "Records::Bytes(g.bytes())".to_owned();
+            }
             if let (Some(null), false) = (field.null, own_null(&field.base)) {
                 value = format!("g.option({}, |g| {value})", self.null_condition(field, null));
             }
@@ -277,9 +280,15 @@ impl Emit<'_> {
         self.condition(null).unwrap_or_else(|| "true".to_owned())
     }
 
+    /// The same, if the field's type can hold null: records can, also where they must not.
+    fn nullable(&self, field: &Field) -> Option<String> {
+        let never = own_null(&field.base).then(|| "false".to_owned());
+        field.null.map(|null| self.null_condition(field, null)).or(never)
+    }
+
     /// An expression of type `Result<T, DecodeError>`.
     fn read(&self, field: &Field) -> String {
-        let null = field.null.map(|null| self.null_condition(field, null));
+        let null = self.nullable(field);
         let element = match &field.base {
             Base::Struct(name) => format!("{name}::decode(r, v)"),
             base => format!("r.{}({})", method(base), flex_argument(base)),
@@ -305,7 +314,7 @@ impl Emit<'_> {
     /// A statement that writes the field, without its semicolon.
     fn write(&self, field: &Field) -> String {
         let (name, word) = (ident(field), &field.name);
-        let null = field.null.map(|null| self.null_condition(field, null));
+        let null = self.nullable(field);
         if field.array {
             let element = match &field.base {
                 Base::Struct(_) => "x.encode(w, v)".to_owned(),
@@ -484,6 +493,7 @@ fn default_value(field: &Field) -> String {
     let given = field.default.as_deref();
     match &field.base {
         Base::Records => return "None".to_owned(),
+        Base::ExternalRecords if field.null.is_none() => return "Records::Bytes(Bytes::new())".to_owned(),
         Base::ExternalRecords => return "Records::Null".to_owned(),
         _ if given == Some("null") => return "None".to_owned(),
         _ => {}

@@ -269,9 +269,9 @@ impl Parser<'_> {
             self.fail("the default is null in a field that cannot be null");
         }
         let records = matches!(field.base, Base::Records | Base::ExternalRecords);
-        if records && (field.array || field.tag.is_some() || field.null.is_none()) {
+        if records && (field.array || field.tag.is_some()) {
             // The writer splices payloads by position, which holds for plain fields only.
-            self.fail("records must be a plain nullable field");
+            self.fail("records must be a plain field");
         }
         field
     }

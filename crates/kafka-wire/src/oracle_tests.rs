@@ -39,13 +39,14 @@ fn seed(api: &ApiSupport, version: i16, round: u64) -> TestRng {
 }
 
 fn their_key(api: &ApiSupport) -> TheirKey {
-    TheirKey::try_from(api.key.code()).expect("the oracle has all our APIs")
+    TheirKey::try_from(api.key.code()).expect("asked only of those that the oracle has")
 }
 
-/// Versions younger than the oracle. They are checked against golden bytes instead (`tests/golden.rs`).
+/// APIs and versions younger than the oracle. They are checked against golden bytes instead (`tests/golden.rs`).
 fn theirs_lack(api: &ApiSupport, version: i16) -> bool {
-    let theirs = their_key(api).valid_versions();
-    !(theirs.min..=theirs.max).contains(&version) || THEIRS_LACK.contains(&(api.key, version))
+    let theirs = TheirKey::try_from(api.key.code()).map(|key| key.valid_versions());
+    !theirs.is_ok_and(|theirs| (theirs.min..=theirs.max).contains(&version))
+        || THEIRS_LACK.contains(&(api.key, version))
 }
 
 #[test]
@@ -119,7 +120,7 @@ fn the_oracle_reads_our_responses_and_writes_the_same_bytes() {
 
 #[test]
 fn versions_and_headers_agree_with_the_oracle() {
-    for api in &SUPPORTED {
+    for api in SUPPORTED.iter().filter(|api| !theirs_lack(api, api.min)) {
         let theirs = their_key(api);
         assert_eq!(theirs.valid_versions().min, api.min, "{}", api.key);
         assert!(theirs.valid_versions().max <= api.max, "{}", api.key);

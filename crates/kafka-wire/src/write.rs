@@ -155,17 +155,17 @@ macro_rules! numbers {
 }
 
 impl Writer {
-    /// An empty writer.
+    /// An empty writer, with room for most messages: one that grows from nothing is moved five times on the way there.
     #[must_use]
     pub fn new() -> Self {
-        Self::default()
+        Self { buf: BytesMut::with_capacity(256), splices: Vec::new() }
     }
 
     /// A writer that starts with the place of a frame's length. Finish it with [`Writer::into_frame`].
     pub(crate) fn framed() -> Self {
-        let mut buf = BytesMut::with_capacity(256);
-        buf.put_bytes(0, LENGTH);
-        Self { buf, splices: Vec::new() }
+        let mut writer = Self::new();
+        writer.buf.put_bytes(0, LENGTH);
+        writer
     }
 
     /// What was written, in pieces, without a frame's length.

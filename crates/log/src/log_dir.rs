@@ -29,7 +29,7 @@ const STRAY: &str = "-stray";
 /// How often the log of one partition is set aside before an operator must look.
 const STRAYS_MAX: u32 = 100;
 /// The longest name of a file or directory.
-const NAME_BYTES_MAX: usize = 255;
+pub(crate) const NAME_BYTES_MAX: usize = 255;
 
 /// A directory's identity (KIP-858), printed as all of Kafka's ids.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -199,7 +199,7 @@ pub struct LogDir<D: Disk> {
     meta: MetaProperties,
     _lock: D::Lock,
     failed: AtomicBool,
-    partitions: AtomicUsize,
+    pub(crate) partitions: AtomicUsize,
 }
 
 impl<D: Disk> LogDir<D> {
@@ -475,7 +475,7 @@ fn with_room(topic: &str, suffix: &str) -> String {
 }
 
 /// `None` if the file is missing or damaged.
-fn read_topic_id<D: Disk>(disk: &D, partition: &Path) -> Result<Option<TopicId>, StorageError> {
+pub(crate) fn read_topic_id<D: Disk>(disk: &D, partition: &Path) -> Result<Option<TopicId>, StorageError> {
     match checkpoint::read_text(disk, &partition.join(PARTITION_METADATA)) {
         Ok(text) => Ok(text.as_deref().and_then(parse_topic_id)),
         Err(error) if error.cause.kind() == io::ErrorKind::InvalidData => Ok(None),

@@ -41,6 +41,28 @@ impl<D: Disk> Slice<D> {
     pub fn read(&self) -> io::Result<Bytes> {
         Ok(self.file.read_vec_at(self.len as usize, self.position)?.into())
     }
+
+    /// Each batch's header, with where it begins in the file; read as they are asked for. Ends after an error.
+    pub fn headers(&self) -> impl Iterator<Item = io::Result<(u64, BatchHeader)>> {
+        // No segment is longer.
+        let start = u32::try_from(self.position).unwrap_or(u32::MAX);
+        let mut walk = Some(Headers::new(&*self.file, start, start.saturating_add(self.len)));
+        std::iter::from_fn(move || {
+            let cause = match walk.as_mut()?.next() {
+                // The base offset is not under the checksum.
+                Ok(Some((position, header))) if header.next_offset() <= self.next_offset => {
+                    return Some(Ok((position.into(), header)));
+                }
+                Ok(None) => return None,
+                Err(Stop::Io(cause)) => cause,
+                Ok(Some(_)) | Err(Stop::Bad) => {
+                    io::Error::new(io::ErrorKind::InvalidData, "a batch's header is damaged")
+                }
+            };
+            walk = None;
+            Some(Err(cause))
+        })
+    }
 }
 
 impl<D: Disk> Clone for Slice<D> {

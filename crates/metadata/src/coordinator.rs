@@ -199,11 +199,15 @@ impl ClusterImage {
 /// `partitions` must be positive; `None` otherwise.
 #[must_use]
 pub fn shard_of(key: &str, partitions: i32) -> Option<PartitionIndex> {
-    let hash =
-        key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     // Kafka's `Utils.abs`: the smallest integer becomes 0.
-    let hash = hash.checked_abs().unwrap_or(0);
+    let hash = java_hash(key).checked_abs().unwrap_or(0);
     (partitions > 0).then(|| PartitionIndex(hash % partitions))
+}
+
+/// Java's `String.hashCode`.
+#[must_use]
+pub fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
 }
 
 #[cfg(test)]

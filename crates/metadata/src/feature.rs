@@ -8,6 +8,10 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 /// Whether groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// Whether there are share groups (KIP-932).
+pub const SHARE_VERSION: &str = "share.version";
+/// Whether Kafka Streams may use a protocol of its own (KIP-1071).
+pub const STREAMS_VERSION: &str = "streams.version";
 /// How transactions are verified and fenced (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
@@ -26,6 +30,8 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: GROUP_VERSION, levels: 0..=1 },
     // Kafka's 4.0-IV3.
     Feature { name: METADATA_VERSION, levels: 25..=25 },
+    Feature { name: SHARE_VERSION, levels: 0..=1 },
+    Feature { name: STREAMS_VERSION, levels: 0..=1 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
 ];
 

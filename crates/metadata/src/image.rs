@@ -9,6 +9,7 @@ use semel_model::{
 };
 
 use crate::{
+    config::quota::Entity,
     coordinator::Coordination,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
 };
@@ -34,6 +35,7 @@ pub struct ClusterImage {
     pub(crate) cluster_configs: Configs,
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
+    pub(crate) quotas: OrdMap<Entity, Configs>,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) coordination: Coordination,
     pub(crate) controllers: OrdMap<ControllerId, Controller>,
@@ -189,6 +191,7 @@ impl ClusterImage {
             cluster_configs: Configs::new(),
             group_configs: OrdMap::new(),
             user_configs: OrdMap::new(),
+            quotas: OrdMap::new(),
             next_producer_id: ProducerId(0),
             coordination: Coordination::default(),
             controllers: OrdMap::new(),
@@ -368,6 +371,17 @@ impl ClusterImage {
         self.user_configs.keys().map(|name| &**name)
     }
 
+    /// The rates that were set for exactly these clients.
+    #[must_use]
+    pub fn quota(&self, entity: &Entity) -> &Configs {
+        self.quotas.get(entity).unwrap_or(&NO_CONFIGS)
+    }
+
+    /// Every quota, in order.
+    pub fn quotas(&self) -> impl Iterator<Item = (&Entity, &Configs)> {
+        self.quotas.iter()
+    }
+
     /// The first producer id that was never handed out.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -514,6 +528,9 @@ impl ClusterImage {
         for (name, configs) in &self.user_configs {
             push_configs(&mut records, at, &ConfigResource::User(name.clone()), configs);
         }
+        for (entity, configs) in &self.quotas {
+            push_configs(&mut records, at, &ConfigResource::Quota(entity.clone()), configs);
+        }
         if self.next_producer_id > ProducerId(0) {
             records.push((
                 at,
@@ -618,6 +635,7 @@ impl ClusterImage {
             ConfigResource::Broker(broker) => set_of(&mut self.broker_configs, broker, key, value),
             ConfigResource::Group(id) => set_of(&mut self.group_configs, id, key, value),
             ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
+            ConfigResource::Quota(entity) => set_of(&mut self.quotas, entity, key, value),
             ConfigResource::Cluster => set(&mut self.cluster_configs, key, value),
         }
     }

@@ -24,7 +24,7 @@ pub mod record;
 pub mod session;
 
 pub use change::{Change, changes_between};
-pub use coordinator::{Coordinator, CoordinatorId, CoordinatorKind, Shard, ShardLease, shard_of};
+pub use coordinator::{Coordinator, CoordinatorId, CoordinatorKind, Shard, ShardLease, java_hash, shard_of};
 pub use image::{Broker, ClusterImage, Configs, Controller, Partition, Topic};
 pub use record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker};
 pub use session::{Message, Session, SessionError};

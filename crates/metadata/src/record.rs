@@ -175,6 +175,8 @@ pub enum ConfigResource {
     Group(Arc<str>),
     /// One user, who exists by its entries: a credential for each mechanism of SASL.
     User(Arc<str>),
+    /// Clients with a quota.
+    Quota(crate::config::quota::Entity),
 }
 
 /// Drawn by a process at its start: tells the retry of a registration from another process with the same id.

@@ -35,6 +35,13 @@ impl Timestamp {
     }
 }
 
+impl Default for Millis {
+    /// No time at all.
+    fn default() -> Self {
+        Self(0)
+    }
+}
+
 impl Millis {
     /// The whole milliseconds of a duration, or as many as there can be.
     #[must_use]

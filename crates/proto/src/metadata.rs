@@ -197,6 +197,7 @@ impl From<&Record> for pb::MetadataRecord {
                     ConfigResource::Cluster => (Resource::Cluster, String::new()),
                     ConfigResource::Group(id) => (Resource::Group, id.to_string()),
                     ConfigResource::User(name) => (Resource::User, name.to_string()),
+                    ConfigResource::Quota(entity) => (Resource::Quota, entity.to_string()),
                 };
                 P::ConfigChange(pb::ConfigChange {
                     resource: resource.into(),
@@ -447,6 +448,10 @@ fn config_resource(kind: i32, name: &str) -> Result<ConfigResource, MalformedMet
         Resource::Cluster => Ok(ConfigResource::Cluster),
         Resource::Group => Ok(ConfigResource::Group(name.into())),
         Resource::User => Ok(ConfigResource::User(name.into())),
+        Resource::Quota => {
+            let entity = semel_metadata::config::quota::Entity::parse(name);
+            entity.map(ConfigResource::Quota).ok_or_else(wrong)
+        }
     }
 }
 

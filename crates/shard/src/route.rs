@@ -39,9 +39,11 @@ impl Rules {
             ApiKey::SyncGroup => (Group, true, true),
             // The second one would find no member, no group; or no news: a new assignment is told once, and again only to a
             // member that knows of a failure and asks in full.
-            ApiKey::LeaveGroup | ApiKey::DeleteGroups | ApiKey::ConsumerGroupHeartbeat => {
-                (Group, false, false)
-            }
+            ApiKey::LeaveGroup
+            | ApiKey::DeleteGroups
+            | ApiKey::ConsumerGroupHeartbeat
+            | ApiKey::StreamsGroupHeartbeat
+            | ApiKey::ShareGroupHeartbeat => (Group, false, false),
             ApiKey::Heartbeat
             | ApiKey::OffsetCommit
             | ApiKey::OffsetFetch
@@ -49,7 +51,14 @@ impl Rules {
             | ApiKey::TxnOffsetCommit
             | ApiKey::DescribeGroups
             | ApiKey::ListGroups
-            | ApiKey::ConsumerGroupDescribe => (Group, false, true),
+            | ApiKey::ConsumerGroupDescribe
+            | ApiKey::StreamsGroupDescribe
+            | ApiKey::ShareGroupDescribe
+            | ApiKey::ReadShareGroupState
+            | ApiKey::WriteShareGroupState
+            | ApiKey::DescribeShareGroupOffsets
+            | ApiKey::AlterShareGroupOffsets
+            | ApiKey::DeleteShareGroupOffsets => (Group, false, true),
             // A copy that was held up on its way could touch the producer's next transaction. The coordinator's guard
             // against that rests on getting each request once; whether to ask again is the client's to say.
             ApiKey::EndTxn | ApiKey::InitProducerId | ApiKey::AddOffsetsToTxn => (Transaction, false, false),

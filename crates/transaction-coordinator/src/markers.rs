@@ -13,7 +13,7 @@ use semel_proto::{
         WriteMarkersRequest, WriteMarkersResponse,
         write_markers_request::{Marker as WireMarker, TopicPartitions},
     },
-    v1::Error,
+    v1::{Error, ErrorCode as WireCode},
 };
 use semel_txn::{
     Marker, MarkerResults, Request, TransactionRole,
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::metrics::Metrics;
 
-/// How long one node may take. The node gives up at the same time, so that an attempt does not outlive its repetition.
+/// How long one node may take. An attempt that outlives its repetition is refused there: a marker says when its transaction began.
 const WITHIN: Duration = Duration::from_secs(15);
 /// How long the controllers may take to say whether a topic is there.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -132,13 +132,12 @@ async fn send(
     writer: Writer,
     request: WriteMarkersRequest,
 ) -> Result<WriteMarkersResponse, Error> {
-    let mut request = tonic::Request::new(request);
-    request.set_timeout(WITHIN);
-    let response = match writer {
-        Writer::Broker(broker) => nodes.shard_log(image, broker)?.write_markers(request).await,
-        Writer::Group(shard) => nodes.group_coordinator(image, shard)?.write_markers(request).await,
+    let markers = match writer {
+        Writer::Broker(broker) => nodes.broker_markers(image, broker)?,
+        Writer::Group(shard) => nodes.group_markers(image, shard)?,
     };
-    response.map(tonic::Response::into_inner).map_err(|status| Error::from_status(&status))
+    let late = |_| Error::new(WireCode::RequestTimedOut, format!("no answer within {WITHIN:?}"));
+    Ok(tokio::time::timeout(WITHIN, markers.call(&request)).await.map_err(late)??)
 }
 
 /// Those that stand in their partitions.

@@ -9,7 +9,8 @@
 //! connection was sent after it, and whatever comes before it is late. A request through *another* connection than the last
 //! change is unproven: its client is told to repeat it, by an error that every client answers with the same request, and
 //! the repetition through the same connection proves that somebody lives at its other end. What was left behind
-//! is never repeated. The first transaction of an epoch needs no proof: there is none before it.
+//! is never repeated. The first transaction of an epoch needs no proof: there is none before it. A client that
+//! does not begin its connections with ApiVersions is judged by their order instead ([`Sent::is_behind`]).
 //!
 //! **Promised.** No request that was sent before a transaction of its producer began can add to it or end it, whatever was
 //! lost or delayed, and whichever coordinator holds the shard now. A client that does nothing wrong is never refused for
@@ -78,7 +79,7 @@ impl Transactions {
         let (true, Some(sent), Some(last)) = (self.config.guard, sent, transaction.last_request) else {
             return None;
         };
-        if sent.follows(last) {
+        if sent.is_behind(last) {
             return None;
         }
         let unproven = Unproven { sent, wanted: wanted() };

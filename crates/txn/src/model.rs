@@ -67,6 +67,8 @@ struct Rules {
     elections: u8,
     /// Whether markers say to which leadership they are sent.
     addressed: bool,
+    /// Whether the client begins a new connection with ApiVersions.
+    greets: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -450,7 +452,7 @@ impl World {
             Action::GiveUp => {
                 next.timeouts -= 1;
                 next.client.connection += 1;
-                next.client.request = 0;
+                next.client.request = rules.greets.into();
                 next.client.unproven = 0;
                 next.send(rules);
             }
@@ -779,6 +781,7 @@ fn older(guard: bool, plan: &[(bool, u8)]) -> Rules {
         ghosts: false,
         elections: 0,
         addressed: true,
+        greets: true,
     }
 }
 
@@ -794,11 +797,11 @@ fn kafkas_flaw_without_the_guard() {
         Deliver { message: Add { request: (1, 2), partition: 0, epoch: 0 }, answer_is_lost: false }
         Deliver { message: Produce { request: (1, 3), partition: 0, epoch: 0, sequence: 0, transaction: 0 }, answer_is_lost: false }
         GiveUp
-        Deliver { message: End { request: (2, 1), epoch: 0, commit: true }, answer_is_lost: false }
+        Deliver { message: End { request: (2, 2), epoch: 0, commit: true }, answer_is_lost: false }
         Mark { marker: Marker { id: "t", partition: p-0, producer: 1/0, start: Timestamp(0), commit: true, version: V0 }, answer_is_lost: false }
-        Deliver { message: Add { request: (2, 2), partition: 0, epoch: 0 }, answer_is_lost: false }
+        Deliver { message: Add { request: (2, 3), partition: 0, epoch: 0 }, answer_is_lost: false }
         Deliver { message: End { request: (1, 4), epoch: 0, commit: true }, answer_is_lost: false }
-        Deliver { message: Produce { request: (2, 3), partition: 0, epoch: 0, sequence: 1, transaction: 1 }, answer_is_lost: false }
+        Deliver { message: Produce { request: (2, 4), partition: 0, epoch: 0, sequence: 1, transaction: 1 }, answer_is_lost: false }
         the client is refused for good: not in the transaction"#]].assert_eq(&flaw);
     explore(&older(false, &[(false, 1), (true, 2)])).unwrap_err();
 }
@@ -820,6 +823,10 @@ fn older_clients_with_the_guard() {
     }
     let budgets = [[2, 0, 0, 0, 0], [1, 1, 0, 0, 0], [1, 0, 1, 0, 0], [1, 0, 0, 1, 0], [1, 0, 0, 0, 1]];
     check(&older(true, &[(false, 1), (true, 2)]), &budgets);
+    check(
+        &Rules { greets: false, ..older(true, &[(true, 1), (false, 1)]) },
+        &[[3, 0, 0, 0, 0], [2, 1, 0, 0, 0]],
+    );
 }
 
 #[test]

@@ -572,8 +572,11 @@ fn late_requests_of_older_clients_are_refused() {
          end t 1000/0 abort v0 at=2.4
          marked t
          add t 1000/0 a-0 v0 at=1.3
-         add t 1000/0 a-0 v0 at=3.1
-         add t 1000/0 a-0 v0 at=3.2",
+         add t 1000/0 a-0 v0 at=3.2
+         add t 1000/0 a-0 v0 at=3.3
+         end t 1000/0 commit v0 at=5.1
+         marked t
+         add t 1000/0 a-0 v0 at=4.1",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0 v0 at=1.2           Done, timeout in 60000             1000/0 last -1 Ongoing a-0
@@ -588,8 +591,11 @@ fn late_requests_of_older_clients_are_refused() {
             end t 1000/0 abort v0 at=2.4         1000/0, no timeout                 1000/0 last -1 PrepareAbort a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteAbort
             add t 1000/0 a-0 v0 at=1.3           Unproven                           1000/0 last -1 CompleteAbort
-            add t 1000/0 a-0 v0 at=3.1           Unproven                           1000/0 last -1 CompleteAbort
-            add t 1000/0 a-0 v0 at=3.2           Done, timeout in 60002             1000/0 last -1 Ongoing a-0
+            add t 1000/0 a-0 v0 at=3.2           Unproven                           1000/0 last -1 CompleteAbort
+            add t 1000/0 a-0 v0 at=3.3           Done, timeout in 60002             1000/0 last -1 Ongoing a-0
+            end t 1000/0 commit v0 at=5.1        1000/0, no timeout                 1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
+            marked t                             Done                               1000/0 last -1 CompleteCommit
+            add t 1000/0 a-0 v0 at=4.1           Unproven                           1000/0 last -1 CompleteCommit
         "#]],
     );
 }

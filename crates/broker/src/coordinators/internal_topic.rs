@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     CoordinatorKind,
     config::{Effective, Source, resolve_broker},
@@ -10,7 +11,7 @@ use semel_model::MetadataIndex;
 use semel_proto::{internal::v1 as internal, v1};
 use semel_service::controllers::Repeat;
 
-use super::{Coordinators, unavailable};
+use super::{Caller, Coordinators, unavailable};
 use crate::failure::Failure;
 
 /// How long a client waits at the most for a topic that is being created.
@@ -24,9 +25,25 @@ impl Coordinators {
         if let Some(count) = self.existing(kind) {
             return Ok(count);
         }
-        tokio::time::timeout(WITHIN, self.create(kind))
+        tokio::time::timeout(WITHIN, Box::pin(self.create(kind)))
             .await
             .unwrap_or_else(|_| Err(unavailable(kind, "it could not be created in time")))
+    }
+
+    /// The same for a request that is to be carried. Kafka's clients ask for their coordinator first, which creates the topic.
+    ///
+    /// Errors: NOT_COORDINATOR for one that has not, as in Kafka.
+    pub(crate) async fn partitions_for(
+        &self,
+        kind: CoordinatorKind,
+        caller: &Caller,
+    ) -> Result<i32, Failure> {
+        if kind == CoordinatorKind::Group && caller.connection.is_some() {
+            let why =
+                || Failure::new(ErrorCode::NotCoordinator, format!("there is no topic {} yet", kind.topic()));
+            return self.existing(kind).ok_or_else(why);
+        }
+        self.partitions_of(kind).await
     }
 
     fn existing(&self, kind: CoordinatorKind) -> Option<i32> {

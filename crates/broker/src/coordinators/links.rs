@@ -26,6 +26,9 @@ use super::{ANSWER_WITHIN, MESSAGE_BYTES_MAX};
 /// requests at a time, and a heartbeat must not wait behind a thousand joins.
 const WAITING_LANES: u64 = 16;
 
+/// The connection for watches of generations, which last as long as those do.
+pub(super) const WATCH_LANE: u8 = u8::MAX;
+
 /// How a request goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Way {
@@ -137,20 +140,8 @@ impl Links {
             }
             Way::Alone { lane } => {
                 let channel = self.channel(image, address, lane)?;
-                let (request, bytes) = (request.clone(), MESSAGE_BYTES_MAX);
-                let answer = match kind {
-                    CoordinatorKind::Transaction => {
-                        let client = TransactionCoordinatorServiceClient::new(channel);
-                        let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
-                        { client }.call(request).await
-                    }
-                    CoordinatorKind::Group => {
-                        let client = GroupCoordinatorServiceClient::new(channel);
-                        let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
-                        { client }.call(request).await
-                    }
-                };
-                answer?.into_inner()
+                // Boxed, or every request would carry its size.
+                Box::pin(alone(channel, kind, request.clone())).await?.into_inner()
             }
         };
         Ok(body)
@@ -207,6 +198,26 @@ impl Links {
     #[cfg(test)]
     pub(super) fn connected(&self) -> Vec<String> {
         self.channels.lock().keys().map(|(address, _)| address.to_string()).collect()
+    }
+}
+
+async fn alone(
+    channel: Channel,
+    kind: CoordinatorKind,
+    request: CoordinatorCallRequest,
+) -> Result<tonic::Response<CoordinatorCallResponse>, Status> {
+    let bytes = MESSAGE_BYTES_MAX;
+    match kind {
+        CoordinatorKind::Transaction => {
+            let client = TransactionCoordinatorServiceClient::new(channel);
+            let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+            { client }.call(request).await
+        }
+        CoordinatorKind::Group => {
+            let client = GroupCoordinatorServiceClient::new(channel);
+            let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+            { client }.call(request).await
+        }
     }
 }
 

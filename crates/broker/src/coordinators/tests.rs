@@ -58,6 +58,7 @@ impl Scripted {
 #[tonic::async_trait]
 impl GroupCoordinatorService for Scripted {
     type CallsStream = BoxStream<'static, Result<CallsResponse, Status>>;
+    type MarkersStream = Self::CallsStream;
 
     async fn call(
         &self,
@@ -75,6 +76,13 @@ impl GroupCoordinatorService for Scripted {
             scripted.clone().answer(request)
         });
         Ok(Response::new(answers.boxed()))
+    }
+
+    async fn markers(
+        &self,
+        _: Request<Streaming<CallsRequest>>,
+    ) -> Result<Response<Self::MarkersStream>, Status> {
+        Err(Status::unimplemented("not in this test"))
     }
 
     async fn write_markers(

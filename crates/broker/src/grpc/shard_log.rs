@@ -145,6 +145,7 @@ fn ending(marker: &pb::write_markers_request::Marker) -> Result<Ending, Failure>
 #[tonic::async_trait]
 impl ShardLogService for ShardLog {
     type AppendsStream = BoxStream<'static, Result<pb::CallsResponse, Status>>;
+    type MarkersStream = Self::AppendsStream;
 
     async fn append(
         &self,
@@ -165,14 +166,31 @@ impl ShardLogService for ShardLog {
         Ok(Response::new(answers.boxed()))
     }
 
+    async fn markers(
+        &self,
+        calls: Request<Streaming<pb::CallsRequest>>,
+    ) -> Result<Response<Self::MarkersStream>, Status> {
+        let log = self.clone();
+        let answers =
+            answer_calls(calls.into_inner(), self.door.closed(), move |request| log.clone().mark(request));
+        Ok(Response::new(answers.boxed()))
+    }
+
     async fn write_markers(
         &self,
         request: Request<pb::WriteMarkersRequest>,
     ) -> Result<Response<pb::WriteMarkersResponse>, Status> {
+        self.clone().mark(request.into_inner()).await.map(Response::new)
+    }
+}
+
+impl ShardLog {
+    /// Writes markers, and answers when they are replicated.
+    async fn mark(self, request: pb::WriteMarkersRequest) -> Result<pb::WriteMarkersResponse, Status> {
         let node = self.door.node()?;
         let now = node.clock.now();
         let mut waiting = Vec::new();
-        for marker in request.into_inner().markers {
+        for marker in request.markers {
             let ending = ending(&marker)?;
             for topic in marker.topics {
                 let id = topic_id(&topic.topic_id)
@@ -206,6 +224,6 @@ impl ShardLogService for ShardLog {
                 }
             }
         }
-        Ok(Response::new(pb::WriteMarkersResponse { results: join_all(waiting).await }))
+        Ok(pb::WriteMarkersResponse { results: join_all(waiting).await })
     }
 }

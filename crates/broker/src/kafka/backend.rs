@@ -1,15 +1,17 @@
 //! The broker as the Kafka listener's backend: one match over the requests it serves.
 
-use std::{io, os::fd::BorrowedFd, sync::Arc};
+use std::{io, os::fd::BorrowedFd, sync::Arc, time::Duration};
 
 use semel_env::DiskFile as _;
-use semel_kafka_gateway::{ApiRange, Backend, FileRange, NodeInfo, Reply, RequestContext};
+use semel_kafka_gateway::{
+    ApiRange, Backend, Client, ConnectionInfo, FileRange, NodeInfo, Reply, RequestContext, Traffic,
+};
 use semel_kafka_wire::{ApiKey, Request, Response};
 
 use super::{
-    configs, fetch, find_coordinator::find_coordinator, groups, log_dirs, metadata,
-    offset_fetch::offset_fetch, offsets, produce, producers, quorum, reassignments, topics, transactions,
-    users,
+    acls, configs, fetch, find_coordinator::find_coordinator, groups, held_heartbeats, log_dirs, metadata,
+    offset_fetch::offset_fetch, offsets, produce, producers, quorum, quotas, reassignments, share_fetch,
+    share_groups, streams_groups, topics, transactions, users,
 };
 use crate::{coordinators::Caller, node::Node, partition::Slice};
 
@@ -63,6 +65,21 @@ const SERVED: &[ApiKey] = &[
     ApiKey::RemoveRaftVoter,
     ApiKey::DescribeUserScramCredentials,
     ApiKey::AlterUserScramCredentials,
+    ApiKey::DescribeAcls,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::AlterReplicaLogDirs,
+    ApiKey::DescribeClientQuotas,
+    ApiKey::AlterClientQuotas,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
     // The gateway answers these.
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
@@ -96,16 +113,19 @@ pub(crate) struct KafkaBackend {
 }
 
 impl KafkaBackend {
-    /// A request that only reads what this broker knows is answered at once; one that needs the controller later.
+    /// A topic that is created by the question is unknown in its answer, as in Kafka, whose clients rely on that; it is there when
+    /// they ask again.
     fn metadata(&self, request: semel_kafka_wire::messages::MetadataRequest, version: i16) -> Reply<Range> {
-        let missing = metadata::topics_to_create(&self.node, &request);
+        let (missing, response) = (
+            metadata::topics_to_create(&self.node, &request),
+            metadata::metadata(&self.node, &request, version),
+        );
         if missing.is_empty() {
-            return Reply::now(metadata::metadata(&self.node, &request, version));
+            return Reply::now(response);
         }
-        let node = self.node.clone();
-        Reply::later(async move {
+        self.later(|node| async move {
             topics::auto_create(&node, missing).await;
-            Reply::now(metadata::metadata(&node, &request, version))
+            response
         })
     }
 
@@ -170,6 +190,18 @@ impl KafkaBackend {
             Request::AlterUserScramCredentials(request) => {
                 self.later(|node| async move { users::change(&node, request).await })
             }
+            Request::DescribeAcls(_) => Reply::now(acls::describe()),
+            Request::CreateAcls(request) => Reply::now(acls::create(&request)),
+            Request::DeleteAcls(request) => Reply::now(acls::delete(&request)),
+            Request::AlterReplicaLogDirs(request) => {
+                Reply::now(log_dirs::alter_replica_log_dirs(&self.node, &request))
+            }
+            Request::DescribeClientQuotas(request) => {
+                Reply::now(quotas::describe(&self.node.metadata.image(), &request))
+            }
+            Request::AlterClientQuotas(request) => {
+                self.later(|node| async move { quotas::alter(&node, request).await })
+            }
             other => self.coordinated(context, other),
         }
     }
@@ -204,10 +236,17 @@ impl KafkaBackend {
             Request::OffsetDelete(request) => in_turn!(groups::offset_delete, request),
             Request::JoinGroup(request) => in_turn!(groups::join_group, request),
             Request::SyncGroup(request) => in_turn!(groups::sync_group, request),
-            Request::Heartbeat(request) => in_turn!(groups::heartbeat, request),
+            Request::Heartbeat(request) => held_heartbeats::heartbeat(node, context, request),
             Request::LeaveGroup(request) => in_turn!(groups::leave_group, request),
             Request::ConsumerGroupHeartbeat(request) => in_turn!(groups::consumer_group_heartbeat, request),
             Request::ConsumerGroupDescribe(request) => in_turn!(groups::consumer_group_describe, request),
+            Request::StreamsGroupHeartbeat(request) => in_turn!(streams_groups::heartbeat, request),
+            Request::StreamsGroupDescribe(request) => in_turn!(groups::streams_group_describe, request),
+            Request::ShareGroupHeartbeat(request) => in_turn!(share_groups::heartbeat, request),
+            Request::ShareGroupDescribe(request) => in_turn!(groups::share_group_describe, request),
+            Request::DescribeShareGroupOffsets(request) => in_turn!(share_groups::describe_offsets, request),
+            Request::AlterShareGroupOffsets(request) => in_turn!(share_groups::alter_offsets, request),
+            Request::DeleteShareGroupOffsets(request) => in_turn!(share_groups::delete_offsets, request),
             Request::DescribeGroups(request) => in_turn!(groups::describe_groups, request),
             Request::ListGroups(request) => in_turn!(groups::list_groups, request),
             Request::DeleteGroups(request) => in_turn!(groups::delete_groups, request),
@@ -225,7 +264,12 @@ impl Backend for KafkaBackend {
         let version = context.version;
         match request {
             Request::Produce(request) => produce::produce(node, request, version),
-            Request::Fetch(request) => fetch::fetch(node, request, version),
+            Request::Fetch(mut request) => {
+                request.max_bytes = quotas::fetch_bytes(node, &context.client, request.max_bytes);
+                fetch::fetch(node, request, version)
+            }
+            Request::ShareFetch(request) => share_fetch::fetch(node, context, request),
+            Request::ShareAcknowledge(request) => share_fetch::acknowledge(node, context, request),
             Request::ListOffsets(request) if offsets::needs_records(&request) => {
                 self.blocking(move |node| offsets::list_offsets(node, &request, version))
             }
@@ -267,6 +311,14 @@ impl Backend for KafkaBackend {
             }
             other => self.operated(context, other),
         }
+    }
+
+    fn charge(&self, client: &Client, traffic: Traffic, bytes: u64) -> Duration {
+        self.node.usage.charge(&self.node, client, traffic, bytes)
+    }
+
+    fn closed(&self, connection: &ConnectionInfo) {
+        self.node.shares.disconnected(connection.id);
     }
 
     fn apis(&self) -> Vec<ApiRange> {

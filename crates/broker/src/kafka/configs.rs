@@ -154,7 +154,7 @@ pub(super) type Wanted = Result<internal::alter_configs_request::Resource, Failu
 
 /// What became of one resource: type and name as asked, and the error if any.
 pub(super) struct Altered<K> {
-    kind: K,
+    pub(super) kind: K,
     pub(super) name: KString,
     pub(super) failure: Option<Failure>,
 }

@@ -73,7 +73,7 @@ pub(super) async fn each_shard<R: ApiRequest, K: Clone>(
     if items.is_empty() {
         return Vec::new();
     }
-    let partitions = match node.coordinators.partitions_of(kind).await {
+    let partitions = match node.coordinators.partitions_for(kind, caller).await {
         Ok(partitions) => partitions,
         Err(failure) => return vec![Part { items, answer: Err(failure) }],
     };

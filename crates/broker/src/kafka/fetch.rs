@@ -304,10 +304,6 @@ fn node_endpoints(node: &Node, response: &mut FetchResponse) {
         .map(|data| data.current_leader.leader_id)
         .filter(|id| *id >= 0)
         .collect();
-    response.node_endpoints = leaders(node, named, |broker| NodeEndpoint {
-        node_id: broker.id.get(),
-        host: KString::from(&*broker.kafka_host),
-        port: i32::from(broker.kafka_port),
-        rack: broker.rack.as_deref().map(KString::from),
-    });
+    response.node_endpoints =
+        leaders(node, named, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }

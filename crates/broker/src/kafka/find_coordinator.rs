@@ -21,7 +21,10 @@ pub(super) async fn find_coordinator(
     let kind = match request.key_type {
         0 => Ok(CoordinatorKind::Group),
         1 => Ok(CoordinatorKind::Transaction),
-        2 => Err(Failure::new(ErrorCode::InvalidRequest, "there are no share groups here")),
+        2 => Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            "a share group's progress is kept by its group coordinator",
+        )),
         other => Err(Failure::new(
             ErrorCode::InvalidRequest,
             format!("coordinator type {other} is neither 0 (group) nor 1 (transaction)"),

@@ -6,11 +6,9 @@
 use std::collections::BTreeMap;
 
 use semel_kafka_wire::{
-    ErrorCode, KString,
+    ApiRequest, ErrorCode, KString,
     messages::{
-        consumer_group_describe::{
-            ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup as ConsumerGroup,
-        },
+        self,
         consumer_group_heartbeat::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse},
         delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse},
         describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup},
@@ -35,8 +33,8 @@ use semel_kafka_wire::{
 };
 use semel_metadata::CoordinatorKind::Group;
 
-use super::coordinated::{Part, distinct, each_shard, in_order, is_ours, one, presence, topic};
-use crate::{coordinators::Caller, node::Node};
+use super::coordinated::{distinct, each_shard, in_order, is_ours, one, presence, topic};
+use crate::{coordinators::Caller, node::Node, ops::cluster::GroupProtocol};
 
 /// Of OffsetCommit: from here on topics are named by id; the newest version that names them.
 const COMMIT_IDS_FROM: i16 = 10;
@@ -118,10 +116,21 @@ pub(super) async fn consumer_group_heartbeat(
     version: i16,
 ) -> ConsumerGroupHeartbeatResponse {
     let refused = |error_code| ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-    if !node.speaks_consumer_protocol() {
+    in_protocol(GroupProtocol::Consumer, (node, caller, version), &request.group_id, &request, refused).await
+}
+
+/// Carries a request about one group of a kind that may be turned off.
+pub(super) async fn in_protocol<R: ApiRequest>(
+    protocol: GroupProtocol,
+    (node, caller, version): (&Node, &Caller, i16),
+    group: &str,
+    request: &R,
+    refused: impl FnOnce(ErrorCode) -> R::Response,
+) -> R::Response {
+    if !node.speaks(protocol) {
         return refused(ErrorCode::UnsupportedVersion);
     }
-    one(node, caller, &request.group_id, version, &request, refused).await
+    one(node, caller, group, version, request, refused).await
 }
 
 /// Partitions that don't exist are answered here, and topics that are named by id get their names. OffsetCommit and
@@ -273,49 +282,72 @@ pub(super) async fn describe_groups(
     version: i16,
 ) -> DescribeGroupsResponse {
     let include_authorized_operations = request.include_authorized_operations;
-    let asked = distinct(request.groups);
-    let failed =
-        |group_id: KString, error_code| DescribedGroup { group_id, error_code, ..Default::default() };
-    let parts = each_shard(
-        node,
-        caller,
-        Group,
-        version,
-        asked.clone(),
-        |key| key.as_str(),
+    let groups = each_group(
+        (node, caller, version),
+        request.groups,
         |groups| DescribeGroupsRequest { groups, include_authorized_operations },
+        |answer| answer.groups,
+        |group| &group.group_id,
+        |group_id, error_code| DescribedGroup { group_id, error_code, ..Default::default() },
     );
-    let groups = joined(parts.await, |answer| answer.groups, failed);
-    let groups = in_order(&asked, groups, |group| &group.group_id, left_out(failed));
-    DescribeGroupsResponse { groups, ..Default::default() }
+    DescribeGroupsResponse { groups: groups.await, ..Default::default() }
 }
 
-pub(super) async fn consumer_group_describe(
-    node: &Node,
-    caller: &Caller,
-    request: ConsumerGroupDescribeRequest,
-    version: i16,
-) -> ConsumerGroupDescribeResponse {
-    let include_authorized_operations = request.include_authorized_operations;
-    let asked = distinct(request.group_ids);
-    let failed = |group_id: KString, error_code| ConsumerGroup { group_id, error_code, ..Default::default() };
-    if !node.speaks_consumer_protocol() {
-        let groups = asked.into_iter().map(|id| failed(id, ErrorCode::UnsupportedVersion)).collect();
-        return ConsumerGroupDescribeResponse { groups, ..Default::default() };
-    }
-    let parts = each_shard(
-        node,
-        caller,
-        Group,
-        version,
-        asked.clone(),
-        |key| key.as_str(),
-        |group_ids| ConsumerGroupDescribeRequest { group_ids, include_authorized_operations },
-    );
-    let groups = joined(parts.await, |answer| answer.groups, failed);
-    let groups = in_order(&asked, groups, |group| &group.group_id, left_out(failed));
-    ConsumerGroupDescribeResponse { groups, ..Default::default() }
+/// Describes groups of a kind that may be turned off. The three kinds differ in the names of their messages.
+macro_rules! describe {
+    ($name:ident, $module:ident, $request:ident, $response:ident, $protocol:expr) => {
+        pub(super) async fn $name(
+            node: &Node,
+            caller: &Caller,
+            mut request: messages::$request,
+            version: i16,
+        ) -> messages::$response {
+            let failed = |group_id, error_code| messages::$module::DescribedGroup {
+                group_id,
+                error_code,
+                ..Default::default()
+            };
+            let asked = std::mem::take(&mut request.group_ids);
+            let groups = if node.speaks($protocol) {
+                let part = |group_ids| messages::$request { group_ids, ..request };
+                each_group(
+                    (node, caller, version),
+                    asked,
+                    part,
+                    |answer| answer.groups,
+                    |one| &one.group_id,
+                    failed,
+                )
+                .await
+            } else {
+                distinct(asked).into_iter().map(|id| failed(id, ErrorCode::UnsupportedVersion)).collect()
+            };
+            messages::$response { groups, ..Default::default() }
+        }
+    };
 }
+
+describe!(
+    consumer_group_describe,
+    consumer_group_describe,
+    ConsumerGroupDescribeRequest,
+    ConsumerGroupDescribeResponse,
+    GroupProtocol::Consumer
+);
+describe!(
+    streams_group_describe,
+    streams_group_describe,
+    StreamsGroupDescribeRequest,
+    StreamsGroupDescribeResponse,
+    GroupProtocol::Streams
+);
+describe!(
+    share_group_describe,
+    share_group_describe,
+    ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
+    GroupProtocol::Share
+);
 
 pub(super) async fn delete_groups(
     node: &Node,
@@ -323,42 +355,36 @@ pub(super) async fn delete_groups(
     request: DeleteGroupsRequest,
     version: i16,
 ) -> DeleteGroupsResponse {
-    let asked = distinct(request.groups_names);
-    let failed =
-        |group_id: KString, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() };
-    let parts = each_shard(
-        node,
-        caller,
-        Group,
-        version,
-        asked.clone(),
-        |key| key.as_str(),
+    let results = each_group(
+        (node, caller, version),
+        request.groups_names,
         |groups_names| DeleteGroupsRequest { groups_names },
+        |answer| answer.results,
+        |result| &result.group_id,
+        |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() },
     );
-    let results = joined(parts.await, |answer| answer.results, failed);
-    let results = in_order(&asked, results, |result| &result.group_id, left_out(failed));
-    DeleteGroupsResponse { results, ..Default::default() }
+    DeleteGroupsResponse { results: results.await, ..Default::default() }
 }
 
-/// What the shards answered, one behind the other; a shard that failed did so for each of its keys.
-fn joined<T, I>(
-    parts: Vec<Part<KString, T>>,
-    items: impl Fn(T) -> Vec<I>,
+/// Asks about several groups, each at its shard, and gives what is said of each in the order asked. A shard that failed did so for
+/// each of its groups.
+pub(super) async fn each_group<R: ApiRequest, I>(
+    (node, caller, version): (&Node, &Caller, i16),
+    groups: Vec<KString>,
+    request_of: impl Fn(Vec<KString>) -> R,
+    items: impl Fn(R::Response) -> Vec<I>,
+    group_of: impl Fn(&I) -> &KString,
     failed: impl Fn(KString, ErrorCode) -> I,
 ) -> Vec<I> {
-    let mut all = Vec::new();
-    for part in parts {
+    let (asked, mut all) = (distinct(groups), Vec::new());
+    for part in each_shard(node, caller, Group, version, asked.clone(), |key| key.as_str(), request_of).await
+    {
         match part.answer {
             Ok(answer) => all.extend(items(answer)),
             Err(failure) => all.extend(part.items.into_iter().map(|key| failed(key, failure.code))),
         }
     }
-    all
-}
-
-/// For a key that its coordinator did not answer.
-fn left_out<I>(failed: impl Fn(KString, ErrorCode) -> I) -> impl Fn(KString) -> I {
-    move |key| failed(key, ErrorCode::UnknownServerError)
+    in_order(&asked, all, group_of, |key| failed(key, ErrorCode::UnknownServerError))
 }
 
 pub(super) async fn list_groups(

@@ -1,12 +1,18 @@
-//! DescribeLogDirs.
+//! DescribeLogDirs, AlterReplicaLogDirs.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use semel_kafka_wire::{
     ErrorCode, KString,
-    messages::describe_log_dirs::{
-        DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
-        DescribeLogDirsTopic,
+    messages::{
+        alter_replica_log_dirs::{
+            AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult, AlterReplicaLogDirsRequest,
+            AlterReplicaLogDirsResponse,
+        },
+        describe_log_dirs::{
+            DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
+            DescribeLogDirsTopic,
+        },
     },
 };
 
@@ -19,6 +25,13 @@ pub(crate) fn describe_log_dirs(node: &Node, request: &DescribeLogDirsRequest) -
             topics.iter().any(|asked| asked.topic == topic && asked.partitions.contains(&partition))
         })
     };
+    // Tools take a copy that is being made for a move that has not ended.
+    let mut arriving = Vec::new();
+    for partition in node.partitions.all() {
+        let target =
+            node.relocations.target_of(partition.id).filter(|to| !Arc::ptr_eq(to, &partition.directory()));
+        arriving.extend(target.map(|to| (to, partition)));
+    }
     let results = node
         .describe_log_dirs()
         .into_iter()
@@ -36,6 +49,17 @@ pub(crate) fn describe_log_dirs(node: &Node, request: &DescribeLogDirsRequest) -
                     );
                 }
             }
+            for (_, partition) in arriving.iter().filter(|(to, _)| to.dir.path() == directory.path) {
+                if wanted(partition.topic.as_str(), partition.id.partition.get()) {
+                    let marks = partition.watermarks();
+                    topics.entry(partition.topic.to_string()).or_default().push(DescribeLogDirsPartition {
+                        partition_index: partition.id.partition.get(),
+                        partition_size: 0,
+                        offset_lag: marks.log_end_offset.since(marks.log_start_offset),
+                        is_future_key: true,
+                    });
+                }
+            }
             DescribeLogDirsResult {
                 error_code: directory.failure.map_or(ErrorCode::None, |failure| failure.code),
                 log_dir: KString::from(directory.path.display().to_string()),
@@ -50,4 +74,24 @@ pub(crate) fn describe_log_dirs(node: &Node, request: &DescribeLogDirsRequest) -
         })
         .collect();
     DescribeLogDirsResponse { results, ..Default::default() }
+}
+
+pub(super) fn alter_replica_log_dirs(
+    node: &Node,
+    request: &AlterReplicaLogDirsRequest,
+) -> AlterReplicaLogDirsResponse {
+    let mut topics = BTreeMap::<&KString, Vec<_>>::new();
+    for dir in &request.dirs {
+        for topic in &dir.topics {
+            topics.entry(&topic.name).or_default().extend(topic.partitions.iter().map(|index| {
+                let (error_code, _) =
+                    super::error_fields(node.relocate(&topic.name, *index, Path::new(&*dir.path)));
+                AlterReplicaLogDirPartitionResult { partition_index: *index, error_code }
+            }));
+        }
+    }
+    let results = topics
+        .into_iter()
+        .map(|(name, partitions)| AlterReplicaLogDirTopicResult { topic_name: name.clone(), partitions });
+    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
 }

@@ -1,11 +1,13 @@
 //! The Kafka front door: each request of the wire protocol as an operation on this node.
 
+mod acls;
 pub(crate) mod backend;
 mod configs;
 pub(crate) mod coordinated;
 pub(crate) mod fetch;
 mod find_coordinator;
 mod groups;
+pub(crate) mod held_heartbeats;
 mod log_dirs;
 pub(crate) mod metadata;
 mod offset_fetch;
@@ -13,7 +15,11 @@ mod offsets;
 mod produce;
 mod producers;
 mod quorum;
+pub(crate) mod quotas;
 mod reassignments;
+mod share_fetch;
+mod share_groups;
+mod streams_groups;
 mod topics;
 mod transactions;
 pub(crate) mod users;

@@ -254,19 +254,15 @@ fn node_endpoints(node: &Node, response: &mut ProduceResponse) {
         .map(|answer| answer.current_leader.leader_id)
         .filter(|id| *id >= 0)
         .collect();
-    response.node_endpoints = leaders(node, named, |broker| NodeEndpoint {
-        node_id: broker.id.get(),
-        host: KString::from(&*broker.kafka_host),
-        port: i32::from(broker.kafka_port),
-        rack: broker.rack.as_deref().map(KString::from),
-    });
+    response.node_endpoints =
+        leaders(node, named, |node_id, host, port, rack| NodeEndpoint { node_id, host, port, rack });
 }
 
 /// The brokers of these ids, each once, as `endpoint` shows them.
 pub(super) fn leaders<T>(
     node: &Node,
     mut ids: Vec<i32>,
-    endpoint: impl Fn(&semel_metadata::Broker) -> T,
+    endpoint: impl Fn(i32, KString, i32, Option<KString>) -> T,
 ) -> Vec<T> {
     if ids.is_empty() {
         return Vec::new();
@@ -274,7 +270,11 @@ pub(super) fn leaders<T>(
     ids.sort_unstable();
     ids.dedup();
     let image = node.metadata.image();
-    ids.into_iter().filter_map(|id| image.broker(BrokerId(id))).map(endpoint).collect()
+    let told = ids.into_iter().filter_map(|id| image.broker(BrokerId(id))).map(|broker| {
+        let rack = broker.rack.as_deref().map(KString::from);
+        endpoint(broker.id.get(), KString::from(&*broker.kafka_host), broker.kafka_port.into(), rack)
+    });
+    told.collect()
 }
 
 fn refuse_all(request: &ProduceRequest, failure: &Failure) -> ProduceResponse {

@@ -6,7 +6,9 @@ use semel_kafka_gateway::{FeatureLevel, FeatureRange};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
-    feature::{FEATURES, Feature, GROUP_VERSION, TRANSACTION_VERSION, feature},
+    feature::{
+        FEATURES, Feature, GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION, feature,
+    },
 };
 use semel_model::BrokerId;
 use semel_proto::internal::v1 as internal;
@@ -16,6 +18,17 @@ use crate::{failure::Failure, node::Node};
 
 /// A change of who votes on metadata.
 pub(crate) type VoterChange = internal::change_voters_request::Change;
+
+/// The kinds of groups that may be turned off.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum GroupProtocol {
+    /// KIP-848.
+    Consumer,
+    /// KIP-1071.
+    Streams,
+    /// KIP-932.
+    Share,
+}
 
 impl Node {
     /// The features that this broker can do.
@@ -36,11 +49,15 @@ impl Node {
         told.collect()
     }
 
-    /// Whether Kafka clients may use KIP-848: the cluster and this broker's file must both allow it.
-    pub(crate) fn speaks_consumer_protocol(&self) -> bool {
-        let protocols = self.statics.get("group.coordinator.rebalance.protocols");
-        self.metadata.image().feature(GROUP_VERSION) > 0
-            && protocols.is_none_or(|list| list.contains("consumer"))
+    /// Whether Kafka clients may have such groups: the cluster must allow it, and for the two that rebalance this broker's file too.
+    pub(crate) fn speaks(&self, protocol: GroupProtocol) -> bool {
+        let (feature, name) = match protocol {
+            GroupProtocol::Consumer => (GROUP_VERSION, Some("consumer")),
+            GroupProtocol::Streams => (STREAMS_VERSION, Some("streams")),
+            GroupProtocol::Share => (SHARE_VERSION, None),
+        };
+        let listed = self.statics.get("group.coordinator.rebalance.protocols").zip(name);
+        self.metadata.image().feature(feature) > 0 && listed.is_none_or(|(list, name)| list.contains(name))
     }
 
     /// A broker that was stopped is gone for good.

@@ -59,7 +59,7 @@ impl Node {
             ResourceType::Group => {
                 Ok(Entry::all(&resolve_group(&self.metadata.image(), self.id, &self.statics, name)))
             }
-            ResourceType::User | ResourceType::Unspecified => {
+            ResourceType::User | ResourceType::Quota | ResourceType::Unspecified => {
                 Err(Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic, broker or group"))
             }
         }

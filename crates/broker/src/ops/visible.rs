@@ -11,6 +11,8 @@ use semel_record::{Batch, BatchError, Batches, ControlRecord, DecodeLimits, Outc
 pub(crate) struct Aborted {
     pub(crate) producer_id: ProducerId,
     pub(crate) first_offset: Offset,
+    /// Of its marker.
+    pub(crate) last_offset: Offset,
 }
 
 /// A record with its offset.
@@ -163,7 +165,8 @@ mod tests {
             batch(3, Some(8), Codec::Gzip, &[b"d", b"e"]),
         ]
         .concat();
-        let aborted = [Aborted { producer_id: ProducerId(7), first_offset: Offset(2) }];
+        let aborted =
+            [Aborted { producer_id: ProducerId(7), first_offset: Offset(2), last_offset: Offset(9) }];
         let seen = |range, aborted: &[Aborted]| {
             offsets(VisibleRecords::new(batches.clone().into(), aborted, range, DecodeLimits::default()))
         };

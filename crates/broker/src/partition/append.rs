@@ -192,17 +192,17 @@ impl Partition {
             store.write(batch, marker, base_offset, leader_epoch, now).map_err(|error| match &error {
                 WriteError::Append(error) => {
                     if let AppendError::Storage(cause) = error {
-                        self.directory.trouble(cause);
+                        self.directory().trouble(cause);
                     }
                     append_failure(error)
                 }
                 WriteError::Aborted(cause) => {
                     self.waiters.fail(WaitError::Storage);
-                    self.directory.trouble(cause);
+                    self.directory().trouble(cause);
                     Failure::new(ErrorCode::KafkaStorageError, crate::failure::chain(&error))
                 }
             })?;
-        self.directory.fine();
+        self.directory().fine();
         self.metrics.appended(batch.bytes.len(), batch.header.record_count);
         if let Some(high_watermark) = written.high_watermark {
             self.waiters.moved(high_watermark);
@@ -221,7 +221,7 @@ impl Partition {
         drop(state);
         self.subscribers.tell();
         if due {
-            self.directory.flusher.enqueue(self);
+            self.directory().flusher.enqueue(self);
         }
     }
 }

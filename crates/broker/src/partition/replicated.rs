@@ -96,8 +96,8 @@ impl Partition {
         let failure = storage_failure(&cause);
         // Not if it was only the thread that ended.
         if cause.raw_os_error().is_some() {
-            let path = self.directory.dir.path().join(self.name());
-            self.directory.trouble(&StorageError { doing: "read", path, cause });
+            let path = self.directory().dir.path().join(self.name());
+            self.directory().trouble(&StorageError { doing: "read", path, cause });
         }
         failure
     }
@@ -255,7 +255,7 @@ impl Partition {
         let moved = taken.map_err(|error| self.follow_failed(&error))?;
         if !batches.is_empty() {
             self.metrics.replicated_bytes.inc_by(batches.len() as u64);
-            self.directory.fine();
+            self.directory().fine();
         }
         self.high_watermark_moved(moved);
         Ok(())
@@ -345,7 +345,7 @@ impl Partition {
 
     fn follow_failed(&self, error: &FollowError) -> Failure {
         if let Some(cause) = error.storage() {
-            self.directory.trouble(cause);
+            self.directory().trouble(cause);
         }
         let code = match error {
             FollowError::Refused(error) => return partition_failure(error),

@@ -1,12 +1,12 @@
-//! Configuration changes of topics, brokers, groups and users, entry by entry or as a whole (KIP-339).
+//! Configuration changes of topics, brokers, groups, users and quotas, entry by entry or as a whole (KIP-339).
 
 use std::sync::Arc;
 
 use semel_metadata::{
     ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, broker_def, split_list, topic_def, validate_broker, validate_group, validate_topic,
-        validate_topic_together,
+        ConfigDef, Kind, broker_def, quota, split_list, topic_def, validate_broker, validate_group,
+        validate_topic, validate_topic_together,
     },
 };
 use semel_model::{BrokerId, MetadataIndex, TopicName};
@@ -54,6 +54,8 @@ pub enum ResourceRef {
     Group(String),
     /// A user's name.
     User(String),
+    /// The text of a [`quota::Entity`].
+    Quota(String),
 }
 
 /// A change of one entry.
@@ -109,6 +111,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         ConfigResource::Cluster => changes.image().cluster_configs().clone(),
         ConfigResource::Group(id) => changes.image().group_configs(id).clone(),
         ConfigResource::User(name) => changes.image().user_configs(name).clone(),
+        ConfigResource::Quota(entity) => changes.image().quota(entity).clone(),
     };
     let mut next = if asked.replace { Configs::new() } else { now.clone() };
     for (name, operation) in &asked.changes {
@@ -144,7 +147,8 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         | ConfigResource::Broker(_)
         | ConfigResource::Cluster
         | ConfigResource::Group(_)
-        | ConfigResource::User(_) => {}
+        | ConfigResource::User(_)
+        | ConfigResource::Quota(_) => {}
     }
     Ok(())
 }
@@ -158,13 +162,18 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
             }
             Ok(ConfigResource::Topic(name))
         }
-        ResourceRef::Group(name) | ResourceRef::User(name)
+        ResourceRef::Group(name) | ResourceRef::User(name) | ResourceRef::Quota(name)
             if !(1..=CONFIG_VALUE_LENGTH_MAX).contains(&name.len()) =>
         {
             Err(Error::InvalidRequest("the name is empty or too long".to_owned()))
         }
         ResourceRef::Group(id) => Ok(ConfigResource::Group(id.as_str().into())),
         ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
+        ResourceRef::Quota(text) => quota::Entity::parse(text).map(ConfigResource::Quota).ok_or_else(|| {
+            Error::InvalidRequest(format!(
+                "'{text}' is not users/NAME, clients/NAME or users/NAME/clients/NAME"
+            ))
+        }),
         ResourceRef::Broker(name) if name.is_empty() => Ok(ConfigResource::Cluster),
         ResourceRef::Broker(name) => {
             let id = name
@@ -184,7 +193,7 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
         ConfigResource::Topic(_) => topic_def(name),
         ConfigResource::Broker(_) | ConfigResource::Cluster => broker_def(name),
         // They have no lists.
-        ConfigResource::Group(_) | ConfigResource::User(_) => None,
+        ConfigResource::Group(_) | ConfigResource::User(_) | ConfigResource::Quota(_) => None,
     }
 }
 
@@ -197,6 +206,7 @@ fn validate(resource: &ConfigResource, name: &str, value: &str) -> Result<(), Er
         ConfigResource::Broker(_) => validate_broker(name, value, false)?,
         ConfigResource::Cluster => validate_broker(name, value, true)?,
         ConfigResource::Group(_) => validate_group(name, value, None)?,
+        ConfigResource::Quota(_) => quota::validate(name, value)?,
         ConfigResource::User(_) => {
             let mechanism = Mechanism::named(name)
                 .ok_or_else(|| Error::InvalidConfig(format!("there is no mechanism {name}")))?;

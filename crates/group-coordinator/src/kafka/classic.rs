@@ -6,7 +6,7 @@ use semel_coordinator_runtime::Unavailable;
 use semel_group::{
     Error, MemberId, Reply, Request,
     classic::{
-        heartbeat::Heartbeat,
+        heartbeat::{Heartbeat, Watch},
         join::JoinGroup,
         leave::{LeaveGroup, Leaving},
         sync::SyncGroup,
@@ -136,13 +136,17 @@ pub(super) async fn heartbeat<S: Shards>(
     asked: Asked,
     request: HeartbeatRequest,
 ) -> Result<HeartbeatResponse, Unavailable> {
-    let heartbeat = Heartbeat {
-        group_id: group(&request.group_id),
-        generation: request.generation_id,
-        member_id: MemberId::from(&*request.member_id),
-        instance_id: instance(request.group_instance_id.as_ref()),
+    let (group_id, generation) = (group(&request.group_id), request.generation_id);
+    let question = match asked.hold {
+        Some(hold) => Request::Watch(Watch { group_id, generation, hold }),
+        None => Request::Heartbeat(Heartbeat {
+            group_id,
+            generation,
+            member_id: MemberId::from(&*request.member_id),
+            instance_id: instance(request.group_instance_id.as_ref()),
+        }),
     };
-    let error_code = match front.ask(asked.shard, Request::Heartbeat(heartbeat)).await {
+    let error_code = match front.ask(asked.shard, question).await {
         Ok(Reply::Done) => ErrorCode::None,
         Ok(reply) => unexpected(&reply).code(),
         Err(failure) => refusal(failure)?,

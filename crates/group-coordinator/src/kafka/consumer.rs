@@ -1,11 +1,9 @@
 //! ConsumerGroupHeartbeat, ConsumerGroupDescribe.
 
-use std::sync::Arc;
-
 use semel_coordinator_runtime::Unavailable;
 use semel_group::{
     Reply, Request,
-    consumer::{self, assignor::Partitions, describe::Share, heartbeat::Heartbeat},
+    consumer::{self, describe::Share, heartbeat::Heartbeat},
 };
 use semel_kafka_wire::{
     KString,
@@ -20,15 +18,11 @@ use semel_kafka_wire::{
 };
 use semel_model::Millis;
 
-use super::{Asked, group, instance, member, refusal};
-use crate::front::{Front, Shards, unexpected};
+use super::{Asked, by_topic, group, instance, member, millis, text, why_not};
+use crate::front::{Front, Shards};
 
 /// Before this the coordinator may draw the member's id (KIP-1082).
 const MEMBER_ID_FROM: i16 = 1;
-
-fn text(text: KString) -> Arc<str> {
-    Arc::from(&*text)
-}
 
 pub(super) async fn heartbeat<S: Shards>(
     front: &Front<S>,
@@ -61,35 +55,19 @@ pub(super) async fn heartbeat<S: Shards>(
         Ok(Reply::Consumer(consumer::Reply::Heartbeat(beaten))) => Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(KString::from(beaten.member_id.as_str())),
             member_epoch: beaten.epoch,
-            heartbeat_interval_ms: i32::try_from(beaten.interval.0).unwrap_or(i32::MAX),
-            assignment: beaten.assignment.map(|partitions| by_topic(&partitions)),
+            heartbeat_interval_ms: millis(beaten.interval),
+            assignment: beaten.assignment.map(|partitions| {
+                let topics = by_topic(&partitions).into_iter();
+                let topics = topics.map(|(topic_id, partitions)| TopicPartitions { topic_id, partitions });
+                Assignment { topic_partitions: topics.collect() }
+            }),
             ..Default::default()
         }),
-        Ok(reply) => {
-            Ok(ConsumerGroupHeartbeatResponse { error_code: unexpected(&reply).code(), ..Default::default() })
-        }
-        Err(failure) => {
-            let error_message = Some(KString::from(failure.to_string()));
-            Ok(ConsumerGroupHeartbeatResponse {
-                error_code: refusal(failure)?,
-                error_message,
-                ..Default::default()
-            })
+        other => {
+            let (error_code, error_message) = why_not(other)?;
+            Ok(ConsumerGroupHeartbeatResponse { error_code, error_message, ..Default::default() })
         }
     }
-}
-
-fn by_topic(partitions: &Partitions) -> Assignment {
-    let mut topics: Vec<TopicPartitions> = Vec::new();
-    for of in partitions {
-        match topics.last_mut() {
-            Some(last) if last.topic_id == of.topic => last.partitions.push(of.partition.0),
-            Some(_) | None => {
-                topics.push(TopicPartitions { topic_id: of.topic, partitions: vec![of.partition.0] });
-            }
-        }
-    }
-    Assignment { topic_partitions: topics }
 }
 
 pub(super) async fn describe<S: Shards>(
@@ -108,13 +86,16 @@ pub(super) async fn describe<S: Shards>(
                 group_epoch: described.epoch,
                 assignment_epoch: described.assignment_epoch,
                 assignor_name: KString::from(described.assignor.name()),
-                members: described.members.into_iter().map(described_member).collect(),
+                members: {
+                    let mut members: Vec<_> = described.members.into_iter().map(described_member).collect();
+                    members.sort_by_cached_key(|member| super::rank(&member.member_id));
+                    members
+                },
                 ..nothing
             },
-            Ok(reply) => DescribedGroup { error_code: unexpected(&reply).code(), ..nothing },
-            Err(failure) => {
-                let error_message = Some(KString::from(failure.to_string()));
-                DescribedGroup { error_code: refusal(failure)?, error_message, ..nothing }
+            other => {
+                let (error_code, error_message) = why_not(other)?;
+                DescribedGroup { error_code, error_message, ..nothing }
             }
         });
     }

@@ -6,7 +6,7 @@ use semel_group::{
     groups::{delete::DeleteGroup, describe::DescribeGroup, list::ListGroups},
 };
 use semel_kafka_wire::{
-    ErrorCode, KString,
+    KString,
     messages::{
         delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse},
         describe_groups::{
@@ -16,7 +16,7 @@ use semel_kafka_wire::{
     },
 };
 
-use super::{Asked, group, refusal};
+use super::{Asked, done, group, refusal, why_not};
 use crate::front::{Failure, Front, Shards, unexpected};
 
 /// Before this a group that is not there is a Dead one (KIP-1043).
@@ -52,11 +52,10 @@ pub(super) async fn describe<S: Shards>(
                     .collect(),
                 ..Default::default()
             },
-            Ok(reply) => DescribedGroup { error_code: unexpected(&reply).code(), ..dead },
             Err(Failure::Refused(Error::GroupIdNotFound(_))) if asked.version < NOT_FOUND_FROM => dead,
-            Err(failure) => {
-                let error_message = Some(KString::from(failure.to_string()));
-                DescribedGroup { error_code: refusal(failure)?, error_message, ..dead }
+            other => {
+                let (error_code, error_message) = why_not(other)?;
+                DescribedGroup { error_code, error_message, ..dead }
             }
         });
     }
@@ -92,6 +91,7 @@ pub(super) async fn list<S: Shards>(
             group_type: KString::from(group.group_type),
         }));
     }
+    groups.sort_by_cached_key(|group| super::rank(&group.group_id));
     Ok(ListGroupsResponse { groups, ..Default::default() })
 }
 
@@ -103,14 +103,7 @@ pub(super) async fn delete<S: Shards>(
     let mut results = Vec::with_capacity(request.groups_names.len());
     for group_id in request.groups_names {
         let delete = Request::Delete(DeleteGroup { group_id: group(&group_id) });
-        let (error_code, error_message) = match front.ask(asked.shard, delete).await {
-            Ok(Reply::Done) => (ErrorCode::None, None),
-            Ok(reply) => (unexpected(&reply).code(), None),
-            Err(failure) => {
-                let why = KString::from(failure.to_string());
-                (refusal(failure)?, Some(why))
-            }
-        };
+        let (error_code, error_message) = done(front.ask(asked.shard, delete).await)?;
         results.push(DeletableGroupResult { group_id, error_code, error_message });
     }
     Ok(DeleteGroupsResponse { results, ..Default::default() })

@@ -7,18 +7,21 @@ mod classic;
 mod consumer;
 mod groups;
 mod offsets;
+mod share;
+mod streams;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use semel_coordinator_runtime::{
     Unavailable,
     carried::{Asked, answer, api_of, not_served},
 };
-use semel_group::{GroupId, InstanceId, MemberId};
+use semel_group::{GroupId, InstanceId, MemberId, Reply, consumer::assignor::Partitions};
 use semel_kafka_wire::{ApiKey, ErrorCode, KString};
+use semel_model::{Millis, TopicId};
 use semel_proto::internal::v1::{
     CallsRequest, CallsResponse, CoordinatorCallRequest, CoordinatorCallResponse, WriteMarkersRequest,
     WriteMarkersResponse, group_coordinator_service_server::GroupCoordinatorService,
@@ -28,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    front::{Failure, Front, Shards},
+    front::{Failure, Front, Shards, unexpected},
     markers,
 };
 
@@ -48,6 +51,7 @@ impl<S> Calls<S> {
 #[tonic::async_trait]
 impl<S: Shards> GroupCoordinatorService for Calls<S> {
     type CallsStream = BoxStream<'static, Result<CallsResponse, Status>>;
+    type MarkersStream = Self::CallsStream;
 
     async fn call(
         &self,
@@ -63,6 +67,18 @@ impl<S: Shards> GroupCoordinatorService for Calls<S> {
         let front = self.front.clone();
         let answers =
             answer_calls(calls.into_inner(), self.stop.clone(), move |call| serve(front.clone(), call));
+        Ok(Response::new(answers.boxed()))
+    }
+
+    async fn markers(
+        &self,
+        calls: Request<Streaming<CallsRequest>>,
+    ) -> Result<Response<Self::MarkersStream>, Status> {
+        let front = self.front.clone();
+        let answers = answer_calls(calls.into_inner(), self.stop.clone(), move |request| {
+            let front = front.clone();
+            async move { Ok(markers::write(&front, request).await) }
+        });
         Ok(Response::new(answers.boxed()))
     }
 
@@ -94,6 +110,15 @@ async fn serve<S: Shards>(
         Some(ApiKey::DeleteGroups) => answer(front, call, groups::delete).await,
         Some(ApiKey::ConsumerGroupHeartbeat) => answer(front, call, consumer::heartbeat).await,
         Some(ApiKey::ConsumerGroupDescribe) => answer(front, call, consumer::describe).await,
+        Some(ApiKey::StreamsGroupHeartbeat) => answer(front, call, streams::heartbeat).await,
+        Some(ApiKey::StreamsGroupDescribe) => answer(front, call, streams::describe).await,
+        Some(ApiKey::ShareGroupHeartbeat) => answer(front, call, share::heartbeat).await,
+        Some(ApiKey::ShareGroupDescribe) => answer(front, call, share::describe).await,
+        Some(ApiKey::ReadShareGroupState) => answer(front, call, share::take).await,
+        Some(ApiKey::WriteShareGroupState) => answer(front, call, share::write).await,
+        Some(ApiKey::DescribeShareGroupOffsets) => answer(front, call, share::describe_offsets).await,
+        Some(ApiKey::AlterShareGroupOffsets) => answer(front, call, share::alter_offsets).await,
+        Some(ApiKey::DeleteShareGroupOffsets) => answer(front, call, share::delete_offsets).await,
         _ => Err(not_served(&call)),
     }
 }
@@ -110,6 +135,39 @@ fn refusal(failure: Failure) -> Result<ErrorCode, Unavailable> {
             Ok(error.code())
         }
     }
+}
+
+/// Why a question got no answer of its kind, as a response says it; or that there is no answer here.
+fn why_not(answer: Result<Reply, Failure>) -> Result<(ErrorCode, Option<KString>), Unavailable> {
+    let failure = answer.map_or_else(|failure| failure, |reply| unexpected(&reply).into());
+    let message = KString::from(failure.to_string());
+    Ok((refusal(failure)?, Some(message)))
+}
+
+/// The same of a question that is answered [`Reply::Done`]; no error if it was.
+fn done(answer: Result<Reply, Failure>) -> Result<(ErrorCode, Option<KString>), Unavailable> {
+    if matches!(answer, Ok(Reply::Done)) { Ok((ErrorCode::None, None)) } else { why_not(answer) }
+}
+
+/// Where Kafka's hash tables list a group or a member. The protocol promises no order, but Kafka's own tests count on this one.
+fn rank(id: &str) -> u64 {
+    const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
+    i64::from(semel_metadata::java_hash(id)).cast_unsigned().wrapping_mul(GOLDEN_RATIO)
+}
+
+fn text(text: KString) -> Arc<str> {
+    Arc::from(&*text)
+}
+
+fn millis(span: Millis) -> i32 {
+    i32::try_from(span.0).unwrap_or(i32::MAX)
+}
+
+/// Partitions as the protocol lists them.
+fn by_topic(partitions: &Partitions) -> Vec<(TopicId, Vec<i32>)> {
+    let mut topics = BTreeMap::<TopicId, Vec<i32>>::new();
+    partitions.iter().for_each(|of| topics.entry(of.topic).or_default().push(of.partition.0));
+    topics.into_iter().collect()
 }
 
 fn group(id: &KString) -> GroupId {

@@ -93,6 +93,12 @@ impl Group {
         let group = match self.groups.get(&request.group_id) {
             Some(GroupState::Consumer(_)) => return self.consumer_join(ctx, request),
             Some(GroupState::Classic(group)) => group.clone(),
+            Some(group @ GroupState::Streams(_)) if !group.has_members() => {
+                return self.replacing(&request.group_id.clone(), group, |shard| shard.join(ctx, request));
+            }
+            Some(GroupState::Streams(_) | GroupState::Share(_)) => {
+                return Err(Error::InconsistentGroupProtocol);
+            }
             // A member of a group that is gone joins anew.
             None if request.member_id.is_some() => return Err(Error::UnknownMemberId),
             None => Arc::new(ClassicGroup::new()),

@@ -42,7 +42,7 @@ impl Group {
             Some(GroupState::Consumer(_)) => return self.consumer_leave(ctx, request),
             Some(GroupState::Classic(group)) => group.clone(),
             None if request.group_id.is_empty() => return Err(Error::InvalidGroupId),
-            None => return Err(Error::UnknownMemberId),
+            Some(GroupState::Streams(_) | GroupState::Share(_)) | None => return Err(Error::UnknownMemberId),
         };
         let mut turn = Turn::new(ctx, &self.config, request.group_id, group);
         let members: Vec<_> = request.members.iter().map(|leaving| turn.take_out(leaving)).collect();

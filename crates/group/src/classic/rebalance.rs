@@ -124,6 +124,7 @@ impl<'a> Turn<'a> {
                 self.begin_session(&member);
             }
         }
+        self.wake(Wait::Rebalance(self.id.clone()), Reply::Done);
         self.cancel(Timer::Sync(self.id.clone()));
         let is_initial = self.group.state == ClassicState::Empty;
         let now = self.ctx.now;

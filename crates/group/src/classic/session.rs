@@ -45,13 +45,15 @@ impl Group {
             Timer::Session(_, member_id) => turn.session_is_over(member_id),
             Timer::Join(_) => turn.join_time_is_over(),
             Timer::Sync(_) => turn.sync_time_is_over(),
-            Timer::Expiry | Timer::Topics | Timer::Consumer(_) => {}
+            Timer::Expiry | Timer::Topics | Timer::Consumer(_) | Timer::Streams(..) | Timer::Share(..) => {}
         }
         turn.finish(Answer::Now(Reply::Done))
     }
 
     pub(crate) fn abandoned(&self, ctx: &Ctx, wait: &Wait) -> Outcome<Self> {
-        let (Wait::Join(group_id, member_id) | Wait::Sync(group_id, member_id)) = wait;
+        let (Wait::Join(group_id, member_id) | Wait::Sync(group_id, member_id)) = wait else {
+            return Outcome::read(Reply::Done);
+        };
         let Some(mut turn) = self.turn(ctx, group_id) else { return Outcome::read(Reply::Done) };
         // A member that knows its id may ask again; its session decides. One that never learned it can't.
         let never_knew = |member: &Arc<super::Member>| {
@@ -75,7 +77,7 @@ impl Group {
     fn turn<'a>(&'a self, ctx: &'a Ctx, group_id: &GroupId) -> Option<Turn<'a>> {
         match self.groups.get(group_id)? {
             GroupState::Classic(group) => Some(Turn::new(ctx, &self.config, group_id.clone(), group.clone())),
-            GroupState::Consumer(_) => None,
+            GroupState::Consumer(_) | GroupState::Streams(_) | GroupState::Share(_) => None,
         }
     }
 }

@@ -48,7 +48,7 @@ impl Group {
             Some(GroupState::Consumer(_)) => return self.consumer_sync(ctx, request),
             Some(GroupState::Classic(group)) => group.clone(),
             None if request.group_id.is_empty() => return Err(Error::InvalidGroupId),
-            None => return Err(Error::UnknownMemberId),
+            Some(GroupState::Streams(_) | GroupState::Share(_)) | None => return Err(Error::UnknownMemberId),
         };
         group.check_sync(&request)?;
         let leads = group.leader.as_ref() == Some(&request.member_id);

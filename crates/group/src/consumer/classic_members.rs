@@ -182,7 +182,7 @@ impl Turn<'_> {
             (Some(holder), Some(_)) if holder != *id => Err(Error::FencedInstanceId),
             (None, Some(_)) if request.instance_id.is_some() => Err(Error::UnknownMemberId),
             (Some(_) | None, _) if group.members.contains_key(id) => Ok(()),
-            (Some(_) | None, _) if group.members.len() >= self.config.max_size => {
+            (Some(_) | None, _) if group.members.len() >= self.config.members.max_size => {
                 Err(Error::GroupMaxSizeReached)
             }
             (Some(_) | None, _) => Ok(()),

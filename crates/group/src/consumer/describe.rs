@@ -72,6 +72,9 @@ pub struct Share {
 
 impl Group {
     pub(super) fn consumer_group_describe(&self, group_id: &GroupId) -> Result<Outcome<Self>, Error> {
+        if group_id.is_empty() && !self.groups.contains_key(group_id) {
+            return Err(Error::InvalidGroupId);
+        }
         let not_found = || Error::GroupIdNotFound(group_id.to_string());
         let group = self.consumer_group(group_id).ok_or_else(not_found)?;
         let described = Described {
@@ -107,7 +110,7 @@ impl Group {
     }
 
     /// By topic. Topics that are gone have no name to show, and are left out.
-    fn shares<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<Share> {
+    pub(crate) fn shares<'a>(&self, partitions: impl Iterator<Item = &'a TopicPartition>) -> Vec<Share> {
         let mut by_topic = BTreeMap::<TopicId, Vec<i32>>::new();
         partitions.for_each(|of| by_topic.entry(of.topic).or_default().push(of.partition.0));
         let named = by_topic.into_iter().filter_map(|(id, partitions)| {

@@ -11,15 +11,16 @@ use super::{
     turn::Turn,
 };
 use crate::{
+    config::Membership,
     error::Error,
     ids::{GroupId, InstanceId, MemberId},
-    machine::{Group, Reply as GroupReply},
+    machine::{Group, GroupState, Reply as GroupReply},
 };
 
 /// How long each heartbeat of a shard's members is given: what one coordinator does in this time, many times over.
 const TIME_FOR_EACH: i64 = 10;
 /// A member that waits for others to give its partitions up asks this often.
-const WAITING_INTERVAL: Millis = Millis(100);
+pub(crate) const WAITING_INTERVAL: Millis = Millis(100);
 
 /// A member's sign of life. `None` fields: as in its last heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,10 +76,15 @@ impl Group {
         if request.epoch < 0 {
             return self.consumer_group_leave(ctx, &request, &id);
         }
-        let mut turn = match self.consumer_group(&request.group_id) {
-            Some(group) => self.consumer_turn(ctx, &request.group_id, (**group).clone()),
-            None if request.epoch > 0 => return Err(Error::GroupIdNotFound(request.group_id.to_string())),
-            None => self.upgraded(ctx, &request.group_id)?,
+        let group_id = request.group_id.clone();
+        let mut turn = match self.groups.get(&group_id) {
+            Some(GroupState::Consumer(group)) => self.consumer_turn(ctx, &group_id, (**group).clone()),
+            Some(GroupState::Classic(_)) | None if request.epoch == 0 => self.upgraded(ctx, &group_id)?,
+            Some(group @ GroupState::Streams(_)) if request.epoch == 0 && !group.has_members() => {
+                return self
+                    .replacing(&group_id, group, |shard| shard.consumer_group_heartbeat(ctx, request));
+            }
+            Some(_) | None => return Err(Error::GroupIdNotFound(group_id.to_string())),
         };
         let owned = request.owned.as_ref().map(|owned| set_of(owned));
         let before = turn.admit(&request, &id, owned.as_ref())?;
@@ -102,19 +108,22 @@ impl Group {
         Ok(turn.finish(GroupReply::Consumer(Reply::Heartbeat(beaten))))
     }
 
-    /// The fewer members there are, the more often they come: so that a rebalance is known soon, and a large shard is not
-    /// kept busy by members that have nothing to say.
     fn heartbeat_interval(&self, turn: &Turn<'_>, current: &Current) -> Millis {
-        let [shortest, longest] =
-            self.config.consumer.heartbeat_intervals_of(self.image.group_configs(&turn.id));
+        let config = self.config.consumer.members.of(self.image.group_configs(&turn.id));
         let group = turn.group();
         let is_behind = group.epoch.epoch > group.target_epoch.epoch;
         if is_behind || current.state == MemberState::UnreleasedPartitions {
-            return WAITING_INTERVAL.max(group.assignment_spacing()).min(longest);
+            return WAITING_INTERVAL.max(group.assignment_spacing()).min(config.heartbeat_interval);
         }
-        let members = self.groups.len().saturating_add(group.members.len());
+        self.interval_among(group.members.len(), &config)
+    }
+
+    /// The fewer members there are, the more often they come: so that a rebalance is known soon, and a large shard is not
+    /// kept busy by members that have nothing to say.
+    pub(crate) fn interval_among(&self, members: usize, config: &Membership) -> Millis {
+        let members = self.groups.len().saturating_add(members);
         let shared = i64::try_from(members).unwrap_or(i64::MAX).saturating_mul(TIME_FOR_EACH);
-        Millis(shared).clamp(shortest, longest)
+        Millis(shared).clamp(config.heartbeat_interval_min, config.heartbeat_interval)
     }
 }
 
@@ -194,7 +203,8 @@ impl Turn<'_> {
                     Ok(self.group().currents.get(id).cloned().unwrap_or_default())
                 }
                 Some(_) | None => {
-                    if !group.members.contains_key(id) && group.members.len() >= self.config.max_size {
+                    if !group.members.contains_key(id) && group.members.len() >= self.config.members.max_size
+                    {
                         return Err(Error::GroupMaxSizeReached);
                     }
                     // One that joins again has started over; what it had is still its own.
@@ -304,10 +314,7 @@ impl Current {
         if missed_one && owned.is_some_and(|owned| owned.iter().all(|of| self.has(of))) {
             return Ok(());
         }
-        Err(Error::FencedMemberEpoch(format!(
-            "{epoch} came, {} is known; the member must abandon its partitions and join again",
-            self.epoch
-        )))
+        Err(Error::FencedMemberEpoch { kind: "consumer", sent: epoch, known: self.epoch })
     }
 }
 

@@ -40,11 +40,12 @@ impl Group {
         let may = classic.members.is_empty()
             || config.migration.upgrades()
                 && classic.is_of_consumers()
-                && classic.members.len() < config.max_size;
+                && classic.members.len() < config.members.max_size;
         let Some(subscriptions) = subscriptions.filter(|_| may) else {
             return Err(Error::GroupIdNotFound(group_id.to_string()));
         };
         turn.push_other(Record::ClassicRemoved(group_id.clone()));
+        turn.wake(Wait::Rebalance(group_id.clone()), Reply::Done);
         turn.cancel_other(GroupTimer::Join(group_id.clone()));
         turn.cancel_other(GroupTimer::Sync(group_id.clone()));
         classic

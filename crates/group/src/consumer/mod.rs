@@ -196,9 +196,10 @@ pub struct Resolved {
 }
 
 /// Where a member is on its way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     /// It has what the target says.
+    #[default]
     Stable,
     /// It is to give partitions up.
     UnrevokedPartitions,
@@ -207,7 +208,7 @@ pub enum MemberState {
 }
 
 /// A member's partitions, each with the epoch at which it got it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Current {
     /// The epoch that it is to send; 0: not told any yet; [`AWAY`] for a static member that will be back.
     pub epoch: i32,
@@ -223,18 +224,6 @@ pub struct Current {
 
 /// The epoch of a static member that has left for a while: its partitions wait for it.
 pub const AWAY: i32 = -2;
-
-impl Default for Current {
-    fn default() -> Self {
-        Self {
-            epoch: 0,
-            previous_epoch: 0,
-            state: MemberState::Stable,
-            assigned: BTreeMap::new(),
-            revoking: BTreeMap::new(),
-        }
-    }
-}
 
 /// The subscribed topics as they were when they were last looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -313,9 +302,9 @@ impl Group {
                 }
             }
             // A tombstone may be all that compaction has left of a group.
-            Some(GroupState::Classic(_)) | None if change.forgets() => {}
+            Some(_) | None if change.forgets() => {}
             // The group has changed its protocol.
-            Some(GroupState::Classic(_)) | None => {
+            Some(_) | None => {
                 let mut group = ConsumerGroup::default();
                 group.apply(change);
                 self.groups.insert(group_id.clone(), GroupState::Consumer(Arc::new(group)));
@@ -471,7 +460,7 @@ impl Member {
     fn session_timeout(&self, config: &Config, own: &Configs) -> Millis {
         self.classic
             .as_ref()
-            .map_or_else(|| config.session_timeout_of(own), |classic| classic.session_timeout)
+            .map_or_else(|| config.members.of(own).session_timeout, |classic| classic.session_timeout)
     }
 }
 
@@ -490,7 +479,8 @@ fn set_timer(timer: Timer, after: Millis) -> TimerOp<GroupTimer> {
     TimerOp::Set(GroupTimer::Consumer(timer), after)
 }
 
-fn set<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: &K, value: Option<&V>) {
+/// `None` removes.
+pub(crate) fn set<K: Ord + Clone, V: Clone>(map: &mut OrdMap<K, V>, key: &K, value: Option<&V>) {
     match value {
         Some(value) => map.insert(key.clone(), value.clone()),
         None => map.remove(key),

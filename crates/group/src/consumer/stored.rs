@@ -14,18 +14,11 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use semel_kafka_wire::{
-    KString, Message,
-    messages::{
-        consumer_group_log::{
-            ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentValue,
-            ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
-            ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberValue,
-            ConsumerGroupTargetAssignmentMetadataValue, CurrentPartitions, TargetPartitions,
-        },
-        consumer_group_log_keys::GroupPartKey,
-        group_log::GroupMetadataKey,
-    },
+use semel_kafka_wire::messages::consumer_group_log::{
+    ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentValue,
+    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
+    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue, CurrentPartitions,
+    TargetPartitions,
 };
 use semel_model::{MetadataIndex, Millis, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Entry, Malformed};
@@ -35,12 +28,11 @@ use super::{
     TargetEpoch, assignor::Partitions,
 };
 use crate::{
-    ids::{GroupId, InstanceId, MemberId},
-    records::{keyed, read, text, version_of, versioned},
+    ids::{GroupId, InstanceId},
+    records::{group_from, group_key, names, optional, part_from, part_key, text, versioned},
 };
 
 const EPOCH: i16 = 3;
-const PARTITION_METADATA: i16 = 4;
 const MEMBER: i16 = 5;
 const TARGET_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
@@ -50,9 +42,8 @@ const REGEX: i16 = 16;
 /// The record's stored form.
 #[must_use]
 pub fn encode(record: &Record) -> Entry {
-    let group = text(&record.group_id);
-    let of_group = |kind| keyed(kind, &GroupMetadataKey { group: group.clone() });
-    let of_part = |kind, part: &str| keyed(kind, &GroupPartKey { group: group.clone(), part: text(part) });
+    let of_group = |kind| group_key(kind, &record.group_id);
+    let of_part = |kind, part: &str| part_key(kind, &record.group_id, part);
     let (key, value) = match &record.change {
         Change::Epoch(epoch) => (of_group(EPOCH), Some(epoch_value(epoch))),
         Change::Removed => (of_group(EPOCH), None),
@@ -70,25 +61,22 @@ pub fn encode(record: &Record) -> Entry {
 ///
 /// Errors: [`Malformed`].
 pub fn decode(kind: i16, key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, Malformed> {
-    let (group, part) = match kind {
-        PARTITION_METADATA => return Ok(None),
-        EPOCH | TARGET_EPOCH => (read::<GroupMetadataKey>(key, 0)?.group, KString::default()),
+    let (group_id, change) = match kind {
+        EPOCH => (group_from(key)?, optional(value, epoch_from)?.map_or(Change::Removed, Change::Epoch)),
+        TARGET_EPOCH => (group_from(key)?, Change::TargetEpoch(optional(value, target_epoch_from)?)),
         MEMBER | TARGET | CURRENT | REGEX => {
-            let key: GroupPartKey = read(key, 0)?;
-            (key.group, key.part)
+            let (group_id, id) = part_from(key)?;
+            let change = match kind {
+                MEMBER => Change::Member(id, optional(value, member_from)?.map(Arc::new)),
+                TARGET => Change::Target(id, optional(value, target_from)?.map(Arc::new)),
+                CURRENT => Change::Current(id, optional(value, current_from)?.map(Arc::new)),
+                _ => Change::Regex(id.0, optional(value, regex_from)?.map(Arc::new)),
+            };
+            (group_id, change)
         }
         _ => return Ok(None),
     };
-    let id = || MemberId::from(&*part);
-    let change = match kind {
-        EPOCH => optional(value, epoch_from)?.map_or(Change::Removed, Change::Epoch),
-        TARGET_EPOCH => Change::TargetEpoch(optional(value, target_epoch_from)?),
-        MEMBER => Change::Member(id(), optional(value, member_from)?.map(Arc::new)),
-        TARGET => Change::Target(id(), optional(value, target_from)?.map(Arc::new)),
-        CURRENT => Change::Current(id(), optional(value, current_from)?.map(Arc::new)),
-        _ => Change::Regex(Arc::from(&*part), optional(value, regex_from)?.map(Arc::new)),
-    };
-    Ok(Some(Record { group_id: GroupId::from(&*group), change }))
+    Ok(Some(Record { group_id, change }))
 }
 
 impl ConsumerGroup {
@@ -108,21 +96,6 @@ impl ConsumerGroup {
         let changes = changes.chain(members).chain(regexes).chain(targets).chain(currents);
         changes.map(|change| Record { group_id: group_id.clone(), change }).collect()
     }
-}
-
-fn optional<M: Message, T>(
-    value: Option<Bytes>,
-    from: impl FnOnce(M) -> Result<T, Malformed>,
-) -> Result<Option<T>, Malformed> {
-    let Some(mut value) = value else { return Ok(None) };
-    let version = version_of(&mut value, "value")?;
-    if version != 0 {
-        return Err(Malformed(format!(
-            "{} version {version}: from a newer version of this software",
-            M::NAME
-        )));
-    }
-    from(read(value, version)?).map(Some)
 }
 
 fn epoch_value(epoch: &GroupEpoch) -> Vec<u8> {
@@ -190,14 +163,6 @@ fn member_from(value: ConsumerGroupMemberMetadataValue) -> Result<Member, Malfor
         assignor: value.server_assignor.as_deref().map(Arc::from),
         classic,
     })
-}
-
-/// In order and each once, whoever wrote them.
-fn names(names: &[KString]) -> Arc<[Arc<str>]> {
-    let mut names: Vec<Arc<str>> = names.iter().map(|name| Arc::from(&**name)).collect();
-    names.sort_unstable();
-    names.dedup();
-    names.into()
 }
 
 fn regex_value(resolved: &Resolved) -> Vec<u8> {
@@ -327,7 +292,7 @@ mod tests {
             ("00100001720003742e2a", "0000020274000000000000025e000001a282abfc1800"),
         ] {
             let mut rest = Bytes::from(bytes(key));
-            let kind = version_of(&mut rest, "key").unwrap();
+            let kind = crate::records::version_of(&mut rest, "key").unwrap();
             let record = decode(kind, rest, Some(bytes(value).into())).unwrap().unwrap();
             assert_eq!(
                 encode(&record),

@@ -10,7 +10,7 @@ use semel_metadata::ClusterImage;
 use semel_model::{Millis, Timestamp};
 
 use super::{Change, ConsumerGroup, Resolved, Seen, SeenTopic, turn::Turn};
-use crate::error::Error;
+use crate::{error::Error, ids::fingerprint};
 
 /// What a compiled expression may take, in bytes. Matching is linear in the topic's name whatever the expression.
 const COMPILED_MAX: usize = 1 << 20;
@@ -114,7 +114,7 @@ impl Turn<'_> {
     }
 }
 
-/// FNV-1a over ids and partition counts in the order of the names; 0 for none. Kept in the log: it must not change.
+/// Of ids and partition counts in the order of the names; 0 for none. Kept in the log: it must not change.
 fn hash(topics: &BTreeMap<Arc<str>, SeenTopic>) -> i64 {
     if topics.is_empty() {
         return 0;
@@ -122,8 +122,5 @@ fn hash(topics: &BTreeMap<Arc<str>, SeenTopic>) -> i64 {
     let bytes = topics
         .values()
         .flat_map(|topic| topic.id.to_bytes().into_iter().chain(topic.partitions.to_be_bytes()));
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
-    hash.cast_signed()
+    fingerprint(bytes)
 }

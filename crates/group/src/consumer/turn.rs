@@ -43,7 +43,7 @@ impl Group {
     pub(super) fn consumer_group(&self, id: &GroupId) -> Option<&Arc<ConsumerGroup>> {
         match self.groups.get(id)? {
             GroupState::Consumer(group) => Some(group),
-            GroupState::Classic(_) => None,
+            GroupState::Classic(_) | GroupState::Streams(_) | GroupState::Share(_) => None,
         }
     }
 }
@@ -116,8 +116,10 @@ impl Turn<'_> {
 
     /// The target assignment no longer fits.
     pub(super) fn bump(&mut self, reason: String) {
-        // As in Kafka since 4.3, a new group counts as being in epoch 1.
-        let epoch = self.group.epoch.epoch.max(1).saturating_add(1);
+        // As in Kafka since 4.3, a new group counts as being in epoch 1, and stays there if its first member names no topic.
+        let names_topics = !self.group.seen.topics.is_empty()
+            || self.group.members.values().any(|member| !member.topics.is_empty() || member.regex.is_none());
+        let epoch = self.group.epoch.epoch.max(names_topics.into()).saturating_add(1);
         for (id, timeout) in self.group.members_to_join_again() {
             self.set(Timer::Join(self.id.clone(), id), timeout);
         }

@@ -9,12 +9,13 @@ use crate::{
     consumer::{self, Change},
     machine::{Group, GroupState, Record},
     offsets::PartitionKey,
+    streams,
 };
 
 /// Of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Groups by type (`classic`, `consumer`) and state, in Kafka's words. Groups that only have offsets are not counted.
+    /// Groups by type and state, in Kafka's words. Groups that only have offsets are not counted.
     pub groups: BTreeMap<(&'static str, &'static str), u64>,
     /// Generations and group epochs that have begun since the shard was loaded.
     pub rebalances: u64,
@@ -33,11 +34,7 @@ impl Group {
     pub fn count(&self) -> Counts {
         let mut groups = BTreeMap::new();
         for group in self.groups.values() {
-            let key = match group {
-                GroupState::Classic(group) => ("classic", group.state.name()),
-                GroupState::Consumer(group) => ("consumer", group.state().name()),
-            };
-            *groups.entry(key).or_default() += 1;
+            *groups.entry(group.names()).or_default() += 1;
         }
         let offsets: Vec<_> = self.offsets.committed().take(OFFSETS_MAX).collect();
         let offsets_left_out = self.offsets.count().saturating_sub(offsets.len()) as u64;
@@ -53,10 +50,11 @@ impl Group {
         match record {
             Record::Classic { group_id, group, .. } => match self.groups.get(group_id) {
                 Some(GroupState::Classic(before)) => before.generation != group.generation,
-                Some(GroupState::Consumer(_)) => true,
+                Some(_) => true,
                 None => group.generation > 0,
             },
-            Record::Consumer(consumer::Record { change: Change::Epoch(_), .. }) => true,
+            Record::Consumer(consumer::Record { change: Change::Epoch(_), .. })
+            | Record::Streams(_, streams::Change::Epoch(Some(_))) => true,
             _ => false,
         }
     }

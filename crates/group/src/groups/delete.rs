@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     ids::GroupId,
     machine::{Group, GroupState, Record, Reply},
-    offsets::removed,
+    share,
 };
 
 /// To forget a group without members and its offsets. Answered [`Reply::Done`].
@@ -25,7 +25,7 @@ impl Group {
         let group = self.groups.get(group_id);
         let has_members = match group {
             Some(GroupState::Classic(group)) => group.state != ClassicState::Empty,
-            Some(GroupState::Consumer(group)) => !group.is_empty(),
+            Some(group) => group.has_members(),
             None => false,
         };
         if has_members {
@@ -40,7 +40,9 @@ impl Group {
         }
         let mut records: Vec<Record> =
             keys.into_iter().map(|key| Record::Offset { key, offset: None }).collect();
-        records.extend(group.into_iter().flat_map(|group| removed(group_id, group)));
+        let progress = self.progress_of(group_id).map(|(of, _)| share::Change::Progress(of, None));
+        records.extend(share::records(group_id, progress));
+        records.extend(group.into_iter().flat_map(|group| group.removed(group_id)));
         records.push(Record::ExpiryChecked(group_id.clone(), None));
         Ok(Outcome::write(records, Reply::Done))
     }

@@ -60,7 +60,7 @@ impl Group {
         let described = match self.groups.get(group_id) {
             Some(GroupState::Classic(group)) => described(group),
             None if self.offsets.has_any(group_id) => described(&ClassicGroup::new()),
-            Some(GroupState::Consumer(_)) | None => return Err(Error::GroupIdNotFound(group_id.to_string())),
+            Some(_) | None => return Err(Error::GroupIdNotFound(group_id.to_string())),
         };
         Ok(Outcome::read(Reply::Described(described)))
     }

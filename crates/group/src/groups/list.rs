@@ -14,7 +14,7 @@ use crate::{
 pub struct ListGroups {
     /// Kafka's names, in any case; empty: all.
     pub states: Vec<String>,
-    /// `classic` or `consumer`, in any case; empty: all.
+    /// `classic`, `consumer`, `streams` or `share`, in any case; empty: all.
     pub types: Vec<String>,
 }
 
@@ -27,7 +27,7 @@ pub struct ListedGroup {
     pub protocol_type: Arc<str>,
     /// Kafka's name.
     pub state: &'static str,
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `streams` or `share`.
     pub group_type: &'static str,
 }
 
@@ -37,20 +37,13 @@ impl Group {
             filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
         };
         let none: Arc<str> = Arc::from("");
-        let consumer: Arc<str> = Arc::from("consumer");
         let with_protocol = self.groups.iter().map(|(group_id, group)| {
-            let (protocol_type, state, group_type) = match group {
-                GroupState::Classic(group) => {
-                    (group.protocol_type.as_ref().unwrap_or(&none), group.state.name(), "classic")
-                }
-                GroupState::Consumer(group) => (&consumer, group.state().name(), "consumer"),
+            let (group_type, state) = group.names();
+            let protocol_type = match group {
+                GroupState::Classic(group) => group.protocol_type.as_ref().unwrap_or(&none).clone(),
+                GroupState::Consumer(_) | GroupState::Streams(_) | GroupState::Share(_) => group_type.into(),
             };
-            ListedGroup {
-                group_id: group_id.clone(),
-                protocol_type: protocol_type.clone(),
-                state,
-                group_type,
-            }
+            ListedGroup { group_id: group_id.clone(), protocol_type, state, group_type }
         });
         let bare = self.offsets.groups().filter(|group_id| !self.groups.contains_key(*group_id));
         let bare = bare.map(|group_id| ListedGroup {

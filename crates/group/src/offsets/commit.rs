@@ -92,8 +92,14 @@ impl Group {
                 let member = group.member(&committer.member_id).filter(|_| counts);
                 member.map(|member| session(request.group_id.clone(), member))
             }
+            Some(GroupState::Streams(group)) => {
+                group.check_commit(committer, &request.offsets)?;
+                None
+            }
             None if committer.epoch < 0 => None,
-            None => return Err(Error::GroupIdNotFound(request.group_id.to_string())),
+            Some(GroupState::Share(_)) | None => {
+                return Err(Error::GroupIdNotFound(request.group_id.to_string()));
+            }
         };
         let expire = request.retention.map(|retention| ctx.now.plus(retention));
         let (results, offsets) = self.check_offsets(ctx.now, expire, &request.group_id, request.offsets);

@@ -68,7 +68,8 @@ impl<'a> Subscription<'a> {
 
     pub(super) fn has(&mut self, topic: &str) -> bool {
         match self.group {
-            None => false,
+            Some(GroupState::Share(_)) | None => false,
+            Some(GroupState::Streams(group)) => group.is_subscribed(topic),
             Some(GroupState::Consumer(group)) => group.is_subscribed(topic),
             Some(GroupState::Classic(group)) => {
                 let topics = self.topics.get_or_insert_with(|| group.subscribed_topics());

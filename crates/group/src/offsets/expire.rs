@@ -67,19 +67,15 @@ impl Group {
             next = Some(next.map_or(at, |next| next.min(at)));
         }
         let is_left = next.is_some() || self.offsets.undecided_of(group_id).next().is_some();
-        let is_empty = match group {
-            Some(GroupState::Classic(group)) => group.is_bare(),
-            Some(GroupState::Consumer(group)) => group.is_empty(),
-            None => true,
-        };
-        if is_left || !is_empty {
+        if is_left || group.is_some_and(GroupState::has_members) {
             let next =
                 next.or_else(|| is_left.then(|| now.plus(self.config.offsets_retention_check_interval)));
             records.push(Record::ExpiryChecked(group_id.clone(), next));
             return;
         }
-        if let Some(group) = group {
-            records.extend(removed(group_id, group));
+        // A share group's progress stays until somebody deletes it, as in Kafka.
+        if let Some(group) = group.filter(|group| !matches!(group, GroupState::Share(_))) {
+            records.extend(group.removed(group_id));
         }
         records.push(Record::ExpiryChecked(group_id.clone(), None));
     }
@@ -94,17 +90,9 @@ impl Group {
     }
 }
 
-/// What takes a group's membership out of the log.
-pub(crate) fn removed(group_id: &GroupId, group: &GroupState) -> Vec<Record> {
-    match group {
-        GroupState::Classic(_) => vec![Record::ClassicRemoved(group_id.clone())],
-        GroupState::Consumer(group) => group.removed(group_id).into_iter().map(Record::Consumer).collect(),
-    }
-}
-
 fn since(group: Option<&GroupState>) -> Since {
     match group {
-        None | Some(GroupState::Consumer(_)) => Since::Commit,
+        None | Some(GroupState::Consumer(_) | GroupState::Streams(_) | GroupState::Share(_)) => Since::Commit,
         Some(GroupState::Classic(group)) => since_classic(group),
     }
 }

@@ -43,10 +43,10 @@ pub struct FetchedOffset {
 
 impl Group {
     pub(crate) fn fetch(&self, request: &OffsetFetch) -> Result<Outcome<Self>, Error> {
-        if let (Some(GroupState::Consumer(group)), Some((member_id, epoch))) =
-            (self.groups.get(&request.group_id), &request.member)
-        {
-            group.check_fetch(member_id, *epoch)?;
+        match (self.groups.get(&request.group_id), &request.member) {
+            (Some(GroupState::Consumer(group)), Some((id, epoch))) => group.check_fetch(id, *epoch)?,
+            (Some(GroupState::Streams(group)), Some((id, epoch))) => group.check_fetch(id, *epoch)?,
+            _ => {}
         }
         let topics = match &request.topics {
             Some(topics) => {

@@ -19,8 +19,6 @@ use semel_model::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId
 
 use crate::{config::Config, ids::GroupId, machine::Record};
 
-pub(crate) use expire::removed;
-
 /// Whose offset it is, and where. Ordered by group, topic and partition, so that each group's stand together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
@@ -143,9 +141,10 @@ impl Offsets {
         all.map(|(key, _)| key)
     }
 
-    /// Groups that have committed offsets, and empty ones.
+    /// Groups that have committed offsets.
     pub(crate) fn groups(&self) -> impl Iterator<Item = &GroupId> {
-        self.groups.keys()
+        // Also those that a new owner saw become empty are to be looked at, though they were deleted since.
+        self.groups.keys().filter(|group_id| self.has_any(group_id))
     }
 
     /// Whether the group has committed offsets.

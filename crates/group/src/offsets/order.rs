@@ -16,7 +16,7 @@ use semel_shard::sent::Sent;
 /// What is known of the order of one producer's commits, in its newest epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Order {
-    /// Offsets or a marker of this epoch are in the log: before that nothing can be late.
+    /// Offsets or an abort of this epoch are in the log: before that nothing can be late.
     has_past: bool,
     /// The last commit that was taken, if nothing that its client has given up can be behind it.
     taken: Option<Sent>,
@@ -39,6 +39,10 @@ impl Order {
 
     /// A client commits only when all its requests are answered; it may abort with one under way.
     pub(super) fn ended(&mut self, committed: bool) {
-        *self = Self { has_past: true, taken: self.taken.filter(|_| committed), refused: None };
+        *self = Self {
+            has_past: self.has_past || !committed,
+            taken: self.taken.filter(|_| committed),
+            refused: None,
+        };
     }
 }

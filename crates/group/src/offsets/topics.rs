@@ -7,7 +7,7 @@ use semel_model::Millis;
 use semel_rsm::{Ctx, Outcome, TimerOp};
 
 use crate::{
-    machine::{Group, Record, Reply, Timer},
+    machine::{Group, GroupState, Record, Reply, Timer},
     offsets::{
         CommittedOffset, PartitionKey,
         expire::{NEXT_TURN, RECORDS_MAX},
@@ -30,15 +30,12 @@ impl Group {
             .timing(TimerOp::Set(Timer::Expiry, self.config.offsets_retention_check_interval))
             .timing(TimerOp::Set(Timer::Topics, GRACE));
         for (group_id, group) in &self.groups {
+            let (config, own, timers) = (&self.config, image.group_configs(group_id), &mut outcome.timers);
             match group {
-                crate::GroupState::Classic(group) => {
-                    outcome.timers.extend(Self::classic_timers(group_id, group))
-                }
-                crate::GroupState::Consumer(group) => outcome.timers.extend(group.timers(
-                    &self.config.consumer,
-                    image.group_configs(group_id),
-                    group_id,
-                )),
+                GroupState::Classic(group) => timers.extend(Self::classic_timers(group_id, group)),
+                GroupState::Consumer(group) => timers.extend(group.timers(&config.consumer, own, group_id)),
+                GroupState::Streams(group) => timers.extend(group.timers(config, own, group_id)),
+                GroupState::Share(group) => timers.extend(group.timers(config, own, group_id)),
             }
         }
         outcome
@@ -54,6 +51,8 @@ impl Group {
             if let Change::TopicRemoved { id, name } = change {
                 let is_of_it = |offset: &CommittedOffset| offset.topic_id.is_zero() || offset.topic_id == id;
                 is_done &= self.forget_topic(name.as_str(), is_of_it, &mut records);
+                // What does not fit stays until its group goes, and is never read: no topic gets that id again.
+                records.extend(self.progress_gone_with(id).take(RECORDS_MAX.saturating_sub(records.len())));
             }
         }
         records.push(Record::Image(Arc::new(image)));

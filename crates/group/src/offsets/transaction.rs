@@ -140,21 +140,21 @@ impl Group {
         // Clients before KIP-447 say nothing about themselves: their transactional id is all that fences them.
         let says_nothing =
             committer.epoch < 0 && committer.member_id.is_empty() && committer.instance_id.is_none();
-        match self.groups.get(&request.group_id) {
+        let checked = match self.groups.get(&request.group_id) {
+            Some(GroupState::Share(_)) => Err(Error::GroupIdNotFound(request.group_id.to_string())),
             _ if says_nothing => Ok(()),
             Some(GroupState::Classic(group)) => group.check_committer(committer),
             Some(GroupState::Consumer(group)) => {
                 let (member, instance) = (&committer.member_id, committer.instance_id.as_ref());
-                let checked = group.check_commit(member, instance, committer.epoch, &request.offsets);
-                // Producers have no word for a stale member epoch.
-                checked.map_err(|error| match error {
-                    Error::StaleMemberEpoch => Error::IllegalGeneration,
-                    error => error,
-                })
+                group.check_commit(member, instance, committer.epoch, &request.offsets)
             }
+            Some(GroupState::Streams(group)) => group.check_commit(committer, &request.offsets),
             None if committer.epoch < 0 => Ok(()),
             None => Err(Error::IllegalGeneration),
-        }
+        };
+        // Producers have no word for a stale member epoch.
+        checked
+            .map_err(|error| if error == Error::StaleMemberEpoch { Error::IllegalGeneration } else { error })
     }
 
     pub(crate) fn end_transaction(&self, request: EndTransaction) -> Result<Outcome<Self>, Error> {

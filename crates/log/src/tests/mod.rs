@@ -6,6 +6,7 @@ mod damage;
 mod lookup;
 mod model;
 mod real;
+mod relocation;
 mod retention;
 mod rot;
 mod rubbish;

@@ -6,12 +6,13 @@
 
 mod broker;
 mod group;
+pub mod quota;
 pub mod resolve;
 mod throttled;
 mod topic;
 
 pub use broker::{BROKER_CONFIGS, RACK_AWARE_SELECTOR};
-pub use group::{GROUP_HEARTBEAT_INTERVAL, GROUP_SESSION_TIMEOUT, validate_group};
+pub use group::{STREAMS_INITIAL_DELAY, STREAMS_STANDBY_REPLICAS, ShareReset, ShareSettings, validate_group};
 pub use resolve::{Effective, Resolved, Source, StaticConfigs, resolve_broker, resolve_group, resolve_topic};
 pub use throttled::{FOLLOWER_RATE, LEADER_RATE, ThrottledReplicas, throttled_rate};
 pub use topic::TOPIC_CONFIGS;
@@ -104,7 +105,7 @@ pub enum InvalidConfig {
     /// There is no such setting.
     #[error("unknown {what} config name: {name}")]
     UnknownName {
-        /// "topic", "broker" or "group".
+        /// "topic", "broker", "group" or "quota".
         what: &'static str,
         /// As given.
         name: String,
@@ -308,7 +309,7 @@ mod tests {
 
     #[test]
     fn tables_are_sorted_and_their_defaults_are_valid() {
-        for table in [TOPIC_CONFIGS, BROKER_CONFIGS] {
+        for table in [TOPIC_CONFIGS, BROKER_CONFIGS, group::GROUP_CONFIGS] {
             assert!(table.is_sorted_by(|a, b| a.name < b.name));
             for def in table {
                 assert_eq!(def.validate(def.default), Ok(()), "{}", def.name);
@@ -319,7 +320,7 @@ mod tests {
 
     #[test]
     fn the_broker_defaults_of_topic_settings_agree_with_them() {
-        for def in TOPIC_CONFIGS {
+        for def in TOPIC_CONFIGS.iter().chain(group::GROUP_CONFIGS) {
             for (at, (name, factor)) in def.broker_defaults.iter().enumerate() {
                 let broker = broker_def(name).unwrap_or_else(|| panic!("{name} is missing"));
                 if at == 0 && *factor == 1 && !broker.default.is_empty() {

@@ -53,6 +53,17 @@ pub enum CallError {
     Refused(Error),
 }
 
+impl From<CallError> for Error {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::Refused(error) => error,
+            CallError::NotSent | CallError::Broken(_) => {
+                Self::new(ErrorCode::NetworkException, error.to_string())
+            }
+        }
+    }
+}
+
 /// The calling side of one stream, for requests `Q` with answers `A`. Cheap to clone; the stream ends with the last clone.
 pub struct Calls<Q, A> {
     queue: mpsc::Sender<Queued>,
@@ -78,6 +89,14 @@ struct Queued {
 
 type Caller = oneshot::Sender<Result<bytes::Bytes, CallError>>;
 
+impl<Q, A> Calls<Q, A> {
+    /// Whether the stream has ended: another one is needed.
+    #[must_use]
+    pub fn is_over(&self) -> bool {
+        self.queue.is_closed()
+    }
+}
+
 impl<Q: Message, A: Message + Default> Calls<Q, A> {
     /// Opens the stream with `open`, a generated client's method. Returns at once; must be called within a runtime.
     pub fn new<F>(open: impl FnOnce(Outgoing) -> F + Send + 'static) -> Self
@@ -95,12 +114,6 @@ impl<Q: Message, A: Message + Default> Calls<Q, A> {
             unanswered.lock().end(&Error::from_status(&why));
         });
         Self { queue, types: PhantomData }
-    }
-
-    /// Whether the stream has ended: another one is needed.
-    #[must_use]
-    pub fn is_over(&self) -> bool {
-        self.queue.is_closed()
     }
 
     /// Makes a call. It is in its place behind earlier ones as soon as this was polled, unless hundreds wait to be sent.
@@ -225,25 +238,22 @@ where
     F: Future<Output = Result<A, Status>> + Send + 'static,
 {
     let begin = move |Call { number, request, traceparent }: Call| {
-        let work = Q::decode(request).map(&answer);
-        let work = AssertUnwindSafe(async move {
-            match work {
-                Ok(work) => work.await.map(|answer| answer.encode_to_vec()),
-                Err(cause) => Err(Error::new(ErrorCode::InvalidRequest, cause.to_string()).into_status()),
+        let work = match Q::decode(request) {
+            Ok(request) => AssertUnwindSafe(answer(request)).catch_unwind(),
+            Err(cause) => {
+                let error = Error::new(ErrorCode::InvalidRequest, cause.to_string());
+                return std::future::ready(Answer { number, result: Some(Outcome::Error(error)) }).boxed();
             }
-        });
-        let answer = async move {
+        };
+        // Not an async block, which would hold `work` twice.
+        let answer = work.map(move |ended| {
             // One that panics must not end the others' stream.
-            let ended = work
-                .catch_unwind()
-                .await
-                .unwrap_or_else(|_| Err(Status::internal("the answer was given up")));
-            let result = match ended {
-                Ok(response) => Outcome::Response(response.into()),
+            let result = match ended.unwrap_or_else(|_| Err(Status::internal("the answer was given up"))) {
+                Ok(response) => Outcome::Response(response.encode_to_vec().into()),
                 Err(status) => Outcome::Error(Error::from_status(&status)),
             };
             Answer { number, result: Some(result) }
-        };
+        });
         match trace_context::from_text(&traceparent) {
             Some(parent) => answer.with_context(parent).boxed(),
             None => answer.boxed(),
@@ -350,6 +360,7 @@ mod tests {
     #[tonic::async_trait]
     impl GroupCoordinatorService for Toy {
         type CallsStream = futures::stream::BoxStream<'static, Result<CallsResponse, Status>>;
+        type MarkersStream = Self::CallsStream;
 
         async fn call(
             &self,
@@ -366,6 +377,13 @@ mod tests {
             let answers =
                 answer_calls(calls.into_inner(), self.stop.clone(), move |call| toy.clone().answer(call));
             Ok(Response::new(answers.boxed()))
+        }
+
+        async fn markers(
+            &self,
+            _: Request<Streaming<CallsRequest>>,
+        ) -> Result<Response<Self::MarkersStream>, Status> {
+            Err(Status::unimplemented("not in this test"))
         }
 
         async fn write_markers(

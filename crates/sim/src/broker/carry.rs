@@ -53,7 +53,8 @@ struct Carried {
 impl Running {
     /// A client asks something that a coordinator answers.
     pub(super) fn asked(&mut self, stream: StreamId, call: u64, mut question: Question, world: &mut World) {
-        let count = self.carrying.counts.entry(stream).or_default();
+        // Every other connection has begun with ApiVersions.
+        let count = self.carrying.counts.entry(stream).or_insert(stream.0 % 2);
         *count += 1;
         let connection = Connection {
             broker: self.id,

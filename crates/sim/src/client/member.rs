@@ -133,7 +133,7 @@ impl Member {
                 world.history.note(world.now, Some(self.me), None, || format!("{} is out: {error}", self.id));
                 if matches!(
                     error,
-                    Error::FencedMemberEpoch(_) | Error::UnknownMemberId | Error::GroupIdNotFound(_)
+                    Error::FencedMemberEpoch { .. } | Error::UnknownMemberId | Error::GroupIdNotFound(_)
                 ) {
                     self.epoch = 0;
                     self.lose();

@@ -31,11 +31,9 @@ use crate::{
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) fn config(world: &World) -> Config {
-    let consumer = consumer::Config {
-        session_timeout: world.settings.member_timeout,
-        heartbeat_interval: semel_model::Millis(1000),
-        ..consumer::Config::default()
-    };
+    let mut consumer = consumer::Config::default();
+    consumer.members.session_timeout = world.settings.member_timeout;
+    consumer.members.heartbeat_interval = semel_model::Millis(1000);
     let initial_rebalance_delay = semel_model::Millis(500);
     Config {
         consumer,

@@ -46,7 +46,7 @@ pub(super) struct Coordinator {
 fn refused(error: &Error) -> Refused {
     let reason = match error {
         Error::UnknownMemberId
-        | Error::FencedMemberEpoch(_)
+        | Error::FencedMemberEpoch { .. }
         | Error::IllegalGeneration
         | Error::GroupIdNotFound(_) => Reason::NotMember,
         Error::StaleMemberEpoch => Reason::StaleEpoch,

@@ -82,7 +82,7 @@ pub struct Subscriber<'a> {
 }
 
 /// Every partition of a topic.
-fn partitions(topic: TopicId, count: i32) -> impl Iterator<Item = TopicPartition> {
+pub(crate) fn partitions(topic: TopicId, count: i32) -> impl Iterator<Item = TopicPartition> {
     (0..count).map(move |index| TopicPartition { topic, partition: PartitionIndex(index) })
 }
 

@@ -68,7 +68,7 @@ fn alike(members: &[&Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<Ve
             // Every so many, and not the last: the busy topic may be among them.
             let mut at = 0;
             part.retain(|of| {
-                let keep = (at + 1) * share / had > at * share / had;
+                let keep = at * share % had < *share;
                 at += 1;
                 if !keep {
                     free.push(*of);

@@ -250,7 +250,7 @@ fn a_group_changes_its_protocol_with_its_first_and_last_member_of_the_new_one() 
             b join
               generation 2
             b sync
-              works on [3], is to join again
+              works on [2], is to join again
             N
               Ok(3) []
             a join
@@ -260,11 +260,11 @@ fn a_group_changes_its_protocol_with_its_first_and_last_member_of_the_new_one() 
             b join
               generation 3
             b sync
-              works on [3]
+              works on [2]
             N
-              Ok(3) [t-2]
+              Ok(3) [t-3]
             N
-              Ok(3) [t-2]
+              Ok(3) [t-3]
             a beat
               ok
             b beat
@@ -273,7 +273,7 @@ fn a_group_changes_its_protocol_with_its_first_and_last_member_of_the_new_one() 
             a beat
               ok
             N
-              Ok(3) [t-2]
+              Ok(3) [t-3]
             N leaves
             a beat
               REBALANCE_IN_PROGRESS
@@ -321,29 +321,29 @@ fn classic_members_join_a_group_of_the_new_protocol() {
             eager sync
               works on []
             N
-              Ok(2) [t-1 t-3]
+              Ok(2) [t-0 t-2]
             N
-              Ok(3) [t-1 t-3]
+              Ok(3) [t-0 t-2]
             eager beat
               REBALANCE_IN_PROGRESS
             eager join
               generation 3
             eager sync
-              works on [0, 2]
+              works on [1, 3]
             eager beat
               ok
             M
               Ok(4) []
             wait 7999
             N
-              Ok(4) [t-1 t-3]
+              Ok(4) [t-0 t-2]
             M
               Ok(4) []
             wait 1
             N
-              Ok(5) [t-1 t-3]
-            M
               Ok(5) [t-0 t-2]
+            M
+              Ok(5) [t-1 t-3]
             eager beat
               UNKNOWN_MEMBER_ID
         "#]],

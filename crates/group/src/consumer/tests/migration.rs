@@ -172,7 +172,7 @@ impl Run {
         let is_member = |id: &MemberId| match state.groups.get(GROUP) {
             Some(GroupState::Classic(group)) => group.member(id).is_some(),
             Some(GroupState::Consumer(group)) => group.members.contains_key(id),
-            None => false,
+            Some(_) | None => false,
         };
         let classic = self.classic.iter().filter(|client| client.id.as_ref().is_some_and(is_member));
         let new = self.new.iter().filter(|client| client.epoch > 0 && is_member(&client.id));

@@ -7,12 +7,8 @@ mod scripts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_metadata::{ClusterImage, PartitionState, Record as MetadataRecord};
-use semel_model::{
-    BrokerId, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicId, TopicName,
-    TopicPartition,
-};
-use semel_rsm::{Ctx, Driver, Ended, Entry, Limits, StateMachine, Step, Stored, TimerOp};
+use semel_model::{LeaderEpoch, Millis, PartitionIndex, TopicPartition};
+use semel_rsm::Entry;
 
 use super::{
     AWAY, ConsumerGroup,
@@ -20,163 +16,16 @@ use super::{
     heartbeat::{Beaten, Heartbeat},
 };
 use crate::{
-    Config, Error, Group, GroupState, InstanceId, MemberId, Reply, Request, Timer,
+    Config, Error, GroupState, InstanceId, MemberId, Reply, Request,
     consumer::{Reply as ConsumerReply, Request as ConsumerRequest},
+    testing::{GROUP, shard::Shard},
 };
 
-const GROUP: &str = "g";
-
-struct Shard {
-    driver: Driver<Group, u64>,
-    config: Arc<Config>,
-    now: Timestamp,
-    calls: u64,
-    timers: BTreeMap<Timer, Timestamp>,
-    log: Vec<Entry>,
-    image: ClusterImage,
-    /// Parked calls that were answered later.
-    woken: Vec<(u64, Result<Reply, Error>)>,
-}
-
 impl Shard {
-    fn new(config: Config) -> Self {
-        let config = Arc::new(config);
-        let limits = Limits { in_flight: 10, parked: 1000 };
-        let mut shard = Self {
-            driver: Driver::new(Group::new(config.clone()), limits),
-            config,
-            now: Timestamp(1_000_000),
-            calls: 0,
-            timers: BTreeMap::new(),
-            log: Vec::new(),
-            image: crate::testing::cluster(),
-            woken: Vec::new(),
-        };
-        shard.activate();
-        shard
-    }
-
-    fn activate(&mut self) {
-        self.driver.activate().unwrap();
-        self.ask(Request::Activated(self.image.clone().into())).unwrap();
-    }
-
-    /// `Err(None)`: parked.
-    fn call(&mut self, request: Request) -> Result<Reply, Option<Error>> {
-        self.calls += 1;
-        let call = self.calls;
-        let ctx = Ctx { now: self.now, position: self.log.len() as u64, entropy: u128::from(call) };
-        let (batch, mut step) = self.driver.handle(&ctx, request, call);
-        if let Some(batch) = batch {
-            self.log.extend(batch.records.iter().map(Group::encode).filter(|entry| *entry != Entry::Soft));
-            let number = batch.number;
-            let later = self.driver.committed(number).unwrap();
-            step.ended.extend(later.ended);
-            step.timers.extend(later.timers);
-        }
-        self.take(step);
-        let at = self.woken.iter().position(|(one, _)| *one == call).ok_or(None)?;
-        match self.woken.remove(at).1 {
-            Ok(Reply::Refused(error)) | Err(error) => Err(Some(error)),
-            Ok(reply) => Ok(reply),
-        }
-    }
-
-    fn ask(&mut self, request: Request) -> Result<Reply, Error> {
-        self.call(request).map_err(|error| error.expect("answered at once"))
-    }
-
-    fn take(&mut self, step: Step<Group, u64>) {
-        for timer in step.timers {
-            match timer {
-                TimerOp::Set(timer, after) => self.timers.insert(timer, self.now.plus(after)),
-                TimerOp::Cancel(timer) => self.timers.remove(&timer),
-            };
-        }
-        for (call, ended) in step.ended {
-            let Ended::Answered(result) = ended else { panic!("call {call} ended without an answer") };
-            self.woken.push((call, result));
-        }
-    }
-
-    fn wait(&mut self, millis: i64) {
-        let end = self.now.plus(Millis(millis));
-        while let Some((timer, at)) =
-            self.timers.iter().min_by_key(|(_, at)| **at).map(|(t, at)| (t.clone(), *at))
-        {
-            if at > end {
-                break;
-            }
-            self.now = at.max(self.now);
-            self.timers.remove(&timer);
-            self.ask(Request::Fired(timer)).unwrap();
-        }
-        self.now = end;
-    }
-
-    /// Another owner reads the log; its state must be this one's.
-    fn fail_over(&mut self) {
-        let mut replayed = Group::new(self.config.clone());
-        for entry in &self.log {
-            if let Some(record) = Group::decode(entry.clone()).unwrap() {
-                replayed.apply(&record);
-            }
-        }
-        assert_eq!(
-            replayed.snapshot(),
-            self.driver.committed_state().snapshot(),
-            "the log gives another state"
-        );
-        let step = self.driver.fence();
-        assert!(step.ended.is_empty(), "the tests here park nobody");
-        self.timers.clear();
-        self.driver = Driver::new(replayed, Limits { in_flight: 10, parked: 1000 });
-        self.activate();
-    }
-
-    /// The cluster's topics are these from now on; one that was there keeps its id.
-    fn topics(&mut self, topics: &[(&str, i32)]) {
-        let mut image = self.image.clone();
-        let mut apply = |record: &MetadataRecord| image.apply(image.index().next(), record);
-        for topic in self.image.topics().filter(|topic| {
-            !topic.name.is_internal() && !topics.iter().any(|(name, _)| *name == topic.name.as_str())
-        }) {
-            apply(&MetadataRecord::TopicRemoved { id: topic.id });
-        }
-        for (name, count) in topics {
-            let known = self.image.topic_by_name(name);
-            let id = known.map_or_else(
-                || {
-                    self.calls += 1;
-                    TopicId::from_bytes(u128::from(1_000 + self.calls).to_be_bytes())
-                },
-                |topic| topic.id,
-            );
-            if known.is_none() {
-                apply(&MetadataRecord::TopicCreated { id, name: TopicName::new(name).unwrap() });
-            }
-            for index in known.map_or(0, |topic| topic.partition_count())..*count {
-                apply(&MetadataRecord::PartitionState(PartitionState {
-                    partition: TopicPartition { topic: id, partition: PartitionIndex(index) },
-                    replicas: Arc::from([BrokerId(1)]),
-                    isr: Arc::from([BrokerId(1)]),
-                    leader: Some(BrokerId(1)),
-                    leader_epoch: LeaderEpoch(0),
-                    partition_epoch: PartitionEpoch(0),
-                    adding_replicas: [].into(),
-                    removing_replicas: [].into(),
-                    elr: [].into(),
-                }));
-            }
-        }
-        self.image = image.clone();
-        self.ask(Request::Metadata(image.into())).unwrap();
-    }
-
     fn group(&self) -> Option<&ConsumerGroup> {
         match self.driver.latest_state().groups.get(GROUP)? {
             GroupState::Consumer(group) => Some(group),
-            GroupState::Classic(_) => None,
+            GroupState::Classic(_) | GroupState::Streams(_) | GroupState::Share(_) => None,
         }
     }
 
@@ -279,7 +128,7 @@ impl Client {
             }
             Ok(other) => panic!("{other:?}"),
             Err(error) => {
-                if let Error::FencedMemberEpoch(_) | Error::UnknownMemberId = error {
+                if let Error::FencedMemberEpoch { .. } | Error::UnknownMemberId = error {
                     self.start_over();
                 }
                 Err(error)

@@ -160,23 +160,23 @@ fn a_newcomer_gets_its_part_when_it_is_free() {
             b join t
               epoch 3 [], again in 100
             a beat
-              epoch 2 [t-1 t-3], again in 500
+              epoch 2 [t-0 t-2], again in 500
             b beat
               epoch 3, again in 100
             a does
-              [t-1 t-3]
+              [t-0 t-2]
             a beat
               epoch 3, again in 500
             b beat
-              epoch 3 [t-0 t-2], again in 500
+              epoch 3 [t-1 t-3], again in 500
             b does
-              [t-0 t-2]
+              [t-1 t-3]
             b beat
               epoch 3, again in 500
             describe
               Stable 3 by uniform because b joined
-              a at 3: t[1, 3]; to have t[1, 3]
-              b at 3: t[0, 2]; to have t[0, 2]
+              a at 3: t[0, 2]; to have t[0, 2]
+              b at 3: t[1, 3]; to have t[1, 3]
             b leave
               epoch -1, again in 0
             a beat
@@ -224,14 +224,14 @@ fn answers_are_lost_and_members_fall_silent() {
               epoch 3 [], again in 100
             a unheard
             a beat
-              epoch 2 [t-1], again in 500
+              epoch 2 [t-0], again in 500
             a does
-              [t-1]
+              [t-0]
             a unheard
             a beat
-              epoch 3 [t-1], again in 500
-            b beat
               epoch 3 [t-0], again in 500
+            b beat
+              epoch 3 [t-1], again in 500
             wait 44000
             b beat
               epoch 3, again in 500
@@ -278,7 +278,7 @@ fn one_that_does_not_give_up_its_partitions_is_put_out() {
             b join t
               epoch 3 [], again in 100
             a beat
-              epoch 2 [t-1], again in 500
+              epoch 2 [t-0], again in 500
             wait 9999
             a beat
               epoch 2, again in 500
@@ -328,23 +328,23 @@ fn static_members_come_back_to_what_they_had() {
             b join t i=y
               epoch 3 [], again in 100
             a beat
-              epoch 2 [t-1 t-3], again in 500
+              epoch 2 [t-0 t-2], again in 500
             a does
-              [t-1 t-3]
+              [t-0 t-2]
             a beat
               epoch 3, again in 500
             b beat
-              epoch 3 [t-0 t-2], again in 500
+              epoch 3 [t-1 t-3], again in 500
             c join t i=x
               UNRELEASED_INSTANCE_ID
             a away
               epoch -2, again in 0
             describe
               Reconciling 3 by uniform because b joined
-              a at -2: t[1, 3]; to have t[1, 3]
-              b at 3: t[0, 2]; to have t[0, 2]
+              a at -2: t[0, 2]; to have t[0, 2]
+              b at 3: t[1, 3]; to have t[1, 3]
             c join t i=x
-              epoch 3 [t-1 t-3], again in 500
+              epoch 3 [t-0 t-2], again in 500
             a beat
               UNRELEASED_INSTANCE_ID
             c leave
@@ -419,7 +419,8 @@ fn topics_come_and_go() {
 
 #[test]
 fn bad_requests_are_refused_by_name() {
-    let consumer = super::super::Config { max_size: 1, ..Default::default() };
+    let mut consumer = super::super::Config::default();
+    consumer.members.max_size = 1;
     check_with(
         Config { consumer, ..Config::default() },
         "topics t=2
@@ -486,15 +487,15 @@ fn commits_of_an_earlier_epoch_count_for_what_the_member_kept() {
             b join t
               epoch 3 [], again in 100
             a beat
-              epoch 2 [t-1], again in 500
+              epoch 2 [t-0], again in 500
             a does
-              [t-1]
+              [t-0]
             a beat
               epoch 3, again in 500
             a commit t-0 at=2
-              STALE_MEMBER_EPOCH
-            a commit t-1 at=2
               ok
+            a commit t-1 at=2
+              STALE_MEMBER_EPOCH
             a commit t-0 at=3
               ok
         "#]],

@@ -1,8 +1,6 @@
 //! Load on transactions and groups that costs little itself and treats every broker alike: whole requests over plain
 //! connections, no client library. Prints one line of JSON.
 
-mod rebalance;
-
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::thread;
@@ -64,17 +62,6 @@ enum Task {
         #[arg(long, default_value_t = 100)]
         rate: u32,
     },
-    /// Members that join at once, then one more: the time until all have their partitions.
-    Rebalance {
-        #[command(flatten)]
-        load: Load,
-        /// Members of the group
-        #[arg(long, default_value_t = 10)]
-        members: usize,
-        /// How they agree
-        #[arg(long, value_enum)]
-        protocol: rebalance::Protocol,
-    },
 }
 
 #[derive(Args, Clone)]
@@ -98,7 +85,6 @@ fn main() -> Result<()> {
         Task::Offsets { load, groups } => offsets(&load, groups)?,
         Task::Fill { load, count, ids } => fill(&load, count, ids)?,
         Task::Relay { load, rate } => relay(&load, rate)?,
-        Task::Rebalance { load, members, protocol } => rebalance::run(&load, members, protocol)?,
     };
     println!("{value}");
     Ok(())

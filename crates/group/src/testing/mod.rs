@@ -20,6 +20,8 @@
 //! fail over                   another owner replays the log
 //! ```
 
+pub(crate) mod shard;
+
 use std::{collections::BTreeMap, fmt::Write, sync::Arc};
 
 use bytes::Bytes;

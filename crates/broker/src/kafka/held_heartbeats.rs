@@ -1,0 +1,108 @@
+//! Classic members hear of a rebalance only by the answer to a heartbeat, so each round of one takes a heartbeat interval. Here the
+//! answer "all is well" is held back until just before the next heartbeat, and news leave at once.
+//!
+//! To a client that is a slow network, and the coordinator judges each heartbeat as ever. Only libraries that are known to go on
+//! meanwhile are treated so (`semel.group.held.heartbeat.clients`): franz-go would wait with each transaction, and Java's consumer
+//! gives up if its `request.timeout.ms` is shorter.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use semel_kafka_gateway::{Answer, Reply, RequestContext};
+use semel_kafka_wire::messages::HeartbeatRequest;
+use semel_metadata::config::Effective;
+use tokio::sync::watch;
+
+use super::{backend::Range, groups};
+use crate::{coordinators::Caller, node::Node};
+
+/// Just under the interval that clients have by default: none of their heartbeats is skipped.
+const HOLD: Duration = Duration::from_millis(2950);
+/// A watch ends when no answer was held at two moments so far apart, and one that has ended is not begun again for so long.
+const IDLE: Duration = Duration::from_secs(10);
+/// Generations that are watched at once. Each takes a stream of the connection to its coordinator.
+const WATCHES_MAX: usize = 1000;
+
+/// The generations whose members' answers are held.
+pub(crate) struct HeldHeartbeats {
+    clients: Vec<String>,
+    watches: Mutex<BTreeMap<(String, i32), Watch>>,
+}
+
+struct Watch {
+    /// True when the generation has ended, or nobody can tell.
+    is_over: watch::Receiver<bool>,
+    was_used: bool,
+}
+
+impl HeldHeartbeats {
+    pub(crate) fn new(settings: &Effective) -> Self {
+        let clients = settings.list("semel.group.held.heartbeat.clients").map(str::to_owned).collect();
+        Self { clients, watches: Mutex::default() }
+    }
+}
+
+pub(super) fn heartbeat(
+    node: Arc<Node>,
+    context: &RequestContext,
+    request: HeartbeatRequest,
+) -> Reply<Range> {
+    let (caller, version, until) = (Caller::of(context), context.version, context.received + HOLD);
+    let software = context.software.as_ref();
+    let bears_it =
+        software.is_some_and(|own| node.held_heartbeats.clients.iter().any(|name| **name == *own.name));
+    Reply::in_turn(async move {
+        let response = groups::heartbeat(&node, &caller, request.clone(), version).await;
+        let watch =
+            (bears_it && response.error_code.is_none()).then(|| watch(&node, &request, version)).flatten();
+        let Some(mut is_over) = watch else { return Reply::now(response) };
+        let answer = Answer::new(response.clone());
+        let news = Box::pin(async move {
+            if tokio::time::timeout_at(until, is_over.wait_for(|is_over| *is_over)).await.is_err() {
+                return Reply::now(response);
+            }
+            Reply::now(groups::heartbeat(&node, &caller, request, version).await)
+        });
+        Reply::Held { answer, news }
+    })
+}
+
+/// Of the heartbeat's generation; `None`: its answers are not held.
+fn watch(node: &Arc<Node>, request: &HeartbeatRequest, version: i16) -> Option<watch::Receiver<bool>> {
+    let key = (request.group_id.to_string(), request.generation_id);
+    let mut watches = node.held_heartbeats.watches.lock();
+    if let Some(watch) = watches.get_mut(&key) {
+        watch.was_used = true;
+        return (!*watch.is_over.borrow()).then(|| watch.is_over.clone());
+    }
+    if watches.len() >= WATCHES_MAX {
+        return None;
+    }
+    let (end, is_over) = watch::channel(false);
+    watches.insert(key.clone(), Watch { is_over: is_over.clone(), was_used: true });
+    // The node is not kept alive by a group that lives for days.
+    let (ended, node) = (node.coordinators.watch(request, version, HOLD), Arc::downgrade(node));
+    tokio::spawn(async move {
+        let was_used = || {
+            let node = node.upgrade()?;
+            let mut watches = node.held_heartbeats.watches.lock();
+            std::mem::take(&mut watches.get_mut(&key)?.was_used).then_some(())
+        };
+        let idle = async {
+            while was_used().is_some() {
+                tokio::time::sleep(IDLE).await;
+            }
+        };
+        tokio::select! {
+            () = idle => {}
+            () = ended => {
+                end.send_replace(true);
+                tokio::time::sleep(IDLE).await;
+            }
+        }
+        if let Some(node) = node.upgrade() {
+            node.held_heartbeats.watches.lock().remove(&key);
+        }
+    });
+    Some(is_over)
+}

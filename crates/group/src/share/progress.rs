@@ -1,0 +1,119 @@
+//! How far a share group is in each partition: written by the partition's leader, and by operators while the group has no members.
+//!
+//! A leader takes the progress over and is given a state epoch, drawn at random; each of its writes has the next number. So a
+//! write of an earlier leader, of a leader that has not heard of a reset, and a write that was held up on its way, are all refused.
+
+use std::sync::Arc;
+
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_rsm::{Ctx, Outcome};
+use semel_share::Progress;
+
+use super::{Change, Reply, records};
+use crate::{
+    error::Error,
+    ids::GroupId,
+    machine::{Group, Record, Reply as GroupReply},
+};
+
+/// What is asked of one group's progress.
+#[derive(Clone, Debug)]
+pub enum Request {
+    /// ReadShareGroupState: the leader of that epoch goes on from here, and nobody else.
+    Take(TopicPartition, LeaderEpoch),
+    /// WriteShareGroupState.
+    Write(TopicPartition, Arc<Kept>),
+    /// DescribeShareGroupOffsets: of every partition. A group that does not exist has none.
+    List,
+    /// AlterShareGroupOffsets: everything from these offsets on is to be read (again). Makes the group if there is none.
+    Reset(Vec<(TopicPartition, Offset)>),
+    /// DeleteShareGroupOffsets.
+    Forget(Vec<TopicId>),
+}
+
+/// A progress with who may write the next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Kept {
+    /// Of the last write; it wraps around.
+    pub state_epoch: i32,
+    /// Of the last leader that took it.
+    pub leader_epoch: LeaderEpoch,
+    /// How far the group is.
+    pub progress: Progress,
+}
+
+impl Group {
+    pub(super) fn progress(
+        &self,
+        ctx: &Ctx,
+        group_id: &GroupId,
+        request: Request,
+    ) -> Result<Outcome<Self>, Error> {
+        let known = |of: TopicPartition| self.progress.get(&(group_id.clone(), of));
+        let drawn = (ctx.entropy as u32).cast_signed();
+        let done = |changes: Vec<Change>| Ok(Outcome::write(records(group_id, changes), GroupReply::Done));
+        match request {
+            Request::Take(of, leader_epoch) => {
+                self.share_group(group_id)?;
+                self.image.partition(of).ok_or(Error::UnknownTopicOrPartition)?;
+                if known(of).is_some_and(|kept| kept.leader_epoch > leader_epoch) {
+                    return Err(Error::FencedLeaderEpoch);
+                }
+                let progress = known(of).map_or(Progress::at(None), |kept| kept.progress.clone());
+                let kept = Arc::new(Kept { state_epoch: drawn, leader_epoch, progress });
+                let taken = records(group_id, [Change::Progress(of, Some(kept.clone()))]);
+                Ok(Outcome::write(taken, GroupReply::Share(Reply::Progress(vec![(of, kept)]))))
+            }
+            Request::Write(of, kept) => {
+                // The last one may come again: its answer was lost.
+                let follows =
+                    |last: &Arc<Kept>| kept == *last || kept.state_epoch == last.state_epoch.wrapping_add(1);
+                if !known(of).is_some_and(follows) {
+                    return Err(Error::FencedStateEpoch);
+                }
+                done(vec![Change::Progress(of, Some(kept))])
+            }
+            Request::List => {
+                let all = self.progress_of(group_id).map(|(of, kept)| (of, kept.clone()));
+                Ok(Outcome::read(GroupReply::Share(Reply::Progress(all.collect()))))
+            }
+            Request::Reset(starts) => {
+                if group_id.is_empty() {
+                    return Err(Error::InvalidGroupId);
+                }
+                let group = self.share_group_if_any(group_id)?;
+                if group.is_some_and(|group| !group.is_empty()) {
+                    return Err(Error::NonEmptyGroup);
+                }
+                let starts = starts.into_iter().map(|(of, start)| {
+                    let leader_epoch = known(of).map_or(LeaderEpoch::NONE, |kept| kept.leader_epoch);
+                    let kept = Kept { state_epoch: drawn, leader_epoch, progress: Progress::of(start.0, []) };
+                    Change::Progress(of, Some(Arc::new(kept)))
+                });
+                done(starts.chain(group.is_none().then_some(Change::Epoch(Some(0)))).collect())
+            }
+            Request::Forget(topics) => {
+                if !self.share_group(group_id)?.is_empty() {
+                    return Err(Error::NonEmptyGroup);
+                }
+                let gone = self.progress_of(group_id).filter(|(of, _)| topics.contains(&of.topic));
+                done(gone.map(|(of, _)| Change::Progress(of, None)).collect())
+            }
+        }
+    }
+
+    pub(crate) fn progress_of(
+        &self,
+        group_id: &GroupId,
+    ) -> impl Iterator<Item = (TopicPartition, &Arc<Kept>)> {
+        let first = TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) };
+        let from = self.progress.range((group_id.clone(), first)..);
+        from.take_while(move |((id, _), _)| id == group_id).map(|((_, of), kept)| (*of, kept))
+    }
+
+    /// What forgets every group's progress in a topic that was deleted.
+    pub(crate) fn progress_gone_with(&self, topic: TopicId) -> impl Iterator<Item = Record> {
+        let gone = self.progress.keys().filter(move |(_, of)| of.topic == topic);
+        gone.map(|(group_id, of)| Record::Share(group_id.clone(), Change::Progress(*of, None)))
+    }
+}

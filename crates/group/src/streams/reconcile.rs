@@ -1,0 +1,52 @@
+//! One member's next step towards its target.
+
+use super::{Current, StreamsGroup, Task, Tasks};
+use crate::{consumer::MemberState, ids::MemberId};
+
+impl StreamsGroup {
+    /// Where a member is after a heartbeat in which it says that it has `owned`; `None`: it may have all that it ever had.
+    ///
+    /// It first gives up what is no longer its own, in its old epoch. Then it gets to the target's epoch, with what is free.
+    pub(super) fn step(&self, id: &MemberId, current: &Current, owned: Option<&Tasks>) -> Current {
+        let may_have = |tasks: &Tasks| {
+            !tasks.only(|task, as_active| owned.is_none_or(|owned| owned.has(task, as_active))).is_empty()
+        };
+        let is_there = current.state == MemberState::Stable && current.epoch == self.target_epoch;
+        if is_there || current.is_revoking() && may_have(&current.revoking) {
+            return current.clone();
+        }
+        let target = self.targets.get(id).cloned().unwrap_or_default();
+        let revoking = current.assigned.only(|task, as_active| !target.has(task, as_active));
+        if may_have(&revoking) {
+            let kept = current.assigned.only(|task, as_active| target.has(task, as_active));
+            // One that joins again has no epoch to stay in.
+            let epoch = if current.epoch > 0 { current.epoch } else { self.target_epoch };
+            return current.at(epoch, MemberState::UnrevokedPartitions, kept, revoking);
+        }
+        let assigned = target.only(|task, as_active| {
+            current.assigned.has(task, as_active) || self.is_free_for(id, task, as_active)
+        });
+        let state = if assigned == *target { MemberState::Stable } else { MemberState::UnreleasedPartitions };
+        current.at(self.target_epoch, state, assigned, Tasks::default())
+    }
+
+    fn is_free_for(&self, id: &MemberId, task: &Task, as_active: bool) -> bool {
+        let process = |id| self.members.get(id).map(|member| &member.process_id);
+        self.currents.iter().filter(|(other, _)| *other != id).all(|(other, has)| {
+            let (runs, keeps) = (has.has(task, true), has.has(task, false));
+            !(runs && as_active || (runs || keeps) && process(other) == process(id))
+        })
+    }
+}
+
+impl Current {
+    pub(super) fn at(&self, epoch: i32, state: MemberState, assigned: Tasks, revoking: Tasks) -> Self {
+        // Kept while the epoch stays: the answer that raised it may be lost more than once.
+        let previous_epoch = if epoch == self.epoch { self.previous_epoch } else { self.epoch };
+        let since = assigned.active.iter().chain(&revoking.active).map(|task| {
+            let is_kept = self.assigned.active.contains(task);
+            (task.clone(), self.since.get(task).copied().filter(|_| is_kept).unwrap_or(epoch))
+        });
+        Self { epoch, previous_epoch, state, since: since.collect(), assigned, revoking }
+    }
+}

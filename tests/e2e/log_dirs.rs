@@ -1,0 +1,92 @@
+//! Replicas that move between the directories of their broker (KIP-113).
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use semel_kafka_wire::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
+use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_tests::cluster::Cluster;
+use semel_tests::disk::SmallDisk;
+use semel_tests::load::set;
+use semel_tests::typed::Client;
+use semel_tests::wait;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn ask(client: &mut Client, topic: &str, to: &Path) -> Result<E> {
+    let topics = vec![AlterReplicaLogDirTopic { name: topic.into(), partitions: vec![0] }];
+    let dirs = vec![AlterReplicaLogDir { path: to.display().to_string().into(), topics }];
+    Ok(client.ask(2, m::AlterReplicaLogDirsRequest { dirs })?.results[0].partitions[0].error_code)
+}
+
+/// For each directory that has something of `t`: its place among the broker's, and whether that is a copy being made.
+fn places(client: &mut Client) -> Result<Vec<(usize, bool)>> {
+    let dirs = client.ask(4, m::DescribeLogDirsRequest { topics: None })?.results;
+    let of_dir = |(at, dir): (usize, &m::describe_log_dirs::DescribeLogDirsResult)| {
+        Some((at, dir.topics.iter().find(|topic| topic.name == "t")?.partitions[0].is_future_key))
+    };
+    Ok(dirs.iter().enumerate().filter_map(of_dir).collect())
+}
+
+#[test]
+fn replicas_move_under_load_and_a_move_that_is_cut_short_loses_nothing() -> Result<()> {
+    const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    cluster.add_log_dirs()?;
+    cluster.create_topic("t", 1, 3)?;
+    cluster.await_in_sync("t", 3)?;
+    let load = set::Load::start(&cluster.addresses(), "t", 1);
+    let mut client = Client::open(cluster.kafka_of(0))?;
+    ensure!(ask(&mut client, "t", Path::new("/nowhere"))? == E::LogDirNotFound);
+    ensure!(ask(&mut client, "u", &cluster.log_dirs(0)[1])? == E::ReplicaNotAvailable);
+    let move_all = |cluster: &Cluster, to: usize| {
+        (0..3).try_for_each(|broker| {
+            load.await_more(100, LIMIT)?;
+            let mut client = Client::open(cluster.kafka_of(broker))?;
+            ensure!(ask(&mut client, "t", &cluster.log_dirs(broker)[to])? == E::None);
+            wait::until("the move", LIMIT, || Ok((places(&mut client)? == [(to, false)]).then_some(())))
+        })
+    };
+    move_all(&cluster, 1)?;
+
+    client.set_configs(4, "1", &[(RATE, "1")])?;
+    ensure!(ask(&mut client, "t", &cluster.log_dirs(0)[0])? == E::None);
+    ensure!(places(&mut client)? == [(0, true), (1, false)]);
+    let copy = cluster.log_dirs(0)[0].join("t-0.arriving");
+    wait::until("the copy", LIMIT, || Ok(copy.exists().then_some(())))?;
+    cluster.kill_broker(0)?;
+    cluster.start_broker(0)?;
+    let mut client = Client::open(cluster.kafka_of(0))?;
+    ensure!(places(&mut client)? == [(1, false)] && !copy.exists());
+
+    client.set_configs(4, "1", &[(RATE, "1000000000")])?;
+    move_all(&cluster, 0)?;
+    cluster.await_in_sync("t", 3)?;
+    load.finish()?.check(&cluster.addresses())?;
+    cluster.await_same_bytes("t", 0)?;
+    cluster.stop()
+}
+
+/// What operators have it for.
+#[test]
+fn a_replica_leaves_a_full_disk() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    let Some(disk) = SmallDisk::mount(&cluster.path("b2"), 48)? else { return Ok(()) };
+    cluster.add_broker()?;
+    cluster.semel(30, &["topic", "create", "t", "--assign", "0=2"])?.ok()?;
+    cluster.await_in_sync("t", 1)?;
+    cluster.add_log_dirs()?;
+    let load = set::Load::start(&cluster.addresses(), "t", 1);
+    load.await_more(50, LIMIT)?;
+
+    disk.fill()?;
+    let mut client = Client::open(cluster.kafka_of(1))?;
+    ensure!(ask(&mut client, "t", &cluster.log_dirs(1)[1])? == E::None);
+    wait::until("the move", LIMIT, || Ok((places(&mut client)? == [(1, false)]).then_some(())))?;
+    load.await_more(50, LIMIT)?;
+    load.finish()?.check(&cluster.addresses())?;
+    disk.relieve()?;
+    // The disk goes before the folder in which it is mounted.
+    cluster.halt()
+}

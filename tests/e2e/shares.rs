@@ -1,0 +1,215 @@
+//! Share groups (KIP-932): each record goes to one member, comes back if that one fails, and never comes back once it was accepted.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_kafka_wire::messages::share_fetch::{
+    AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData,
+};
+use semel_kafka_wire::{ErrorCode as E, Records, messages as m};
+use semel_model::TopicId;
+use semel_tests::batch::{Batch, batches};
+use semel_tests::cluster::{Cluster, Kind};
+use semel_tests::node::Dev;
+use semel_tests::routed::{Place, Routed};
+use semel_tests::tools::{self, kafka_tool};
+use semel_tests::typed::Client;
+use semel_tests::wire::{self, Conn};
+use semel_tests::{clock, wait};
+
+const GROUP: &str = "workers";
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+
+/// A member that reads partition 0 of `t`.
+struct Worker {
+    name: &'static str,
+    client: Client,
+    topic_id: TopicId,
+    epoch: i32,
+}
+
+impl Worker {
+    fn join(name: &'static str, leader: SocketAddr) -> Result<Self> {
+        let heartbeat = m::ShareGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: name.into(),
+            subscribed_topic_names: Some(vec!["t".into()]),
+            ..Default::default()
+        };
+        let (mut routed, began) = (Routed::new(vec![leader], wire::LIMIT), clock::now());
+        let joined = routed.ask(
+            &Place::Group(GROUP.into()),
+            || began.elapsed() < wire::LIMIT,
+            |client| Ok((client.ask(1, heartbeat.clone())?.error_code, ())),
+        );
+        ensure!(joined.is_ok(), "{joined:?}");
+        let mut client = Client::open(leader)?;
+        Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0 })
+    }
+
+    /// Says this of these offsets, and asks for so many records.
+    fn ask(&mut self, said: &[(i64, i8)], max_records: i32) -> Result<PartitionData> {
+        let said = said.iter().map(|(at, kind)| AcknowledgementBatch {
+            first_offset: *at,
+            last_offset: *at,
+            acknowledge_types: vec![*kind],
+        });
+        let partitions = vec![FetchPartition { partition_index: 0, acknowledgement_batches: said.collect() }];
+        let request = m::ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(self.name.into()),
+            share_session_epoch: self.epoch,
+            max_wait_ms: 200,
+            max_records,
+            share_acquire_mode: 1,
+            topics: vec![FetchTopic { topic_id: self.topic_id, partitions }],
+            ..Default::default()
+        };
+        let answer = self.client.ask(2, request)?;
+        ensure!(answer.error_code == E::None, "{answer:?}");
+        self.epoch += 1;
+        Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default())
+    }
+
+    fn say(&mut self, said: &[(i64, i8)]) -> Result<E> {
+        Ok(self.ask(said, 0)?.acknowledge_error_code)
+    }
+
+    /// Waits for records: their offsets, each with how often it was delivered.
+    fn take(&mut self, max_records: i32) -> Result<Vec<(i64, i16)>> {
+        let data = wait::until(format!("records for {}", self.name), wire::LIMIT, || {
+            Ok(Some(self.ask(&[], max_records)?).filter(|data| !data.acquired_records.is_empty()))
+        })?;
+        let ranges = data.acquired_records.iter();
+        let taken: Vec<_> = ranges
+            .flat_map(|one| (one.first_offset..=one.last_offset).map(|at| (at, one.delivery_count)))
+            .collect();
+        let Records::Bytes(bytes) = &data.records else { anyhow::bail!("no records") };
+        let there: BTreeSet<i64> =
+            batches(bytes).flat_map(|batch| (batch.base_offset..).take(batch.values().count())).collect();
+        ensure!(taken.iter().all(|(at, _)| there.contains(at)), "{taken:?} are not all in {there:?}");
+        Ok(taken)
+    }
+}
+
+fn write(client: &mut Client, count: usize) -> Result<()> {
+    let batch = Batch::of(clock::unix_ms(), &vec![(None, Some(&b"job"[..])); count]);
+    ensure!(client.produce_batch(9, None, "t", 0, &batch)?.0 == E::None);
+    Ok(())
+}
+
+fn node(settings: &[(&str, &str)]) -> Result<(Dev, Client)> {
+    let node = Dev::set(&["group.share.record.lock.duration.ms=60000"])?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
+    let mut client = Client::open(node.kafka())?;
+    client.set_configs(32, GROUP, &[settings, &[("share.auto.offset.reset", "earliest")]].concat())?;
+    Ok((node, client))
+}
+
+#[test]
+fn records_come_back_until_somebody_accepts_them() -> Result<()> {
+    let (mut node, mut client) = node(&[])?;
+    write(&mut client, 3)?;
+    write(&mut client, 3)?;
+    let (mut a, mut b) = (Worker::join("a", node.kafka())?, Worker::join("b", node.kafka())?);
+    ensure!(a.take(2)? == [(0, 1), (1, 1)]);
+    ensure!(b.take(2)? == [(2, 1), (3, 1)]);
+    ensure!(b.say(&[(0, ACCEPT)])? == E::InvalidRecordState);
+    ensure!(a.say(&[(0, RELEASE), (1, ACCEPT)])? == E::None);
+    ensure!(b.take(1)? == [(0, 2)]);
+    ensure!(b.say(&[(3, ACCEPT)])? == E::None);
+    ensure!(a.take(9)? == [(4, 1), (5, 1)]);
+    // Long before its locks run out.
+    drop(b);
+    ensure!(a.take(9)? == [(0, 3), (2, 2)]);
+    ensure!(a.say(&[(4, ACCEPT)])? == E::None);
+
+    node.kill()?;
+    node.launch()?;
+    let again = Worker::join("c", node.kafka())?.take(9)?;
+    ensure!(again.iter().map(|(at, _)| *at).eq([0, 2, 5]), "{again:?}");
+    node.stop()
+}
+
+#[test]
+fn a_group_that_reads_committed_records_gets_no_others() -> Result<()> {
+    let (mut node, mut client) = node(&[("share.isolation.level", "read_committed")])?;
+    for (id, commits) in [("first", false), ("second", true), ("third", false)] {
+        let producer = client.init_transactions(id)?;
+        ensure!(client.add_partition(id, producer, "t", 0)? == E::None);
+        ensure!(client.produce_in(9, id, producer, "t", 0, 0)?.0 == E::None);
+        ensure!(client.end(3, id, producer, commits)?.0 == E::None);
+        client.await_stable("t", 0)?;
+    }
+    write(&mut client, 1)?;
+    let taken = Worker::join("a", node.kafka())?.take(9)?;
+    // Markers are at the odd offsets.
+    ensure!(taken == [1, 2, 3, 5, 6].map(|at| (at, 1)), "{taken:?}");
+    node.stop()
+}
+
+#[test]
+fn what_was_accepted_outlives_leaders_and_coordinators() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    let mut coordinator = cluster.add(Kind::Group)?;
+    cluster.create_topic("t", 1, 3)?;
+    let mut client = Client::open(cluster.kafka_of(cluster.leader_of("t", 0)?))?;
+    client.set_configs(
+        32,
+        GROUP,
+        &[("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "10")],
+    )?;
+    write(&mut client, 60)?;
+    let mut accepted = BTreeSet::new();
+    for round in 0..4 {
+        cluster.await_in_sync("t", 3)?;
+        let leader = cluster.leader_of("t", 0)?;
+        let mut worker = Worker::join("a", cluster.kafka_of(leader))?;
+        let taken: Vec<i64> = worker.take(20)?.into_iter().map(|(at, _)| at).collect();
+        ensure!(taken.iter().copied().eq((0..60).filter(|at| !accepted.contains(at)).take(20)), "{taken:?}");
+        if round % 2 == 1 {
+            // The records stay this member's meanwhile.
+            let next = cluster.add(Kind::Group)?;
+            cluster.kill(std::mem::replace(&mut coordinator, next))?;
+        }
+        let said: Vec<_> = taken.iter().step_by(2).map(|at| (*at, ACCEPT)).collect();
+        ensure!(worker.say(&said)? == E::None, "round {round}");
+        accepted.extend(said.iter().map(|(at, _)| *at));
+        cluster.kill_broker(leader)?;
+        wait::until("another leader", wire::LIMIT, || {
+            Ok(cluster.leader_of("t", 0).ok().filter(|new| *new != leader))
+        })?;
+        cluster.start_broker(leader)?;
+    }
+    cluster.stop()
+}
+
+/// Kafka's console consumer and `kafka-share-groups.sh`.
+#[test]
+fn java_tools_read_describe_and_reset() -> Result<()> {
+    let (mut node, mut client) = node(&[])?;
+    write(&mut client, 7)?;
+    let bootstrap = node.kafka().to_string();
+    let tool = |class: &str, arguments: &[&str]| {
+        let arguments = [&["--bootstrap-server", &bootstrap, "--group", GROUP], arguments].concat();
+        let command = kafka_tool(&format!("org.apache.kafka.tools.consumer.{class}"), &arguments);
+        tools::run(command, None, Duration::from_secs(90))?.ok()
+    };
+    let read = || tool("ConsoleShareConsumer", &["--topic", "t", "--max-messages", "7"]);
+    ensure!(read()? == "job\n".repeat(7));
+    write(&mut client, 2)?;
+    let described = tool("group.ShareGroupCommand", &["--describe", "--offsets"])?;
+    let row: Vec<_> = described
+        .lines()
+        .rfind(|line| line.starts_with(GROUP))
+        .context("a row")?
+        .split_whitespace()
+        .collect();
+    ensure!(row == [GROUP, "t", "0", "7", "2"], "{described}");
+    tool("group.ShareGroupCommand", &["--reset-offsets", "--topic", "t", "--to-earliest", "--execute"])?;
+    ensure!(read()? == "job\n".repeat(7));
+    node.stop()
+}
