@@ -16,7 +16,7 @@ SHOWN = {
     "steady": [("mb_per_s", "MB/s", True), ("cpu_s_per_gb", "CPU-s/GB", False)],
     "offsets": [("commits_per_s", "commits/s", True), ("commits_per_cpu_s", "commits/CPU-s", True)],
     "relay": [("p50_us", "us p50", False), ("p99_us", "us p99", False)],
-    "rebalance": [("formed_s", "s to form", False), ("joined_s", "s to join", False), ("rounds_us", "us join to sync", False)],
+    "rebalance": [("formed_s", "s to form", False), ("joined_s", "s to join", False)],
     "failover": [("pause_ms", "ms without ack", False)],
     "throughput": [("mb_per_s", "MB/s", True), ("cpu_s_per_gb", "CPU-s/GB", False),
                    ("cpu_s_per_million", "CPU-s/M records", False)],

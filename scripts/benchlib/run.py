@@ -41,6 +41,8 @@ def prepare(options, chosen):
     tools = [] if options.semel_only or all(s.fleet == "clients" for s in chosen) else ["java"]
     if any(s.kind.startswith(("rdkafka", "client")) for s in chosen):
         tools.append("rdkafka")
+    if any(s.kind == "rebalance" for s in chosen):
+        tools.append("python")
     if tools:
         subprocess.run([ROOT / "scripts/tools", *tools], check=True)
 
@@ -155,8 +157,11 @@ def coordination_round(server, topic, scenario, quick):
         create(server, name, scenario)
     before = server.cpu_s()
     seconds = scenario.seconds // (2 if quick else 1)
-    got = json.loads(command([COORDINATOR_LOAD, scenario.kind, server.address, topic, "--partitions", scenario.partitions,
-                              "--seconds", seconds, *scenario.arguments]).splitlines()[-1])
+    if scenario.kind == "rebalance":
+        load = [ROOT / ".tools/clients/bin/python", ROOT / "scripts/benchlib/rebalance.py", server.address, topic, scenario.partitions]
+    else:
+        load = [COORDINATOR_LOAD, scenario.kind, server.address, topic, "--partitions", scenario.partitions, "--seconds", seconds]
+    got = json.loads(command([*load, *scenario.arguments]).splitlines()[-1])
     got["cpu_s"] = server.cpu_s() - before
     if scenario.kind == "steady":
         got["mb_per_s"] = got["bytes"] / got["seconds"] / 1e6

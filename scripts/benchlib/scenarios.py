@@ -95,11 +95,11 @@ def _all():
         s("txn-relay", "consume, transform, produce in transactions: from a record to its result", "relay", seconds=10,
           quick_size=1),
         s("group-offsets", "offset commits of 100 groups, 32 in flight", "offsets", seconds=5, quick_size=1),
-        s("group-classic", "10 members, 1,000 partitions, classic protocol, heartbeats every 100 ms; then one more", "rebalance",
-          partitions=1000, quick_size=1, arguments=("--protocol", "eager")),
+        s("group-classic", "10 consumers of librdkafka, 1,000 partitions, classic protocol; then one more", "rebalance",
+          partitions=1000, quick_size=1, arguments=("eager",)),
         s("group-cooperative", "the same in two rounds (KIP-429)", "rebalance", partitions=1000, quick_size=1,
-          arguments=("--protocol", "cooperative")),
-        s("group-consumer", "the same by KIP-848", "rebalance", partitions=1000, quick_size=1, arguments=("--protocol", "consumer")),
+          arguments=("cooperative",)),
+        s("group-consumer", "the same by KIP-848", "rebalance", partitions=1000, quick_size=1, arguments=("consumer",)),
     ]
     out += [replace(one, name=f"{one.name}-fsync", about=f"{one.about}; fsync", fleet="synced", durability="fsync")
             for one in out if one.name in ("txn-small", "txn-relay", "group-offsets")]
