@@ -2,6 +2,7 @@
 
 It prints `ready HOST:PORT,...`, then obeys `stop ID` and `start ID` on its input, each answered by `done`, and ends with it.
 """
+import os
 import shutil
 import signal
 import sys
@@ -21,6 +22,8 @@ def main():
             common.append(setting)
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
+    # It lives for seconds: a JVM's second compiler would only cost time.
+    os.environ["JDK_JAVA_OPTIONS"] = "-XX:TieredStopAtLevel=1"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     cluster = brokers.fresh(peer, count, common if count > 1 else common + of_broker.get(0, []), folder, of_broker=of_broker)
     try:

@@ -10,7 +10,7 @@ SUITE = Go(
     files={"testconf.json": '{{"Brokers": "{bootstrap}", "TopicName": "test", "GroupID": "testgroup", "PerfMsgCount": 2000, '
                             '"PerfMsgSize": 100, "Config": ["api.version.request=true"]}}'},
     reasons={
-        "ACL|Scram": "Semel has no ACLs and no users yet",
+        "ACL": "needs an authorizer",
         "TestTransactionalProducer": "`Flush(-1)` does not wait: the test needs its records delivered before its offsets are answered",
         "TestTransactionalSendOffsets": "names are drawn by the second, and it got the topics of the test before",
     },

@@ -10,7 +10,9 @@ SUITE = Go(
     skip="SASL|Sasl|TLS|ACL",
     environment={"KAFKA_VERSION": "3.7.0", "KAFKA_SKIP_NETTEST": "1"},
     reasons={
-        "Quotas": "Semel has no quotas for clients yet",
-        "delete_topics": "it asks for a deleted topic, which creates it again: Semel's answer has the new partitions already",
+        "CreatePartitions|CreateTopics|DialerResolver|TestDialer/|find_the_group|list_brokers|retrieve_controller|advertises_the":
+            "it expects the broker to have the id 1",
+        "ReadCompacted": "asks for segments below 1 MiB, the least since Kafka 4.0",
+        "SASL_Plain": "needs a second listener with SASL/PLAIN",
     },
 )

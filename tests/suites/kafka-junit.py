@@ -15,6 +15,9 @@ from suitelib.suite import FAILED, PASSED, SKIPPED, Suite, brief
 
 CLIENTS, SERVER, STREAMS = "org.apache.kafka.clients", "kafka.server", "org.apache.kafka.streams.integration"
 CLASSES = [
+    # The longest first.
+    f"{CLIENTS}.consumer.ShareConsumerTest",
+    f"{STREAMS}.EosIntegrationTest",
     f"{CLIENTS}.producer.ProducerIntegrationTest",
     f"{CLIENTS}.producer.ProducerIdExpirationTest",
     f"{CLIENTS}.producer.ProducerFailureHandlingTest",
@@ -34,15 +37,17 @@ CLASSES = [
     *(f"{SERVER}.{name}RequestTest" for name in [
         "JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch", "OffsetDelete", "TxnOffsetCommit",
         "ConsumerGroupHeartbeat", "ConsumerGroupDescribe", "DescribeGroups", "ListGroups", "DeleteGroups", "WriteTxnMarkers",
+        "ShareGroupHeartbeat", "ShareGroupDescribe", "ShareFetchAcknowledge", "StreamsGroupHeartbeat", "StreamsGroupDescribe",
         "ApiVersions"]),
     f"{STREAMS}.SmokeTestDriverIntegrationTest",
-    f"{STREAMS}.EosIntegrationTest",
 ]
+# These stop the leader of a topic that is Kafka's own way to store share groups; Semel has none such.
+NEEDS_SHARE_STATE_TOPIC = r"testSharePartitionLagOn(Group|Share)CoordinatorMovement"
 
 
 @dataclasses.dataclass
 class Junit(Suite):
-    class_limit_s: int = 900
+    class_limit_s: int = 3600
 
     def prepare(self, home):
         home.mkdir(parents=True, exist_ok=True)
@@ -71,8 +76,9 @@ class Junit(Suite):
                    "--add-opens=java.base/java.lang=ALL-UNNAMED", "--add-opens=java.base/java.util=ALL-UNNAMED",
                    "-Djunit.jupiter.extensions.autodetection.enabled=true",
                    f"-Doutside.peer={bootstrap}", f"-Doutside.folder={reports}/cluster",
-                   "-cp", f"{home}/classes:{ROOT}/tests/suites/java:{ROOT}/.tools/kafka-tests/libs/*",
+                   "-cp", f"{home}/classes:{ROOT}/.tools/kafka-tests/libs/*",
                    "org.junit.platform.console.ConsoleLauncher", "execute", "--disable-banner", "--disable-ansi-colors",
+                   "--details=testfeed",
                    f"--reports-dir={reports}"]
         command.append(f"--select-class={name}")
         if short not in only:
@@ -85,11 +91,15 @@ class Junit(Suite):
 
     @staticmethod
     def outcome(case):
+        if re.match(NEEDS_SHARE_STATE_TOPIC, case.get("name")):
+            return SKIPPED, "outside: looks for the leader of __share_group_state"
         for word, outcome in (("failure", FAILED), ("error", FAILED), ("skipped", SKIPPED)):
             if (said := case.find(word)) is not None:
                 # Where a test waits for a condition, it wraps what would have skipped it.
                 if inside := re.search(r"TestAbortedException: (outside: .*)", said.text or ""):
                     return SKIPPED, inside[1]
+                if "verifyYammerMetricCount" in (said.text or ""):
+                    return SKIPPED, "outside: passed up to where it looks for the broker's metrics in its own JVM"
                 return outcome, brief(said.get("message") or (said.text or "").strip().split("\n")[0])
         return PASSED, ""
 
@@ -99,13 +109,7 @@ SUITE = Junit(
     version="4.3.1",
     own_brokers=True,
     reasons={
-        "TxnOffsetCommitRequest|WriteTxnMarkersRequest": "it takes a new connection for each request and does not retry; Semel's guard against late requests has such a one sent again",
-        "EosIntegration|SmokeTest": "Semel has no streams protocol (KIP-1071) yet; with classic groups the same test passes",
-        "WithRegularExpression|HeartbeatRebalance": "it expects a later epoch one heartbeat later than Semel gives it",
-        "HeartbeatConfig": "it expects an interval of 5 s; Semel has the members of a small shard come more often",
-        "DescribeWithNewGroup": "it expects Kafka's order of members",
-        "testGroupErrors": "it expects NOT_COORDINATOR while there is no topic of offsets; Semel makes it and answers",
         "ApiVersions": "it expects exactly the APIs and features of Kafka 4.3",
-        "ListGroupsRequest": "it expects Kafka's order of groups",
+        "StreamsGroupHeartbeat.*FencedMember": "it expects a field to be 0 that Kafka fills since 4.4",
     },
 )

@@ -35,5 +35,5 @@ SUITE = Pytest(
     settings=("num.partitions=4", "group.min.session.timeout.ms=1000"),
     # KAFKA_ROOT only has to be a folder; KAFKA_VERSION says which tests apply.
     environment={"KAFKA_URI": "kafka://{bootstrap}", "KAFKA_VERSION": "4.3", "KAFKA_ROOT": "{home}"},
-    reasons={"acl": "Semel has no ACLs yet", "alter_replica_log_dirs": "Semel can't move a replica between log directories yet"},
+    reasons={"acl": "needs an authorizer"},
 )

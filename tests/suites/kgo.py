@@ -9,6 +9,6 @@ SUITE = Go(
     package="./pkg/kgo",
     environment={"KGO_SEEDS": "{bootstrap}", "KGO_TEST_RF": "1", "KGO_TEST_RECORDS": "50000", "KGO_LOG_LEVEL": "none",
                  "KGO_TEST_UNSAFE": "1"},
-    reasons={"Share": "Semel has no share groups yet", "SCRAM|OAuth": "the suite runs without SASL",
+    reasons={"SCRAM|OAuth": "the suite runs without SASL",
              "TooOld": "Kafka 4.4 takes it, too"},
 )
