@@ -14,6 +14,7 @@ SHOWN = {
     "transactions": [("commits_per_s", "commits/s", True), ("commit_p50_us", "us commit p50", False),
                      ("commit_p99_us", "us commit p99", False)],
     "steady": [("mb_per_s", "MB/s", True), ("cpu_s_per_gb", "CPU-s/GB", False)],
+    "txn-fetch": [("mb_per_s", "MB/s", True), ("cpu_s_per_gb", "CPU-s/GB", False), ("committed_share", "of uncommitted", True)],
     "offsets": [("commits_per_s", "commits/s", True), ("commits_per_cpu_s", "commits/CPU-s", True)],
     "relay": [("p50_us", "us p50", False), ("p99_us", "us p99", False)],
     "rebalance": [("formed_s", "s to form", False), ("joined_s", "s to join", False)],
@@ -62,10 +63,10 @@ RATIO_TARGETS = [
     ("group-cooperative", "joined_s", 1 / 2, True),
     ("group-consumer", "joined_s", 1 / 2, True),
 ]
-# Semel's own numbers: upper bounds.
-OWN_TARGETS = [("startup", "ready_s", 0.5), ("startup", "idle_rss_mib", 48),
-               ("failover-default", "pause_ms", 1500),
-               ("startup-separate", "controller_rss_mib", 16), ("startup-separate", "broker_rss_mib", 16)]
+# Semel's own numbers: (bound, whether it is an upper one).
+OWN_TARGETS = [("startup", "ready_s", 0.5, True), ("startup", "idle_rss_mib", 48, True),
+               ("failover-default", "pause_ms", 1500, True), ("txn-fetch", "committed_share", 0.97, False),
+               ("startup-separate", "controller_rss_mib", 16, True), ("startup-separate", "broker_rss_mib", 16, True)]
 # Semel with fsync over Kafka without.
 CROSS_TARGETS = [
     ("rdkafka-produce-1k-fsync", "rdkafka-produce-1k-1p", "mb_per_s", 0.9),
@@ -74,7 +75,7 @@ CROSS_TARGETS = [
 
 
 # Semel by itself: one measure over another.
-OWN_RATIOS = [("txn-100ms", "txn-none", "mb_per_s", 0.97), ("txn-fetch-committed", "txn-fetch", "mb_per_s", 0.97)]
+OWN_RATIOS = [("txn-100ms", "txn-none", "mb_per_s", 0.97)]
 
 
 def fields(kind):
@@ -111,10 +112,10 @@ def targets(scenarios):
         ratio = scenarios.get(name, {}).get("summary", {}).get(field, {}).get("ratio")
         if ratio is not None:
             yield verdict(f"{name} {field}, Semel / Kafka", ratio, bound, upper)
-    for name, field, bound in OWN_TARGETS:
+    for name, field, bound, upper in OWN_TARGETS:
         value = median(scenarios.get(name), "semel", field)
         if value is not None:
-            yield verdict(f"{name} {field}, Semel", value, bound, True)
+            yield verdict(f"{name} {field}, Semel", value, bound, upper)
     for ours, theirs, field, bound in CROSS_TARGETS:
         a, b = median(scenarios.get(ours), "semel", field), median(scenarios.get(theirs), "kafka", field)
         if a is not None and b:

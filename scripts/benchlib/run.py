@@ -6,6 +6,7 @@ import os
 import platform
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -109,6 +110,18 @@ def fetch(server, topic, scenario, size):
     return seconds, records * scenario.record, records
 
 
+def committed_share(server, topic):
+    """Speed with read_committed over speed without. A read is short, and the host's mood changes from one second to the
+    next by more than is looked for: so the same records are read both ways in pairs, each way first in turn."""
+    def speed(*how):
+        got = raw("fetch", server, topic, "--partitions", 1, "--bytes", 1 << 40, *how)
+        return got["bytes"] / got["seconds"]
+
+    ways = [("--committed",), ()]
+    pairs = [{way: speed(*way) for way in ways[::order]} for order in (1, -1) * 3]
+    return statistics.median(pair[ways[0]] / pair[ways[1]] for pair in pairs)
+
+
 def measured(server, work):
     """Runs `work`, which gives (seconds, bytes, records), and adds what the broker paid."""
     before = server.cpu_s()
@@ -144,7 +157,10 @@ def round_of(server, scenario, size, number, filled, quick):
             else:
                 produce(server, topic, scenario, size)
             os.sync()
-        return measured(server, lambda: fetch(server, topic, scenario, size))
+        got = measured(server, lambda: fetch(server, topic, scenario, size))
+        if scenario.kind == "txn-fetch":
+            got["committed_share"] = committed_share(server, topic)
+        return got
     create(server, topic, scenario)
     got = measured(server, lambda: produce(server, topic, scenario, size))
     raw("delete", server, topic)

@@ -249,7 +249,7 @@ fn verdict(answer: &m::OffsetCommitResponse) -> E {
 
 fn fill(load: &Load, count: usize, ids: bool) -> Result<Value> {
     let mut client = Client::open(load.address)?;
-    find_group(&mut client, &load.topic)?;
+    client.find_group(&load.topic)?;
     let start = clock::now();
     // Again where a shard was still loading, or busy.
     let (mut todo, mut sent): (Vec<usize>, VecDeque<usize>) = ((0..count).collect(), VecDeque::new());
@@ -286,7 +286,7 @@ fn fill(load: &Load, count: usize, ids: bool) -> Result<Value> {
 
 fn offsets(load: &Load, groups: usize) -> Result<Value> {
     let mut client = Client::open(load.address)?;
-    find_group(&mut client, &load.topic)?;
+    client.find_group(&load.topic)?;
     // Each group once, patiently: its shard may still be loading.
     for group in 0..groups {
         through("commit", || Ok(verdict(&client.ask(8, commit(load, group, 0))?)))?;
@@ -306,12 +306,6 @@ fn offsets(load: &Load, groups: usize) -> Result<Value> {
     }
     let seconds = start.elapsed().as_secs_f64();
     Ok(json!({ "seconds": seconds, "commits": done, "commits_per_s": done as f64 / seconds }))
-}
-
-/// Kafka makes its internal topic when somebody looks for a coordinator, and not before.
-fn find_group(client: &mut Client, group: &str) -> Result<()> {
-    client.ask(3, m::FindCoordinatorRequest { key: group.into(), ..Default::default() })?;
-    Ok(())
 }
 
 /// `Fetch` v11 of partition 0 with read_committed: the values, and where to go on.
@@ -381,7 +375,7 @@ fn relay(load: &Load, rate: u32) -> Result<Value> {
         thread::spawn(move || -> Result<()> {
             let (mut client, mut reader) = (Client::open(address)?, Client::open(address)?);
             let id = format!("{source}-relay");
-            find_group(&mut client, &id)?;
+            client.find_group(&id)?;
             let mut producer = client.init_transactions(&id)?;
             let (mut at, mut moved) = (0, 0);
             while moved < count {

@@ -69,6 +69,7 @@ fn committed(client: &mut Client, group: &str) -> Result<i64> {
 fn client(address: SocketAddr, number: usize, over: Arc<AtomicBool>) -> Result<JoinHandle<Result<Kept>>> {
     let run = move || {
         let mut client = Client::open(address)?;
+        client.find_group("g")?;
         let groups = (0..GROUPS).map(|group| format!("g{}", 100 + number * GROUPS + group));
         let mut kept = Kept {
             offsets: groups.map(|group| (group, 0)).collect(),

@@ -129,7 +129,11 @@ fn records_come_back_until_somebody_accepts_them() -> Result<()> {
 
     node.kill()?;
     node.launch()?;
-    let again = Worker::join("c", node.kafka())?.take(9)?;
+    let (mut c, mut again) = (Worker::join("c", node.kafka())?, Vec::new());
+    // One that has come back so often is handed out apart from the others.
+    while again.len() < 3 {
+        again.extend(c.take(9)?);
+    }
     ensure!(again.iter().map(|(at, _)| *at).eq([0, 2, 5]), "{again:?}");
     node.stop()
 }

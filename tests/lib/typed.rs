@@ -148,6 +148,14 @@ impl Client {
         Ok(())
     }
 
+    /// Asks for a group's coordinator as every client does first: the internal topic is made then, and not before.
+    ///
+    /// # Errors
+    /// A failed connection.
+    pub fn find_group(&mut self, group: &str) -> Result<()> {
+        self.ask(3, m::FindCoordinatorRequest { key: group.into(), ..Default::default() }).map(drop)
+    }
+
     /// `InitProducerId` v4, repeated while the coordinator says "not yet".
     ///
     /// # Errors

@@ -9,9 +9,6 @@ use clap::Parser as _;
 use semel_controller::{Controller, Environment, Stopped};
 use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry};
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     match run() {
         Ok(code) => code,

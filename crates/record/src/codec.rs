@@ -179,6 +179,9 @@ impl From<io::Error> for Refused {
     }
 }
 
+/// More plain bytes than nearly any batch has.
+const LARGE: usize = 4 << 20;
+
 /// Where plain bytes gather, up to a limit.
 struct Sink {
     plain: Vec<u8>,
@@ -190,20 +193,32 @@ impl Sink {
         self.max - self.plain.len()
     }
 
+    /// Before `more` bytes come, which there is room for. What is large grows in great steps: room that is never written
+    /// costs nothing, while each step leaves a copy behind that the allocator may keep for a while.
+    fn expect(&mut self, more: usize) {
+        let wanted = self.plain.len() + more;
+        if wanted > self.plain.capacity().max(LARGE) {
+            self.plain.reserve_exact(wanted.saturating_mul(16).min(self.max) - self.plain.len());
+        }
+    }
+
     fn append(&mut self, bytes: &[u8]) -> Result<(), Refused> {
         if bytes.len() > self.room() {
             return Err(Refused::TooLarge);
         }
+        self.expect(bytes.len());
         self.plain.extend_from_slice(bytes);
         Ok(())
     }
 
     /// Reads `from` to its end, or one byte past the limit.
     fn drain(&mut self, mut from: impl Read) -> Result<(), Refused> {
-        let room = self.room();
-        let taken = from.by_ref().take(room as u64).read_to_end(&mut self.plain)?;
-        if taken < room {
-            return Ok(());
+        while self.room() > 0 {
+            let step = self.room().min(LARGE / 2);
+            self.expect(step);
+            if from.by_ref().take(step as u64).read_to_end(&mut self.plain)? < step {
+                return Ok(());
+            }
         }
         // Exactly full: the stream must end here.
         let mut one_more = [0_u8];
@@ -260,6 +275,7 @@ fn decompress_snappy_block(block: &[u8], sink: &mut Sink) -> Result<(), Refused>
     if size > sink.room() {
         return Err(Refused::TooLarge);
     }
+    sink.expect(size);
     let at = sink.plain.len();
     sink.plain.resize(at + size, 0);
     snap::raw::Decoder::new().decompress(block, &mut sink.plain[at..]).map_err(io::Error::other)?;

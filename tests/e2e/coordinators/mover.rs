@@ -228,6 +228,7 @@ impl Mover {
 
     fn ready(mut self) -> Result<Self> {
         self.producer = self.client.init_transactions(&self.id)?;
+        self.client.find_group(&self.member.group)?;
         self.join().context("joining")?;
         Ok(self)
     }
