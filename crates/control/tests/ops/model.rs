@@ -42,17 +42,17 @@ enum End {
 #[derive(Clone, Debug)]
 enum Action {
     Produce,
-    Sync(Index),
+    Sync(BrokerId),
     /// A follower gets some of what it lacks, or all.
-    Follow(Index, bool),
+    Follow(BrokerId, bool),
     /// The leader wants another ISR: these are in it if they may be.
     ChangeIsr([bool; 4]),
-    Fence(Index),
-    Stop(Index),
-    Start(Index, End),
-    GiveUp(Index),
-    Return(Index),
-    Unregister(Index),
+    Fence(BrokerId),
+    Stop(BrokerId),
+    Start(BrokerId, End),
+    GiveUp(BrokerId),
+    Return(BrokerId),
+    Unregister(BrokerId),
     Move([bool; 4], Index),
     CancelMove,
     Elect(bool),
@@ -63,7 +63,7 @@ enum Action {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    let one = any::<Index>;
+    let one = || (1..=BROKERS).prop_map(BrokerId);
     prop_oneof![
         6 => Just(Action::Produce),
         3 => one().prop_map(Action::Sync),
@@ -76,7 +76,7 @@ fn action() -> impl Strategy<Value = Action> {
         1 => one().prop_map(Action::GiveUp),
         2 => one().prop_map(Action::Return),
         1 => one().prop_map(Action::Unregister),
-        2 => (any::<[bool; 4]>(), one()).prop_map(|(who, first)| Action::Move(who, first)),
+        2 => any::<([bool; 4], Index)>().prop_map(|(who, first)| Action::Move(who, first)),
         1 => Just(Action::CancelMove),
         1 => any::<bool>().prop_map(Action::Elect),
         1 => Just(Action::Balance),
@@ -162,7 +162,6 @@ impl Model {
     }
 
     fn act(&mut self, action: Action) {
-        let pick = |index: Index| BrokerId(1 + i32::try_from(index.index(4)).unwrap());
         let partition = self.partition();
         let id = self.bench.first("t");
         match action {
@@ -173,24 +172,23 @@ impl Model {
                 }
             }
             Action::Sync(broker) => {
-                let disk = &mut self.disks[at(pick(broker))];
+                let disk = &mut self.disks[at(broker)];
                 disk.synced = disk.log.len();
             }
-            Action::Follow(broker, all) => self.follow(&partition, pick(broker), all),
+            Action::Follow(broker, all) => self.follow(&partition, broker, all),
             Action::ChangeIsr(wanted) => self.change_isr(&partition, wanted),
             Action::Fence(broker) => {
-                if self.bench.image().broker(pick(broker)).is_some() {
-                    self.bench.fence(pick(broker).0);
+                if self.bench.image().broker(broker).is_some() {
+                    self.bench.fence(broker.0);
                 }
             }
             Action::Stop(broker) => {
-                if self.bench.image().is_alive(pick(broker)) {
-                    self.bench.heartbeat(pick(broker).0, |beat| beat.want_shutdown = true).unwrap();
+                if self.bench.image().is_alive(broker) {
+                    self.bench.heartbeat(broker.0, |beat| beat.want_shutdown = true).unwrap();
                 }
             }
-            Action::Start(broker, end) => self.start(pick(broker), end),
+            Action::Start(broker, end) => self.start(broker, end),
             Action::GiveUp(broker) | Action::Return(broker) => {
-                let broker = pick(broker);
                 let Some(known) = self.bench.image().broker(broker) else { return };
                 let epoch = known.epoch;
                 let gives_up = matches!(action, Action::GiveUp(_));
@@ -209,7 +207,7 @@ impl Model {
             }
             Action::Unregister(broker) => {
                 // One that lives is refused.
-                let _ = self.bench.ask(Request::UnregisterBroker(UnregisterBroker { broker: pick(broker) }));
+                let _ = self.bench.ask(Request::UnregisterBroker(UnregisterBroker { broker }));
             }
             Action::Move(who, first) => {
                 let mut replicas: Vec<BrokerId> =
@@ -292,9 +290,10 @@ impl Model {
         self.bench.isr("t", &isr);
     }
 
-    /// Records that `leader` does not have are lost, and everybody accepts it.
+    /// Records that `leader` does not keep are lost, and everybody accepts it. Those that it has and has not synced count again
+    /// when the high watermark passes them.
     fn lose_to(&mut self, leader: BrokerId) {
-        let log = &self.disks[at(leader)].log;
+        let log = &self.disks[at(leader)].log[..self.kept(leader)];
         let common = log.iter().zip(&self.committed).take_while(|(ours, theirs)| ours == theirs).count();
         self.committed.truncate(common);
     }
@@ -336,6 +335,26 @@ impl Model {
             }
         }
     }
+}
+
+#[test]
+fn an_unclean_leader_answers_only_for_what_it_had_synced() {
+    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new());
+    for action in [
+        Action::SetMinimum(1),
+        Action::Start(one, End::InOrder),
+        Action::Produce,
+        Action::Sync(two),
+        Action::ChangeIsr([false; 4]),
+        Action::Follow(one, true),
+        Action::Fence(two),
+        Action::Elect(true),
+        Action::Start(one, End::Crash),
+    ] {
+        model.act(action);
+        model.settle();
+    }
+    assert_eq!((model.partition().leader, model.next, model.committed.len()), (Some(one), 1, 0));
 }
 
 proptest! {
