@@ -1,6 +1,8 @@
 //! Exact answers that clients rely on, where another broker was once wrong. All but the last two were
 //! first run on Apache Kafka 4.4.0.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::batch::{Batch, Producer};
@@ -135,6 +137,25 @@ fn a_topic_deleted_and_made_again() -> Result<()> {
     let ends = (conn.list_offset("again", 0, -2)?, conn.list_offset("again", 0, -1)?);
     ensure!((ends.0.2, ends.1.2) == (0, 0), "{ends:?}");
     ensure!(conn.fetch("again", 0, 3, 1000)?.code == code::OFFSET_OUT_OF_RANGE);
+    node.stop()
+}
+
+/// Some clients give up when they hear of a bad disk, and there is none.
+#[test]
+fn readers_of_a_topic_that_comes_and_goes_hear_of_no_bad_disk() -> Result<()> {
+    let mut node = Dev::start()?;
+    let (mut admin, mut reader) = (Conn::open(node.kafka())?, Conn::open(node.kafka())?);
+    let heard = std::thread::scope(|scope| {
+        let changes = scope.spawn(move || {
+            (0..20).try_for_each(|_| admin.create_topic("t", 4, &[]).and_then(|()| admin.delete_topic("t")))
+        });
+        let mut heard = BTreeSet::new();
+        while !changes.is_finished() {
+            heard.extend([reader.fetch("t", 0, 0, 1000)?.code, reader.list_offset("t", 0, -1)?.0]);
+        }
+        changes.join().ok().context("panicked")?.map(|()| heard)
+    })?;
+    ensure!(heard.contains(&code::NONE) && !heard.contains(&E::KafkaStorageError.code()), "{heard:?}");
     node.stop()
 }
 

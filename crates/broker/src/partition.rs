@@ -535,7 +535,7 @@ impl Partition {
         let mut state = self.state.lock();
         state.retired = true;
         state.store.log.mark_failed();
-        state.store.replica.go_offline();
+        state.store.replica.retire();
         drop(state);
         self.waiters.fail(WaitError::NoLongerLeader);
     }
@@ -560,9 +560,11 @@ impl Partition {
         let Store { replica, log } = &mut state.store;
         let closed = log.close(&replica.snapshot_producers());
         let moved = if closed.is_ok() { replica.flushed(log.flushed_end()) } else { None };
+        log.mark_failed();
+        replica.retire();
         drop(state);
         self.high_watermark_moved(moved);
-        self.go_offline();
+        self.waiters.fail(WaitError::NoLongerLeader);
         closed
     }
 

@@ -213,9 +213,11 @@ impl Partitions {
     }
 
     fn elsewhere(&self, topic: &Topic, index: PartitionIndex) -> Failure {
+        let id = TopicPartition { topic: topic.id, partition: index };
         match topic.partition(index) {
             None => Failure::unknown_partition(topic.name.as_str(), index.get()),
-            Some(state) if state.replicas.contains(&self.me) => Failure::new(
+            // The image does not tell: it still names a log that has just been dropped.
+            Some(_) if self.unopened.lock().contains(&id) => Failure::new(
                 ErrorCode::KafkaStorageError,
                 format!("the log of {}-{index} is not available on this broker", topic.name),
             ),

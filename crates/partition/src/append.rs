@@ -220,7 +220,7 @@ impl Replica {
         match self.role {
             Role::Follower { .. } => {}
             Role::Offline => return Err(Error::KafkaStorageError),
-            Role::Unassigned | Role::Leader(_) => return Err(Error::NotLeaderOrFollower),
+            Role::Unassigned | Role::Leader(_) | Role::Retired => return Err(Error::NotLeaderOrFollower),
         }
         if header.leader_epoch > self.leader_epoch {
             return Err(Error::UnknownLeaderEpoch { given: header.leader_epoch, current: self.leader_epoch });

@@ -138,7 +138,8 @@ impl Replica {
     /// watermark moved with that.
     ///
     /// A change that is already obeyed is passed over.
-    /// Errors: [`Error::FencedLeaderEpoch`], [`Error::StalePartitionEpoch`], [`Error::KafkaStorageError`].
+    /// Errors: [`Error::FencedLeaderEpoch`], [`Error::StalePartitionEpoch`], [`Error::KafkaStorageError`];
+    /// [`Error::NotLeaderOrFollower`] once it has [retired](Self::retire).
     pub fn become_leader(&mut self, state: LeaderState, now: Timestamp) -> Result<Option<Offset>, Error> {
         self.check_newer(state.leader_epoch, state.partition_epoch)?;
         if state.partition_epoch == self.partition_epoch && state.leader_epoch == self.leader_epoch {
@@ -149,7 +150,7 @@ impl Replica {
             Role::Leader(leadership) if same_leadership => {
                 (leadership.epoch_start_offset, std::mem::take(&mut leadership.followers))
             }
-            Role::Unassigned | Role::Follower { .. } | Role::Leader(_) | Role::Offline => {
+            Role::Unassigned | Role::Follower { .. } | Role::Leader(_) | Role::Offline | Role::Retired => {
                 (self.log_end_offset, BTreeMap::new())
             }
         };
@@ -171,7 +172,8 @@ impl Replica {
 
     /// Follows from now on. A change that is already obeyed is passed over.
     ///
-    /// Errors: [`Error::FencedLeaderEpoch`], [`Error::StalePartitionEpoch`], [`Error::KafkaStorageError`].
+    /// Errors: [`Error::FencedLeaderEpoch`], [`Error::StalePartitionEpoch`], [`Error::KafkaStorageError`];
+    /// [`Error::NotLeaderOrFollower`] once it has [retired](Self::retire).
     pub fn become_follower(&mut self, state: FollowerState) -> Result<(), Error> {
         self.check_newer(state.leader_epoch, state.partition_epoch)?;
         self.leader_epoch = state.leader_epoch;
@@ -185,7 +187,16 @@ impl Replica {
         self.role = Role::Offline;
     }
 
+    /// The partition was deleted or moved, or the broker stops. Whoever still asks here is sent elsewhere
+    /// ([`Error::NotLeaderOrFollower`]): nothing is wrong with the disk, and some clients give up on hearing that.
+    pub fn retire(&mut self) {
+        self.role = Role::Retired;
+    }
+
     fn check_newer(&self, leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch) -> Result<(), Error> {
+        if matches!(self.role, Role::Retired) {
+            return Err(Error::NotLeaderOrFollower);
+        }
         if matches!(self.role, Role::Offline) {
             return Err(Error::KafkaStorageError);
         }
@@ -244,7 +255,7 @@ impl Replica {
     pub fn leader_high_watermark(&mut self, high_watermark: Offset) -> Option<Offset> {
         match self.role {
             Role::Follower { .. } => self.raise_high_watermark(high_watermark.min(self.log_end_offset)),
-            Role::Unassigned | Role::Leader(_) | Role::Offline => None,
+            Role::Unassigned | Role::Leader(_) | Role::Offline | Role::Retired => None,
         }
     }
 
@@ -358,7 +369,7 @@ impl Replica {
     pub const fn isr(&self) -> Option<&BTreeSet<BrokerId>> {
         match &self.role {
             Role::Leader(leadership) => Some(&leadership.isr),
-            Role::Unassigned | Role::Follower { .. } | Role::Offline => None,
+            Role::Unassigned | Role::Follower { .. } | Role::Offline | Role::Retired => None,
         }
     }
 
@@ -366,7 +377,7 @@ impl Replica {
     pub fn waits_for(&self, follower: BrokerId) -> bool {
         match &self.role {
             Role::Leader(leadership) => leadership.waits_for(follower),
-            Role::Unassigned | Role::Follower { .. } | Role::Offline => false,
+            Role::Unassigned | Role::Follower { .. } | Role::Offline | Role::Retired => false,
         }
     }
 
@@ -374,7 +385,7 @@ impl Replica {
     pub fn in_sync_followers(&self) -> impl Iterator<Item = (BrokerId, Offset)> {
         let leadership = match &self.role {
             Role::Leader(leadership) => Some(leadership),
-            Role::Unassigned | Role::Follower { .. } | Role::Offline => None,
+            Role::Unassigned | Role::Follower { .. } | Role::Offline | Role::Retired => None,
         };
         leadership.into_iter().flat_map(|leadership| {
             let followers = leadership.followers.iter().filter(|(id, _)| leadership.isr.contains(id));

@@ -47,7 +47,7 @@ pub enum RoleKind {
     Follower,
     /// This broker leads.
     Leader,
-    /// The log's directory has failed.
+    /// The log's directory has failed, or the log is no longer kept open here.
     Offline,
 }
 
@@ -57,6 +57,7 @@ pub(crate) enum Role {
     Follower { leader: BrokerId },
     Leader(Leadership),
     Offline,
+    Retired,
 }
 
 /// One partition's replica on this broker.
@@ -216,7 +217,7 @@ impl Replica {
             ServedBy::AnyReplica => {
                 self.check_epoch(current_leader_epoch)?;
                 match self.role {
-                    Role::Unassigned => Err(Error::NotLeaderOrFollower),
+                    Role::Unassigned | Role::Retired => Err(Error::NotLeaderOrFollower),
                     Role::Follower { .. } | Role::Leader(_) => Ok(()),
                     Role::Offline => Err(Error::KafkaStorageError),
                 }
@@ -240,7 +241,9 @@ impl Replica {
         self.check_epoch(given)?;
         match &self.role {
             Role::Leader(leadership) => Ok(leadership),
-            Role::Unassigned | Role::Follower { .. } | Role::Offline => Err(Error::NotLeaderOrFollower),
+            Role::Unassigned | Role::Follower { .. } | Role::Offline | Role::Retired => {
+                Err(Error::NotLeaderOrFollower)
+            }
         }
     }
 
@@ -330,7 +333,7 @@ impl Replica {
             Role::Unassigned => RoleKind::Unassigned,
             Role::Follower { .. } => RoleKind::Follower,
             Role::Leader(_) => RoleKind::Leader,
-            Role::Offline => RoleKind::Offline,
+            Role::Offline | Role::Retired => RoleKind::Offline,
         }
     }
 
@@ -340,7 +343,7 @@ impl Replica {
         match self.role {
             Role::Follower { leader } => Some(leader),
             Role::Leader(_) => Some(self.broker),
-            Role::Unassigned | Role::Offline => None,
+            Role::Unassigned | Role::Offline | Role::Retired => None,
         }
     }
 
