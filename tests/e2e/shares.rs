@@ -29,6 +29,7 @@ struct Worker {
     client: Client,
     topic_id: TopicId,
     epoch: i32,
+    patience_ms: i32,
 }
 
 impl Worker {
@@ -47,7 +48,7 @@ impl Worker {
         );
         ensure!(joined.is_ok(), "{joined:?}");
         let mut client = Client::open(leader)?;
-        Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0 })
+        Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0, patience_ms: 200 })
     }
 
     /// Says this of these offsets, and asks for so many records.
@@ -62,7 +63,7 @@ impl Worker {
             group_id: Some(GROUP.into()),
             member_id: Some(self.name.into()),
             share_session_epoch: self.epoch,
-            max_wait_ms: 200,
+            max_wait_ms: self.patience_ms,
             max_records,
             share_acquire_mode: 1,
             topics: vec![FetchTopic { topic_id: self.topic_id, partitions }],
@@ -107,6 +108,24 @@ fn node(settings: &[(&str, &str)]) -> Result<(Dev, Client)> {
     let mut client = Client::open(node.kafka())?;
     client.set_configs(32, GROUP, &[settings, &[("share.auto.offset.reset", "earliest")]].concat())?;
     Ok((node, client))
+}
+
+#[test]
+fn who_finds_no_session_free_gets_the_next_that_ends() -> Result<()> {
+    let node = Dev::set(&["group.share.max.share.sessions=1"])?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
+    let (mut a, mut b) = (Worker::join("a", node.kafka())?, Worker::join("b", node.kafka())?);
+    a.ask(&[], 0)?;
+    let refused = b.ask(&[], 0).err().context("a second session")?;
+    ensure!(refused.to_string().contains("ShareSessionLimitReached"), "{refused}");
+    b.patience_ms = i32::try_from(wire::LIMIT.as_millis())?;
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| b.ask(&[], 0));
+        // Takes its 200 ms, as there are no records.
+        a.ask(&[], 1)?;
+        drop(a);
+        waiting.join().ok().context("panicked")?.map(drop)
+    })
 }
 
 #[test]

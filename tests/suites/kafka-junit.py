@@ -110,7 +110,6 @@ SUITE = Junit(
     own_brokers=True,
     reasons={
         "ApiVersions": "it expects exactly the APIs and features of Kafka 4.3",
-        "EvictedOnConnectionDrop": "a fault in Semel, not found yet: a session asked for just after others' connections closed is refused",
         "StreamsGroupHeartbeat.*FencedMember": "it expects a field to be 0 that Kafka fills since 4.4",
     },
 )

@@ -61,20 +61,27 @@ pub(super) fn fetch(
 ) -> Reply<Range> {
     let deadline = context.received + Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     request.max_bytes = quotas::fetch_bytes(node, &context.client, request.max_bytes);
-    let mut visit = match Visit::begin(node, context, &request, true) {
-        Ok(visit) => visit,
-        Err(failure) => {
-            return Reply::later(async move {
-                // Clients ask again at once.
-                if failure.code == ErrorCode::ShareSessionLimitReached {
-                    tokio::time::sleep_until(deadline).await;
-                }
-                let (error_code, error_message) = error_fields(Err(failure));
-                Reply::now(ShareFetchResponse { error_code, error_message, ..Default::default() })
-            });
-        }
-    };
+    let (node, connection) = (node.clone(), context.connection.id);
+    let mut begun = Visit::begin(&node, connection, &request, true);
     Reply::later(async move {
+        // Clients that are refused ask again at once, so they wait here, and get the place of a session that ends meanwhile.
+        let is_full = |begun: &Result<Visit, Failure>| {
+            begun.as_ref().is_err_and(|failure| failure.code == ErrorCode::ShareSessionLimitReached)
+        };
+        while is_full(&begun) {
+            let room = node.shares.room.notified();
+            begun = Visit::begin(&node, connection, &request, true);
+            if is_full(&begun) && tokio::time::timeout_at(deadline, room).await.is_err() {
+                break;
+            }
+        }
+        let mut visit = match begun {
+            Ok(visit) => visit,
+            Err(failure) => {
+                let (error_code, error_message) = error_fields(Err(failure));
+                return Reply::now(ShareFetchResponse { error_code, error_message, ..Default::default() });
+            }
+        };
         if request.share_session_epoch == Sessions::OPEN {
             visit.ticket.partitions.clone().into_iter().for_each(|of| _ = visit.answer(of));
         }
@@ -118,7 +125,7 @@ pub(super) fn acknowledge(
         topics: topics.collect(),
         ..Default::default()
     };
-    let visit = Visit::begin(node, context, &request, false);
+    let visit = Visit::begin(node, context.connection.id, &request, false);
     Reply::later(async move {
         let mut response = acknowledge::ShareAcknowledgeResponse::default();
         match visit {
@@ -157,7 +164,7 @@ impl Visit {
     /// `reads`: the partitions that it names become part of its session.
     fn begin(
         node: &Arc<Node>,
-        context: &RequestContext,
+        connection: u64,
         request: &ShareFetchRequest,
         reads: bool,
     ) -> Result<Self, Failure> {
@@ -188,7 +195,7 @@ impl Visit {
             .collect();
         let entered = node.shares.sessions.lock().enter(
             &member,
-            context.connection.id,
+            connection,
             epoch,
             reads.then_some((&read, &forgotten)),
         );

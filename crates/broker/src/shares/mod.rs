@@ -32,6 +32,8 @@ type Key = (Arc<str>, TopicPartition);
 /// All share groups at this broker.
 pub(crate) struct Shares {
     pub(crate) sessions: Mutex<Sessions>,
+    /// Tells those that wait for a session that one has ended.
+    pub(crate) room: Notify,
     queues: Mutex<BTreeMap<Key, Arc<Shared>>>,
 }
 
@@ -66,7 +68,8 @@ pub(crate) struct Taken {
 impl Shares {
     pub(crate) fn new(settings: &Effective) -> Self {
         let most = settings.long("group.share.max.share.sessions").and_then(|most| most.try_into().ok());
-        Self { sessions: Mutex::new(Sessions::new(most.unwrap_or(2000))), queues: Mutex::default() }
+        let sessions = Mutex::new(Sessions::new(most.unwrap_or(2000)));
+        Self { sessions, room: Notify::new(), queues: Mutex::default() }
     }
 
     /// The queue of a partition that this broker leads. One that is new has no records until its progress is loaded.
@@ -99,8 +102,9 @@ impl Shares {
         Ok(shared)
     }
 
-    /// A member has gone: its records are for the others.
+    /// A member has gone: its records and its session's place are for the others.
     pub(crate) fn release(&self, member: &Member) {
+        self.room.notify_waiters();
         let first =
             (member.group.clone(), TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) });
         let queues = self.queues.lock();
