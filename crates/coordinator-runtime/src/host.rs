@@ -81,6 +81,7 @@ impl<R: Role> Host<R> {
         surroundings: &Surroundings,
     ) -> Result<Self, StartError> {
         config.validate()?;
+        let limits = config.limits_of(R::KIND)?;
         let kind = R::KIND;
         let name = metrics::name(kind);
         let checkpoints = config.checkpoints.map(|folder| {
@@ -118,7 +119,7 @@ impl<R: Role> Host<R> {
             shards: Arc::default(),
             wish,
             may_leave,
-            handover: config.limits.handover,
+            handover: limits.handover,
             stop: CancellationToken::new(),
             workers: ShutdownTracker::new(),
             tasks: ShutdownTracker::new(),
@@ -133,7 +134,7 @@ impl<R: Role> Host<R> {
         });
         let supervisor = Supervisor {
             inner: inner.clone(),
-            limits: config.limits,
+            limits,
             checkpoints,
             clock: surroundings.clock.clone(),
             entropy: surroundings.entropy.clone(),

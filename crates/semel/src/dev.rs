@@ -14,8 +14,7 @@ use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime,
 use semel_transaction_coordinator::TransactionCoordinator;
 use tokio_util::sync::CancellationToken;
 
-/// The broker and the controller of a development node.
-const BROKER: BrokerId = BrokerId(0);
+/// The controller of a development node.
 const CONTROLLER: ControllerId = ControllerId(1);
 /// How long the servers may take to end.
 const SERVER_GRACE: Duration = Duration::from_secs(10);
@@ -35,6 +34,9 @@ pub(crate) struct Arguments {
     /// Where metrics and health are served
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9290")]
     http: String,
+    /// The broker's id, for tests that expect a certain one; the data folder stays bound to it
+    #[arg(long, value_name = "ID", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
+    broker_id: i32,
     /// Sets one of Kafka's broker settings, such as num.partitions=4; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
@@ -98,7 +100,7 @@ async fn serve(arguments: &Arguments) -> anyhow::Result<()> {
 
     let started = Broker::start(
         semel_broker::Config {
-            id: BROKER,
+            id: BrokerId(arguments.broker_id),
             log_dirs: vec![arguments.data.join("log")],
             kafka: ListenerConfig {
                 name: semel_broker::security_protocol(tls::own().is_some(), &settings).to_owned(),

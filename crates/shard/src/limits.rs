@@ -16,6 +16,8 @@ pub struct Limits {
     pub append_bytes: usize,
     /// Bytes of one record batch into which small decisions are put together. Default 64 KiB.
     pub batch_bytes: usize,
+    /// How long a decision waits for others to share its append. Default none: those that come during one append share the next.
+    pub linger: Duration,
     /// How long a stopping coordinator waits until its shards are held by others. Default 5 s.
     pub handover: Duration,
 }
@@ -28,6 +30,7 @@ impl Default for Limits {
             parked: 65_536,
             append_bytes: 1 << 20,
             batch_bytes: 64 << 10,
+            linger: Duration::ZERO,
             handover: Duration::from_secs(5),
         }
     }

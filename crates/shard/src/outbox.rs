@@ -152,9 +152,14 @@ impl Outbox {
         self.parcels.push_back(Parcel { decisions: vec![decision], records, content });
     }
 
-    /// The next append, if none is under way and there is something to append.
+    /// Whether there is something to append, and no append is under way.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.sent == 0 && !self.parcels.is_empty()
+    }
+
+    /// The next append, if it [is ready](Self::is_ready).
     pub(crate) fn next(&mut self) -> Result<Option<Call>, BatchError> {
-        if self.sent > 0 || self.parcels.is_empty() {
+        if !self.is_ready() {
             return Ok(None);
         }
         let mut size = 0;

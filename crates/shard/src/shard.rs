@@ -11,10 +11,11 @@
 //! A shard moves by its next lease alone: the marker that begins it stops the earlier owner, whose last requests are then
 //! either in the log, and answered, or certainly not, and sent on to the next owner.
 
+mod appends;
+
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId, ShardLease, changes_between};
 use semel_model::{CoordinatorEpoch, Offset, PartitionIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits as DriverLimits, Step, TimerOp};
@@ -22,16 +23,13 @@ use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits as DriverLimits, S
 use crate::{
     codec,
     errands::Errands,
-    error::{AppendError, CallError, Unavailable},
+    error::{CallError, Unavailable},
     limits::Limits,
-    outbox::{Call, Outbox, Refusal as Refused},
+    outbox::Outbox,
     role::{Effect, Refusal, Reply, Request, Role, Timer},
     timers::Timers,
 };
 
-/// Before an append that failed is sent again; doubled each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Before a request of the shard's own that came to nothing is made again.
 const AGAIN: Duration = Duration::from_millis(100);
 /// How long an owner that was replaced may wait for the log. What is not decided then, the next owner finds or not.
@@ -161,6 +159,8 @@ struct Hold {
     /// Exclusive: what is certain to stay in the log.
     certain: Offset,
     tries: u32,
+    /// When what waits in the outbox goes, while no append is under way.
+    lingers_until: Option<Duration>,
 }
 
 /// What is known of a shard for metrics and callers.
@@ -300,16 +300,16 @@ impl<R: Role, T> Shard<R, T> {
 
     /// When [`wake`](Self::wake) wants to be called; never, if `None`.
     pub fn wake_at(&self) -> Option<Duration> {
-        match self.stage {
-            Stage::Active(_) => {}
+        let append = match &self.stage {
+            Stage::Active(hold) => hold.lingers_until,
             Stage::Draining(_) => return Some(self.drained_by),
-            Stage::Loading { soon, .. } => return soon,
+            Stage::Loading { soon, .. } => return *soon,
             Stage::Idle | Stage::Following { .. } | Stage::Over { .. } => return None,
-        }
+        };
         let sweep = (self.driver.parked() > 0).then_some(self.sweep_at);
         let timers = if self.has_room() { self.timers.next_at() } else { None };
         let proven = (self.unproven.asked > 0).then_some(self.unproven.since + PROVEN_WITHIN);
-        [timers, self.errands.next_at(), self.tell_again, sweep, proven].into_iter().flatten().min()
+        [append, timers, self.errands.next_at(), self.tell_again, sweep, proven].into_iter().flatten().min()
     }
 
     // ---- what the controllers say
@@ -462,7 +462,7 @@ impl<R: Role, T> Shard<R, T> {
             return;
         }
         let outbox = Outbox::new(lease, *end, self.limits.append_bytes, self.limits.batch_bytes);
-        let hold = Hold { lease: lease.clone(), outbox, certain: *begun_at, tries: 0 };
+        let hold = Hold { lease: lease.clone(), outbox, certain: *begun_at, tries: 0, lingers_until: None };
         self.actions.push(Action::StopReading);
         self.stage = Stage::Active(hold);
         // It has followed until here.
@@ -481,7 +481,7 @@ impl<R: Role, T> Shard<R, T> {
         match self.stage {
             Stage::Active(_) => {
                 self.decide(at, request, Caller::Outside(caller));
-                self.append();
+                self.append(at);
             }
             Stage::Loading { .. } => self.refuse(caller, Unavailable::Loading),
             Stage::Idle | Stage::Following { .. } | Stage::Draining(_) | Stage::Over { .. } => {
@@ -598,7 +598,7 @@ impl<R: Role, T> Shard<R, T> {
                 break;
             }
         }
-        self.append();
+        self.append(at);
         self.perform(at);
     }
 
@@ -663,135 +663,6 @@ impl<R: Role, T> Shard<R, T> {
         self.errands.performed(call, requests.len(), at.monotonic, &self.driver.effects());
         self.own.extend(requests.into_iter().map(|request| (request, Caller::Errand(call))));
         self.go_on(at);
-    }
-
-    // ---- the log's answers
-
-    fn append(&mut self) {
-        let (Stage::Active(hold) | Stage::Draining(hold)) = &mut self.stage else { return };
-        match hold.outbox.next() {
-            Ok(None) => {}
-            Ok(Some(call)) => {
-                let append = hold.append(call, Duration::ZERO);
-                self.actions.push(Action::Append(append));
-            }
-            // Sizes are checked when they are taken in.
-            Err(error) => tracing::error!(%error, shard = %self.id.index, "a batch can't be built"),
-        }
-    }
-
-    /// The append that was asked for last has ended.
-    pub fn appended(&mut self, at: Moment, answer: Result<Appended, AppendError>) {
-        if let Err(error) = &answer {
-            tracing::debug!(%error, shard = %self.id.index, "append failed");
-        }
-        match &mut self.stage {
-            Stage::Loading { lease, begun, tries, soon: _ } => match answer {
-                Ok(appended) => {
-                    *begun = Some(appended);
-                    self.activate_if_loaded(at);
-                }
-                Err(error) if error.code == ErrorCode::InvalidProducerEpoch => {
-                    let lease = lease.clone();
-                    self.lose();
-                    self.stop_reading();
-                    self.stage = Stage::Over { lease };
-                }
-                Err(_) => {
-                    *tries += 1;
-                    let pause = pause(*tries);
-                    self.begin(at, pause);
-                }
-            },
-            Stage::Active(hold) | Stage::Draining(hold) => match answer {
-                Ok(Appended { end, .. }) => {
-                    hold.tries = 0;
-                    match hold.outbox.committed(end) {
-                        Ok(decisions) => {
-                            hold.certain = end;
-                            self.committed_all(at, decisions);
-                        }
-                        Err(error) => self.reload(at, &error.to_string()),
-                    }
-                }
-                Err(error) => self.not_appended(at, &error),
-            },
-            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } => {}
-        }
-    }
-
-    fn committed_all(&mut self, at: Moment, decisions: Vec<BatchNumber>) {
-        for number in decisions {
-            match self.driver.committed(number) {
-                Ok(step) => self.carry_out(at, step),
-                Err(error) => return self.reload(at, &error.to_string()),
-            }
-        }
-        self.go_on(at);
-        self.end_if_drained(at);
-    }
-
-    /// What an error of the log means.
-    fn not_appended(&mut self, at: Moment, error: &AppendError) {
-        let (Stage::Active(hold) | Stage::Draining(hold)) = &mut self.stage else { return };
-        match error.code {
-            // A newer lease has begun, or the marker of ours was lost with the leader. To begin again tells which.
-            ErrorCode::InvalidProducerEpoch => {
-                // Of an append that was sent once, nothing is in the log.
-                let refused = if hold.tries == 0 { hold.outbox.first() } else { hold.outbox.first_waiting() };
-                self.take_back(refused);
-                self.reload(at, &error.to_string());
-            }
-            ErrorCode::OffsetOutOfRange => self.reload(at, &error.to_string()),
-            ErrorCode::MessageTooLarge
-            | ErrorCode::RecordListTooLarge
-            | ErrorCode::InvalidRecord
-            | ErrorCode::CorruptMessage
-            | ErrorCode::InvalidTimestamp
-            | ErrorCode::PolicyViolation
-            | ErrorCode::InvalidRequest => match hold.outbox.refused() {
-                Refused::Narrowed(call) => {
-                    let append = hold.append(call, Duration::ZERO);
-                    self.actions.push(Action::Append(append));
-                }
-                Refused::Decision(number) => {
-                    tracing::error!(%error, shard = %self.id.index, "the log refuses a change");
-                    match self.driver.rejected(number) {
-                        Ok(step) => {
-                            self.carry_out(at, step);
-                            self.go_on(at);
-                            self.end_if_drained(at);
-                        }
-                        Err(error) => self.reload(at, &error.to_string()),
-                    }
-                }
-            },
-            // It may be in the log or not: the same again, until the log says.
-            _ => {
-                hold.tries += 1;
-                let pause = pause(hold.tries);
-                for number in hold.outbox.under_way() {
-                    let _ = self.driver.unknown(number);
-                }
-                let append = hold.append(hold.outbox.call(), pause);
-                self.actions.push(Action::Append(append));
-            }
-        }
-    }
-
-    /// The lease is still ours, but what we know of the log is wrong: read it again, under a marker that is there.
-    fn reload(&mut self, at: Moment, why: &str) {
-        let lease = match &self.stage {
-            Stage::Active(hold) => hold.lease.clone(),
-            // The next owner reads it anyway.
-            Stage::Draining(_) => return self.drained(at),
-            _ => return,
-        };
-        tracing::info!(why, shard = %self.id.index, "reading the shard's log again");
-        self.lose();
-        self.read_again();
-        self.stage = Stage::loading(lease, at);
-        self.begin(at, FIRST_PAUSE);
     }
 
     // ---- whether the shard is still held here
@@ -910,18 +781,8 @@ impl Stage {
     }
 }
 
-impl Hold {
-    fn append(&self, call: Call, pause: Duration) -> Append {
-        Append { pause, lease: self.lease.clone(), place: Some(call.place), batches: call.batches }
-    }
-}
-
 /// Whether two are one lease, whatever has become of it. Epochs begin anew with a topic of the same name.
 fn is_same(one: &ShardLease, other: &ShardLease) -> bool {
     let identity = |lease: &ShardLease| (lease.producer_id, lease.producer_epoch, lease.lease_epoch);
     identity(one) == identity(other)
-}
-
-fn pause(tries: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << tries.min(10)).min(LONGEST_PAUSE)
 }

@@ -134,7 +134,11 @@ struct Rig {
 
 impl Rig {
     fn new(me: CoordinatorId) -> Self {
-        let limits = Limits { in_flight: 8, parked: 2, batch_bytes: 200, ..Limits::default() };
+        Self::lingering(me, Duration::ZERO)
+    }
+
+    fn lingering(me: CoordinatorId, linger: Duration) -> Self {
+        let limits = Limits { in_flight: 8, parked: 2, batch_bytes: 200, linger, ..Limits::default() };
         Self {
             shard: Shard::new(Arc::new(Counting), me, PartitionIndex(0), limits, Box::new(|| 7)),
             reading: None,
@@ -292,6 +296,31 @@ fn answers_leave_when_the_log_has_them_and_appends_are_shared() {
     assert_eq!((log.batches.len(), log.end), (4, Offset(6)));
     rig.ask(7, Ask::Fail);
     assert_eq!(rig.answers[&7], Err(Unavailable::Superseded));
+}
+
+#[test]
+fn decisions_linger_until_their_time_or_until_no_more_fit() {
+    let linger = Duration::from_millis(20);
+    let (mut log, mut rig) = (Log::new(), Rig::lingering(A, linger));
+    rig.cluster(&cluster(A, 1, None));
+    rig.settle(&mut log);
+    rig.ask(1, Ask::Add(name("x"), 1));
+    rig.pass(linger / 2);
+    rig.ask(2, Ask::Add(name("x"), 1));
+    assert_eq!((rig.append.is_some(), rig.shard.wake_at()), (false, Some(linger)));
+    rig.pass(linger / 2);
+    assert_eq!(rig.shard.wake_at(), None, "nothing is due while the append is under way");
+    assert!(rig.append(&mut log, false));
+    assert_eq!((rig.answers[&1], rig.answers[&2]), (Ok(1), Ok(2)));
+
+    (3..=10).for_each(|caller| rig.ask(caller, Ask::Add(name("x"), 1)));
+    assert!(rig.append(&mut log, false));
+    assert_eq!(rig.answers[&10], Ok(10));
+
+    // What lingers when the shard moves is for the next owner.
+    rig.ask(11, Ask::Add(name("x"), 1));
+    rig.cluster(&cluster(B, 2, None));
+    assert_eq!((rig.answers[&11], rig.append.is_some()), (Err(Unavailable::NotCoordinator), false));
 }
 
 #[test]

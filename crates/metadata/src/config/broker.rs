@@ -211,6 +211,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "After how long of silence a member of the consumer protocol is gone.",
     ),
     read_only(
+        "group.coordinator.append.linger.ms",
+        Kind::Int,
+        "-1",
+        Bound::Range(-1, INT),
+        "How long a change of a group waits for others to share its append; -1: only while another append is under way.",
+    ),
+    read_only(
         "group.coordinator.rebalance.protocols",
         Kind::List,
         "classic,consumer,streams",
