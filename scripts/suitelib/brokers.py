@@ -12,11 +12,11 @@ ROOT = servers.ROOT
 
 
 class One:
-    """A single broker, with the words of a cluster. Its id is 0, and it keeps its port."""
+    """A single broker, with the words of a cluster. It keeps its port."""
 
-    def __init__(self, work, settings, port=None):
+    def __init__(self, work, settings, port, broker_id):
         super().__init__(work)
-        self.settings = settings
+        self.settings, self.broker_id = settings, str(broker_id)
         # Tests that know one port only call its host by name.
         self.bootstrap = f"localhost:{port}" if port else f"127.0.0.1:{servers.free_port()}"
 
@@ -33,7 +33,7 @@ class Semel(One, servers.Semel):
     def command(self):
         command = super().command()
         command[command.index("--kafka") + 1] = self.bootstrap
-        return command
+        return [*command, "--broker-id", self.broker_id]
 
 
 class Kafka(One, servers.Kafka):
@@ -44,6 +44,9 @@ class Kafka(One, servers.Kafka):
         advertised = f"advertised.listeners=EXTERNAL://{self.bootstrap}"
         self.port = self.bootstrap.rsplit(":", 1)[1]
         return [str(ROOT / "scripts/kafka"), "run", str(self.data), self.port, advertised, *self.settings]
+
+    def environment(self):
+        return {**super().environment(), "KAFKA_NODE_ID": self.broker_id}
 
 
 class Controller(servers.Controller):
@@ -156,14 +159,14 @@ def known(settings):
     return kept
 
 
-def fresh(peer, nodes, settings, work, port=None, of_broker=None):
+def fresh(peer, nodes, settings, work, port=None, of_broker=None, broker_id=0):
     """Brokers that are not started yet: `start`, `bootstrap`, `version`, `stop`."""
     if peer == "semel":
         # As scripts/kafka has it for the other.
         settings = known(["group.initial.rebalance.delay.ms=0", *settings])
         of_broker = {number: known(own) for number, own in (of_broker or {}).items()}
     if nodes == 1:
-        return (Semel if peer == "semel" else Kafka)(work, settings, port)
+        return (Semel if peer == "semel" else Kafka)(work, settings, port, broker_id)
     return (SemelCluster if peer == "semel" else KafkaCluster)(work, nodes, settings, of_broker)
 
 

@@ -5,7 +5,6 @@ import dataclasses
 import json
 import os
 import re
-import shutil
 import time
 from pathlib import Path
 
@@ -67,32 +66,27 @@ class Librdkafka(Suite):
             (tools / file).chmod(0o755)
         environment = {"LD_LIBRARY_PATH": f"{source}/src:{source}/src-cpp", "RDKAFKA_TEST_CONF": str(config), "BROKERS": bootstrap,
                        "KAFKA_PATH": str(tools.parent)}
-        shutil.rmtree(home / "logs", ignore_errors=True)
-        (home / "logs").mkdir()
+        (home / "logs").mkdir(exist_ok=True)
 
         def one(name):
             report, log = home / f"logs/{name}.json", home / f"logs/{name}.log"
             report.unlink(missing_ok=True)
+            log.unlink(missing_ok=True)
             said = run.lines(["./test-runner", "-L", "-Q", "-p1", "-V", "4.4.0.0"], log, self.test_limit_s, source / "tests",
                              {**environment, "TESTS": name.split("_")[0], "TEST_REPORT": str(report)})
             return self.outcome(name, [re.sub(r"\x1b\[[0-9;]*m", "", line) for line in said], report)
 
-        # They mostly wait, so several run at once. What fails then gets a second try, alone.
+        # They mostly wait, so several run at once.
         names = [name for name in self.names(source) if name in only or not only and name not in self.known]
-        again, end = [], time.monotonic() + self.limit_s
+        end = time.monotonic() + self.limit_s
 
         def in_time(name):
             return one(name) if time.monotonic() < end else None
 
         with concurrent.futures.ThreadPoolExecutor(self.at_once) as pool:
             for name, found in zip(names, pool.map(in_time, names)):
-                if found and found[0] == FAILED:
-                    again.append((name, found))
-                elif found:
+                if found:
                     yield name, *found
-        for name, found in again:
-            outcome, why = in_time(name) or found
-            yield name, outcome, why or "at the second try, alone"
 
     @staticmethod
     def outcome(name, said, report):

@@ -13,6 +13,7 @@ from benchlib import servers
 from . import run
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
+SECOND_TRY = "at the second try, alone"
 
 
 @dataclasses.dataclass
@@ -25,6 +26,8 @@ class Suite:
     # What the tests assume of a broker, by Kafka's names, as NAME=VALUE.
     settings: tuple = ()
     nodes: int = 1
+    # Of a single broker.
+    broker_id: int = 0
     # For tests that know one port only; they get a loopback device of their own.
     port: int | None = None
     # Its tests start brokers themselves; `tests` is told of which peer.
@@ -32,7 +35,7 @@ class Suite:
     limit_s: int = 1200
     # Why a test does not pass, by a pattern of its name: shown in the table, and no excuse.
     reasons: dict = dataclasses.field(default_factory=dict)
-    # Environment variables, with {bootstrap} and {home} filled in. Those that are set already win.
+    # Environment variables, with {bootstrap}, {nodes} and {home} filled in. Those that are set already win.
     environment: dict = dataclasses.field(default_factory=dict)
 
     name = ""
@@ -47,9 +50,19 @@ class Suite:
         """Runs all, or those that `only` names; yields (name, outcome, why)."""
         raise NotImplementedError
 
+    def outcomes(self, home, bootstrap, only):
+        """As `tests`. Tests get in each other's way and have time-outs of their own, so on either peer what fails gets a second
+        try, alone; the result says where it was needed."""
+        found = list(self.tests(home, bootstrap, only))
+        yield from (said for said in found if said[1] != FAILED)
+        for name, outcome, why in (said for said in found if said[1] == FAILED):
+            again = [said[1:] for said in self.tests(home, bootstrap, [name]) if said[0] == name] if len(found) > 1 else []
+            outcome, why = again[0] if again else (outcome, why)
+            yield name, outcome, SECOND_TRY if outcome == PASSED else why
+
     def filled(self, texts, home, bootstrap):
-        """`texts` by name, with {bootstrap} and {home} filled in."""
-        return {name: text.format(bootstrap=bootstrap, home=home) for name, text in texts.items()}
+        """`texts` by name, with {bootstrap}, {nodes} and {home} filled in."""
+        return {name: text.format(bootstrap=bootstrap, nodes=self.nodes, home=home) for name, text in texts.items()}
 
     def variables(self, home, bootstrap):
         filled = self.filled(self.environment, home, bootstrap)
@@ -137,7 +150,7 @@ class Go(Suite):
 
     def once(self, command, home, cwd, environment, found):
         """One process: adds to `found`; the top-level tests that it left running, and what each test said last."""
-        words, current, running, panic = {}, "", [], False
+        words, current, running, parts, panic = {}, "", [], set(), False
         for line in run.lines(command, self.log(home), self.limit_s + 30, cwd, environment):
             if mark := self.MARK.match(line):
                 outcome, name = mark.groups()
@@ -148,11 +161,14 @@ class Go(Suite):
                 current = turn.group(1)
                 if "/" not in current and current not in running and current not in found:
                     running.append(current)
+                elif "/" in current:
+                    parts.add(current)
             elif line.startswith("panic: ") and not panic:
                 panic, words[""] = True, brief(line)
             elif re.match(r"\s+\S+\.go:\d+: ", line) or current in words and re.match(r"\s+(Error|Messages):|\s{8,}\t", line):
                 text = re.sub(r"^\s+\S+\.go:\d+: |Error Trace:.*", "", line)
                 words[current] = (words.get(current, "") + " " + text)[-2000:] if len(words.get(current, "")) < 300 else words[current]
+        found |= {name: (FAILED, words.get("", "no end")) for name in parts - set(found)}
         return running, words
 
 

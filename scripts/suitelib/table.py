@@ -5,7 +5,7 @@ import re
 
 from benchlib.servers import ROOT
 
-from .suite import FAILED, PASSED, SKIPPED
+from .suite import FAILED, PASSED, SECOND_TRY, SKIPPED
 
 FOLDER = ROOT / "tests/suites"
 BEGIN, END = "<!-- made by scripts/suites: begin -->", "<!-- made by scripts/suites: end -->"
@@ -69,10 +69,10 @@ def write(suites):
             for test, said in semel["tests"].items():
                 other = kafka["tests"].get(test)
                 is_alike = other and outcome_of(other) == outcome_of(said)
-                if outcome_of(said) == FAILED or other and not is_alike:
+                if outcome_of(said) == FAILED or other and (not is_alike or SECOND_TRY in said + other):
                     why = next((text for pattern, text in suite.reasons.items() if re.search(pattern, test)), "")
                     name = suite.name + (f" ({nodes} nodes)" if nodes > 1 else "")
-                    (both if is_alike else differ).append(row(name, f"`{test}`", said, other or "not run", why))
+                    (both if is_alike and outcome_of(said) == FAILED else differ).append(row(name, f"`{test}`", said, other or "not run", why))
     head = ["", "| suite | test | Semel | Apache Kafka | why |", "| --- | --- | --- | --- | --- |"]
     text = "\n".join([
         BEGIN, "",

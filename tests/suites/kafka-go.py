@@ -7,11 +7,12 @@ SUITE = Go(
     version="0.4.51",
     module="github.com/segmentio/kafka-go",
     port=9092,
+    broker_id=1,
+    # As its docker-compose.yml has them: members of a group must join its first generation together.
+    settings=("group.initial.rebalance.delay.ms=3000", "message.max.bytes=200000000"),
     skip="SASL|Sasl|TLS|ACL",
     environment={"KAFKA_VERSION": "3.7.0", "KAFKA_SKIP_NETTEST": "1"},
     reasons={
-        "CreatePartitions|CreateTopics|DialerResolver|TestDialer/|find_the_group|list_brokers|retrieve_controller|advertises_the":
-            "it expects the broker to have the id 1",
         "ReadCompacted": "asks for segments below 1 MiB, the least since Kafka 4.0",
         "SASL_Plain": "needs a second listener with SASL/PLAIN",
     },

@@ -7,7 +7,7 @@ SUITE = Go(
     version="1.22.3",
     module="github.com/twmb/franz-go",
     package="./pkg/kgo",
-    environment={"KGO_SEEDS": "{bootstrap}", "KGO_TEST_RF": "1", "KGO_TEST_RECORDS": "50000", "KGO_LOG_LEVEL": "none",
+    environment={"KGO_SEEDS": "{bootstrap}", "KGO_TEST_RF": "{nodes}", "KGO_TEST_RECORDS": "50000", "KGO_LOG_LEVEL": "none",
                  "KGO_TEST_UNSAFE": "1"},
     reasons={"SCRAM|OAuth": "the suite runs without SASL",
              "TooOld": "Kafka 4.4 takes it, too"},
