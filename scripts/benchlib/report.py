@@ -149,7 +149,8 @@ def show(results):
           f"load before {m['load_before']:.2f}; {results['rounds']} rounds; {results['versions']}; took {results['took_s']:.0f} s")
     if disk := results.get("disk"):
         print(f"the disk alone, each write synced: {disk['synced_1m_mb_per_s']:.0f} MB/s in writes of 1 MB, "
-              f"{disk['synced_1k_us']:.0f} us for 1 KiB at 100 a second")
+              f"{disk['synced_1k_us']:.0f} us for 1 KiB at 100 a second; three copies at once "
+              f"{disk['three_copies_mb_per_s']:.0f} MB/s each, at {disk['three_copies_cpu_s_per_gb']:.1f} CPU-s/GB together")
     print("median [least to most]; ratio = Semel / Kafka\n")
     print(f"{'measure':28} {'unit':16} {'Semel':28} {'Kafka':28} ratio")
     for name, scenario in results["scenarios"].items():

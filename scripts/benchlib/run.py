@@ -12,6 +12,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -312,8 +313,28 @@ def disk(work, memory):
                 os.fdatasync(file.fileno())
                 took.append(time.monotonic() - begin)
         return sorted(took)[count // 2]
+
+    def three_copies(size=1_000_000, count=200):
+        """MB/s of one copy and CPU-s/GB of all: what three replicas on one disk can't beat."""
+        data = os.urandom(size)
+
+        def copy(_):
+            with tempfile.TemporaryFile(dir=work, buffering=0) as file:
+                os.posix_fallocate(file.fileno(), 0, size * count)
+                begin = time.thread_time()
+                for _ in range(count):
+                    file.write(data)
+                    os.fdatasync(file.fileno())
+                return time.thread_time() - begin, time.monotonic()
+        with memory.lent(3 * size * count), ThreadPoolExecutor(3) as pool:
+            begin = time.monotonic()
+            cpu_s, ends = zip(*pool.map(copy, range(3)))
+        os.sync()
+        return size * count / 1e6 / (max(ends) - begin), sum(cpu_s) / (size * count / 1e9)
     os.sync()
-    return {"synced_1m_mb_per_s": 1 / seconds(1_000_000, 400), "synced_1k_us": seconds(1024, 200, 0.01) * 1e6}
+    found = {"synced_1m_mb_per_s": 1 / seconds(1_000_000, 400), "synced_1k_us": seconds(1024, 200, 0.01) * 1e6}
+    rate, cpu = map(statistics.median, zip(*(three_copies() for _ in range(3))))
+    return {**found, "three_copies_mb_per_s": rate, "three_copies_cpu_s_per_gb": cpu}
 
 
 # Who is measured together. Kafka's second cluster finds a dead broker as fast as Semel does with its defaults: Semel by the
