@@ -55,10 +55,12 @@ class Suite:
         try, alone; the result says where it was needed."""
         found = list(self.tests(home, bootstrap, only))
         yield from (said for said in found if said[1] != FAILED)
-        for name, outcome, why in (said for said in found if said[1] == FAILED):
-            again = [said[1:] for said in self.tests(home, bootstrap, [name]) if said[0] == name] if len(found) > 1 else []
-            outcome, why = again[0] if again else (outcome, why)
-            yield name, outcome, SECOND_TRY if outcome == PASSED else why
+        for failed in (said for said in found if said[1] == FAILED):
+            again = self.tests(home, bootstrap, [failed[0]]) if len(found) > 1 else []
+            # One that was ended before it began may turn out to have parts.
+            again = [said for said in again if f"{said[0]}/".startswith(f"{failed[0]}/")]
+            for name, outcome, why in again or [failed]:
+                yield name, outcome, SECOND_TRY if outcome == PASSED else why
 
     def filled(self, texts, home, bootstrap):
         """`texts` by name, with {bootstrap}, {nodes} and {home} filled in."""
@@ -123,7 +125,7 @@ class Go(Suite):
         environment = self.variables(home, bootstrap)
         for file, text in self.filled(self.files, home, bootstrap).items():
             (cwd / file).write_text(text)
-        listed = subprocess.run([program, "-test.list", "|".join(only and [n.split("/")[0] for n in only]) or self.run],
+        listed = subprocess.run([program, "-test.list", "|".join(f"^{name.split('/')[0]}$" for name in only) or self.run],
                                 cwd=cwd, env={**os.environ, **environment}, capture_output=True, text=True).stdout.split()
         left = [name for name in listed if name.startswith("Test") and not (self.skip and re.search(self.skip, name))]
         found, skip = {}, self.skip
@@ -132,11 +134,12 @@ class Go(Suite):
             command = [program, "-test.v=test2json", f"-test.timeout={self.limit_s}s", "-test.run", chosen, *self.flags]
             if skip:
                 command += ["-test.skip", skip]
+            known = len(found)
             running, words = self.once(command, home, cwd, environment, found)
             left = [name for name in left if name not in found]
             if not left:
                 break
-            for name in running or left[:1]:
+            for name in running or (left[:1] if len(found) == known else []):
                 found[name] = (FAILED, words.get(name) or words.get("") or "no end")
             left = [name for name in left if name not in found]
             if not left:

@@ -8,11 +8,12 @@ SUITE = Go(
     module="github.com/segmentio/kafka-go",
     port=9092,
     broker_id=1,
-    # As its docker-compose.yml has them: members of a group must join its first generation together.
+    # As the broker of its docker-compose.yml has them.
     settings=("group.initial.rebalance.delay.ms=3000", "message.max.bytes=200000000"),
     skip="SASL|Sasl|TLS|ACL",
     environment={"KAFKA_VERSION": "3.7.0", "KAFKA_SKIP_NETTEST": "1"},
     reasons={
+        "commits_on_close|verify_offset_committed": "its helper `getOffsets` calls a function that is nil",
         "ReadCompacted": "asks for segments below 1 MiB, the least since Kafka 4.0",
         "SASL_Plain": "needs a second listener with SASL/PLAIN",
     },
