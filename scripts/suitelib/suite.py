@@ -6,6 +6,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 from benchlib import servers
@@ -35,6 +36,8 @@ class Suite:
     limit_s: int = 1200
     # Why a test does not pass, by a pattern of its name: shown in the table, and no excuse.
     reasons: dict = dataclasses.field(default_factory=dict)
+    # Tests that were shown to fail there in the same way, but not in every run; the README has the proof.
+    fails_on_kafka_at_times: tuple = ()
     # Environment variables, with {bootstrap}, {nodes} and {home} filled in. Those that are set already win.
     environment: dict = dataclasses.field(default_factory=dict)
 
@@ -56,6 +59,8 @@ class Suite:
         found = list(self.tests(home, bootstrap, only))
         yield from (said for said in found if said[1] != FAILED)
         for failed in (said for said in found if said[1] == FAILED):
+            # Some draw their topics' names from the clock's second.
+            time.sleep(1 - time.time() % 1)
             again = self.tests(home, bootstrap, [failed[0]]) if len(found) > 1 else []
             # One that was ended before it began may turn out to have parts.
             again = [said for said in again if f"{said[0]}/".startswith(f"{failed[0]}/")]

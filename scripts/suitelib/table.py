@@ -45,9 +45,9 @@ def outcome_of(said):
 
 
 def fails_on_kafka(suite, nodes):
-    """The tests that did when they were last run there."""
+    """The tests that did when they were last run there, or are known to at times."""
     tests = read(path(suite, nodes)).get("kafka", {}).get("tests", {})
-    return {name for name, said in tests.items() if outcome_of(said) == FAILED}
+    return {name for name, said in tests.items() if outcome_of(said) == FAILED} | set(suite.fails_on_kafka_at_times)
 
 
 def row(*cells):
