@@ -6,9 +6,14 @@ import os
 import shutil
 import signal
 import sys
+import time
 from pathlib import Path
 
 from . import brokers
+
+# Tests take it that their clients have connected again by the time a broker has started. Nothing outside tells when they have: this is
+# `reconnect.backoff.max.ms` with its jitter.
+RECONNECTED_S = 1.3
 
 
 def main():
@@ -32,6 +37,8 @@ def main():
         for line in sys.stdin:
             word, number = line.split()
             (cluster.stop_broker if word == "stop" else cluster.start_broker)(int(number))
+            if word == "start":
+                time.sleep(RECONNECTED_S)
             print("done", flush=True)
     finally:
         cluster.stop()
