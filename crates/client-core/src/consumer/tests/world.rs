@@ -505,6 +505,8 @@ impl World {
             if *offset < before {
                 let reasons = self.sought.get_mut(of).map(std::mem::take).unwrap_or_default();
                 let (mut fitting, others): (Vec<_>, _) = reasons.into_iter().partition(|to| to <= offset);
+                // Each seek explains one step back. The nearest is spent: a further one may be needed for the next.
+                fitting.sort();
                 assert!(fitting.pop().is_some(), "{of} went back from {before} to {offset}");
                 fitting.extend::<Vec<_>>(others);
                 self.sought.insert(of.clone(), fitting);
