@@ -123,7 +123,15 @@ impl Broker {
     /// `door` answers gRPC from here on; its server may run already. Must be called within a runtime.
     /// Errors: [`StartError`]; a controller that can't be reached is waited for until `surroundings.stop`, which ends
     /// the start with [`StartError::Stopped`].
-    pub async fn start(
+    pub fn start(
+        config: Config,
+        surroundings: Surroundings,
+        door: &FrontDoor,
+    ) -> impl Future<Output = Result<Self, StartError>> + Send {
+        runtime::boxed(Self::run_start(config, surroundings, door))
+    }
+
+    async fn run_start(
         config: Config,
         surroundings: Surroundings,
         door: &FrontDoor,

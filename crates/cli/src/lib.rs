@@ -43,7 +43,7 @@ mod watch;
 #[cfg(test)]
 mod tests;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, pin::Pin, process::ExitCode, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use semel_client::{Cluster, Config, Tls, TlsSettings};
@@ -166,8 +166,9 @@ pub fn command() -> clap::Command {
 /// Does what `command` says with the process's own standard streams.
 ///
 /// Returns 0, or 1 after the reason was printed to standard error.
-pub async fn run(command: Command, global: Global) -> ExitCode {
-    ExitCode::from(run_with(command, global, Io::real()).await)
+pub fn run(command: Command, global: Global) -> Pin<Box<dyn Future<Output = ExitCode>>> {
+    // Boxed, so that the subcommands are compiled here and not again in the crate that awaits them.
+    Box::pin(async move { ExitCode::from(run_with(command, global, Io::real()).await) })
 }
 
 async fn run_with(command: Command, global: Global, mut io: Io) -> u8 {

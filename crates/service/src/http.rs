@@ -43,7 +43,7 @@ pub fn serve(
     let acceptor = Acceptor::new(listener, CONNECTIONS_MAX, cut.clone());
     let cut = cut.drop_guard();
     let server = axum::serve(acceptor, routes).with_graceful_shutdown(stop.clone().cancelled_owned());
-    async move {
+    crate::runtime::boxed(async move {
         let _cut = cut;
         let grace = async {
             stop.cancelled().await;
@@ -53,7 +53,7 @@ pub fn serve(
             result = server => result,
             () = grace => Ok(()),
         }
-    }
+    })
 }
 
 struct Sources {

@@ -1,9 +1,17 @@
 //! The async runtime of a Semel process, kept small.
 
-use std::{io, num::NonZeroUsize, time::Duration};
+use std::{io, num::NonZeroUsize, pin::Pin, time::Duration};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{Builder, Runtime};
+
+/// Hides a large future's type. A future is compiled in each crate that polls it; one that a function without type parameters
+/// returns through here is compiled once, in that function's crate, and not again in each `main.rs`.
+pub fn boxed<'a, T>(
+    future: impl Future<Output = T> + Send + 'a,
+) -> Pin<Box<dyn Future<Output = T> + Send + 'a>> {
+    Box::pin(future)
+}
 
 /// The stack of each runtime thread, in bytes. Only touched pages count as resident; this bounds the rest.
 pub const THREAD_STACK_BYTES: usize = 1 << 20;

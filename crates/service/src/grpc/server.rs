@@ -106,7 +106,7 @@ impl Server {
         let cut = CancellationToken::new();
         let acceptor = Acceptor::new(listener, config.connections_max, cut.clone()).for_grpc();
         let guard = cut.clone().drop_guard();
-        async move {
+        crate::runtime::boxed(async move {
             let _guard = guard;
             let (reporter, health_service) = tonic_health::server::health_reporter();
             routes.add_service(health_service);
@@ -147,7 +147,7 @@ impl Server {
                 () = cutting => Ok(()),
                 () = mirror(health, reporter, names) => Ok(()),
             }
-        }
+        })
     }
 }
 
