@@ -8,7 +8,7 @@
 use semel_metadata::{
     ClusterImage, Partition, Record, Topic, config::topic_def, feature::ELIGIBLE_LEADER_REPLICAS,
 };
-use semel_model::{BrokerId, TopicPartition};
+use semel_model::{BrokerId, Regression, TopicPartition};
 
 use crate::machine::Changes;
 
@@ -144,8 +144,9 @@ pub(crate) fn settled(
         next.isr = isr.into();
     }
     next.leader = leader;
+    let keeps_replicas = current.replicas.iter().all(|broker| next.replicas.contains(broker));
     let is_same_leadership =
-        leader == current.leader && current.replicas.iter().all(|broker| next.replicas.contains(broker));
+        leader == current.leader && (keeps_replicas || Regression::LeaderEpochKept.is_planted());
     next.leader_epoch = if is_same_leadership { current.leader_epoch } else { current.leader_epoch.next() };
     next.partition_epoch = current.partition_epoch;
     if next == *current {

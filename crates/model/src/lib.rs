@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod epoch;
 pub mod offset;
 pub mod producer;
+pub mod regression;
 pub mod units;
 
 pub use cluster::{
@@ -21,6 +22,7 @@ pub use epoch::{
 };
 pub use offset::{Offset, OffsetRange};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
+pub use regression::Regression;
 pub use units::{Bytes64, Millis, Timestamp};
 
 /// Declares an integer newtype with the traits that every number of Semel has: total order, `Display` of the

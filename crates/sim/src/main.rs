@@ -11,7 +11,8 @@ use std::{
 
 use clap::Parser;
 use semel_env::{Clock as _, RealClock};
-use semel_sim::{Flaw, Outcome, run};
+use semel_model::Regression;
+use semel_sim::{Flaw, Outcome};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -28,12 +29,20 @@ struct Arguments {
     /// Turns off one guard, which must be noticed: its number in the list of known flaws.
     #[arg(long, value_name = "NUMBER")]
     flaw: Option<usize>,
+    /// Puts a fixed fault back, to find a seed that reaches it: its name, such as CommitGoesBack.
+    #[arg(long, value_name = "NAME", value_parser = regression)]
+    regression: Option<Regression>,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
     /// How many seeds run at a time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
+}
+
+fn regression(name: &str) -> Result<Regression, String> {
+    let found = Regression::ALL.into_iter().find(|regression| format!("{regression:?}") == name);
+    found.ok_or_else(|| format!("expected one of {:?}", Regression::ALL))
 }
 
 #[derive(Default)]
@@ -49,6 +58,10 @@ struct Total {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let flaw = arguments.flaw.and_then(|number| Flaw::ALL.get(number).copied());
+    let run = |seed, flaw, lines| match arguments.regression {
+        Some(regression) => regression.planted(|| semel_sim::run(seed, flaw, lines)),
+        None => semel_sim::run(seed, flaw, lines),
+    };
     // What a core says when it stops itself is told with the seed.
     std::panic::set_hook(Box::new(|_| {}));
     if let Some(lines) = arguments.replay {

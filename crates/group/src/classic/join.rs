@@ -6,7 +6,7 @@ use bytes::Bytes;
 use semel_kafka_wire::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, messages::consumer_protocol::TopicPartitions,
 };
-use semel_model::Millis;
+use semel_model::{Millis, Regression};
 use semel_rsm::{Answer, Ctx, Outcome};
 
 use crate::{
@@ -250,7 +250,8 @@ impl Turn<'_> {
         match self.group().state {
             ClassicState::Stable
                 if self.group().choose_protocol() == self.group().protocol
-                    && !self.group().waits_for_revocation_by(earlier) =>
+                    && (!self.group().waits_for_revocation_by(earlier)
+                        || Regression::SecondRoundSkipped.is_planted()) =>
             {
                 self.edit_member(&id, |member| member.waiting = Waiting::No);
                 // The new id must outlive this owner, or the old one could come back with it.

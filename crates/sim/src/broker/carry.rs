@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{Shard, shard_of};
-use semel_model::TopicPartition;
+use semel_model::{Regression, TopicPartition};
 use semel_shard::{
     Unavailable,
     route::{Ended, Next, Owner, Route, Rules},
@@ -67,7 +67,10 @@ impl Running {
 
     pub(super) fn carry(&mut self, asker: Asker, question: Question, world: &mut World) {
         let (api, version) = question.api();
-        let rules = Rules::of(api, version);
+        let is_repeated = api == semel_kafka_wire::ApiKey::ConsumerGroupHeartbeat
+            && Regression::HeartbeatRepeated.is_planted();
+        let rules = Rules::of(api, version)
+            .map(|rules| Rules { repeatable: rules.repeatable || is_repeated, ..rules });
         let image = self.controllers.session.image();
         let shard = rules.and_then(|rules| {
             let partitions = image.topic_by_name(rules.kind.topic())?.partition_count();
@@ -194,7 +197,7 @@ impl Running {
 /// Notes where an older client's request stands among those of its connection.
 fn count_in(question: &mut Question, sent: Sent) {
     if let Ask::CommitInTransaction(_, false, commit) = &mut question.ask {
-        commit.sent = Some(sent);
+        commit.sent = Some(sent).filter(|_| !Regression::LateOffsetsTaken.is_planted());
     }
     let Ask::Transaction(request) = &mut question.ask else { return };
     match request {

@@ -8,7 +8,7 @@ use std::{
 use semel_env::{Disk as _, sim::SimDisk};
 use semel_log::{FlushTicket, Known, PartitionLog, PartitionName};
 use semel_metadata::{self as metadata, ClusterImage};
-use semel_model::{Offset, TopicPartition};
+use semel_model::{Offset, Regression, TopicPartition};
 use semel_partition::{Config, Durability, Error, FollowerState, LeaderState, RoleKind, Verifications};
 use semel_record::Batches;
 use semel_shard::Appended;
@@ -114,7 +114,7 @@ impl Running {
         let opened = opened.and_then(|at| {
             PartitionLog::open(self.dir.disk().clone(), at.path, log_config, known, now)
                 .and_then(|(mut log, recovery)| {
-                    log.set_awaits_checkpoint(true);
+                    log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
                     let store = Store::open(self.id, config, log, high_watermark, now)?;
                     Ok((store, recovery))
                 })

@@ -21,7 +21,7 @@ use semel_kafka_wire::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, ErrorCode, KString,
     messages::consumer_protocol::TopicPartitions,
 };
-use semel_model::{LeaderEpoch, PartitionIndex, TopicId};
+use semel_model::{LeaderEpoch, PartitionIndex, Regression, TopicId};
 
 use super::finding::{answered, silent};
 use crate::{
@@ -184,10 +184,13 @@ fn commit(
         metadata: metadata.clone(),
     });
     let offsets = offsets.collect();
+    // It guards against an abandoned commit too.
+    let is_unguarded =
+        Regression::CommitGoesBack.is_planted() || Regression::AbandonedCommitApplied.is_planted();
     Ask::Commit(OffsetCommit {
         group_id: group.into(),
         committer,
-        forward_only,
+        forward_only: forward_only && !is_unguarded,
         knows_epochs: true,
         retention: None,
         offsets,

@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 
-use semel_model::{Millis, Timestamp};
+use semel_model::{Millis, Regression, Timestamp};
 
 use super::{Turn, Verdict, member};
 use crate::consumer::{
@@ -213,7 +213,9 @@ impl Classic {
     fn join(&mut self, turn: &Turn<'_>, reason: &'static str) -> (Request, Millis) {
         self.phase = Phase::Joining;
         self.asked = Some(Asked::Join);
-        self.claimed.clone_from(turn.owned);
+        if !Regression::ClaimForgotten.is_planted() {
+            self.claimed.clone_from(turn.owned);
+        }
         let join = Join {
             member: member(&self.id, -1, turn.config),
             session_timeout: turn.config.session_timeout,

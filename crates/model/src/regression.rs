@@ -1,0 +1,61 @@
+//! Faults that the simulator found, and that it can put back to show that its pinned seeds still reach them.
+//!
+//! Only the simulator turns the feature `regressions` on. Without it [`Regression::is_planted`] is constantly false.
+
+/// A fault that was fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Regression {
+    /// A static member that restarts between the rounds of a cooperative rebalance triggers no second round.
+    SecondRoundSkipped,
+    /// A broker repeats a ConsumerGroupHeartbeat of unknown outcome, and the assignment in the first response is lost.
+    HeartbeatRepeated,
+    /// A commit that its client gave up waits for the shard, and overwrites later ones.
+    AbandonedCommitApplied,
+    /// A delayed commit undoes later ones of its member.
+    CommitGoesBack,
+    /// A log that no checkpoint names rolls without a sync, and a power cut leaves a hole in it.
+    RollNotSynced,
+    /// Removing a replica keeps the leader epoch, so it rejoins the ISR with a log that it is about to delete.
+    LeaderEpochKept,
+    /// Delayed offsets of a client of the first transaction protocol enter its next transaction.
+    LateOffsetsTaken,
+    /// A consumer that gives a partition up between JoinGroup and SyncGroup asks for no further rebalance.
+    ClaimForgotten,
+}
+
+#[cfg(feature = "regressions")]
+thread_local! {
+    static PLANTED: std::cell::Cell<Option<Regression>> = const { std::cell::Cell::new(None) };
+}
+
+impl Regression {
+    /// Every regression.
+    pub const ALL: [Self; 8] = [
+        Self::SecondRoundSkipped,
+        Self::HeartbeatRepeated,
+        Self::AbandonedCommitApplied,
+        Self::CommitGoesBack,
+        Self::RollNotSynced,
+        Self::LeaderEpochKept,
+        Self::LateOffsetsTaken,
+        Self::ClaimForgotten,
+    ];
+
+    /// Whether this thread runs without the fix.
+    #[must_use]
+    pub fn is_planted(self) -> bool {
+        #[cfg(feature = "regressions")]
+        return PLANTED.get() == Some(self);
+        #[cfg(not(feature = "regressions"))]
+        false
+    }
+
+    /// Calls `run` without the fix.
+    #[cfg(feature = "regressions")]
+    pub fn planted<T>(self, run: impl FnOnce() -> T) -> T {
+        let before = PLANTED.replace(Some(self));
+        let result = run();
+        PLANTED.set(before);
+        result
+    }
+}
