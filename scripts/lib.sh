@@ -30,5 +30,11 @@ step() {
   return "$code"
 }
 
+# verdict [NAME...]: ends the script with a failure if any part is named.
+verdict() { (($# == 0)) || { echo "FAILED: $*"; exit 1; }; }
+
 # What a release build makes: every program of Semel's, as arguments for cargo.
 PROGRAMS=(-p semel -p semel-broker -p semel-controller -p semel-transaction-coordinator -p semel-group-coordinator)
+
+# The commit whose interfaces and stored data every later one keeps.
+RELEASED=c12d60a
