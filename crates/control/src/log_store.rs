@@ -18,6 +18,8 @@ pub enum Key {
     Truncated,
     /// The newest snapshot.
     Snapshot,
+    /// One byte, 1 while this controller must not vote: it has not been refilled since its log was begun or lost its end.
+    Unadmitted,
     /// The log entry of this index.
     Entry(u64),
 }

@@ -130,6 +130,20 @@ pub trait Disk: fmt::Debug + Clone + Send + Sync + 'static {
     /// Makes a directory and those above it; no error if it is there.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
+    /// As [`create_dir_all`](Self::create_dir_all), and the name of each directory that it makes is on stable storage.
+    fn create_dir_durably(&self, path: &Path) -> io::Result<()> {
+        let Some(parent) = path.parent() else { return Ok(()) };
+        let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+        if self.read_dir(path).is_ok() {
+            return Ok(());
+        }
+        if self.read_dir(parent).is_err_and(|cause| cause.kind() == io::ErrorKind::NotFound) {
+            self.create_dir_durably(parent)?;
+        }
+        self.create_dir_all(path)?;
+        self.sync_dir(parent)
+    }
+
     /// What a directory holds, in the order of the names.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
 
