@@ -35,7 +35,9 @@ pub mod ops;
 mod placement;
 mod raft_log;
 mod random;
+mod readmission;
 mod reads;
+pub mod recovery;
 mod sessions;
 
 pub use config::{Config, ConfigError};

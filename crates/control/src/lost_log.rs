@@ -1,10 +1,7 @@
 //! A voter whose log ends before what it once acknowledged: its store was lost or replaced.
 //!
 //! Raft assumes that this does not happen, and raft-rs panics at the voter and waits forever at the leader. Here
-//! the voter is filled again like a new one. That is safe as long as a majority of the voters has kept its stores:
-//! with one lost of three, both others must be intact. The voter has also forgotten its vote and may vote twice in
-//! one term, and a change acknowledged by the leader and this voter alone is on the leader's disk only until this
-//! or the third voter has it. Hence the warnings: an operator must know before a second store is lost.
+//! the voter is filled again like a new one; [`crate::readmission`] keeps it from voting meanwhile.
 
 use raft::{
     ProgressState, Raft, StateRole,
@@ -50,8 +47,8 @@ pub(crate) fn refill<S: LogStore>(raft: &mut Raft<RaftLog<S>>, message: &pb::Mes
         controller = message.from,
         acknowledged = progress.matched,
         log_end = message.reject_hint,
-        "a controller's log ends before what it acknowledged: its disk was lost or replaced; it is filled again; \
-         until then no other controller may lose its disk"
+        "a controller's log ends before what it acknowledged: its disk was lost or replaced; it is refilled, and does not \
+         vote until then"
     );
     progress.become_probe();
     // What lies there up to the hint is unknown too: the probe compares it.

@@ -3,6 +3,7 @@
 //! The shell calls one method for each thing that happens (a tick, a message, a request, a stream that broke) and
 //! then [`Node::advance`], which stores what must be stored and answers what must be done.
 
+mod refill;
 mod voters;
 
 use std::{
@@ -31,6 +32,7 @@ use crate::{
         heartbeat::Fence,
     },
     raft_log::{RaftLog, decoded, encoded},
+    readmission::Readmission,
     reads::Reads,
     sessions::{self, Sessions},
 };
@@ -269,8 +271,8 @@ pub struct Node<S: LogStore, C: Codec, T> {
     /// The term under which the driver is active.
     active_term: Option<u64>,
     applied: u64,
-    /// Whether it has been logged that this node's log is shorter than its leader believes.
-    has_told_of_lost_log: bool,
+    /// `Some` while this node may not vote.
+    readmission: Option<Readmission>,
     leadership: Leadership,
     output: Output<T>,
 }
@@ -324,6 +326,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         if stored == [config.id.0] {
             raw.campaign().map_err(NodeError::Raft)?;
         }
+        let readmission = (!raw.store().is_admitted()?).then(|| Readmission::new(&raw.raft, false));
         let limits = Limits { in_flight: control.changes_in_flight_max, parked: 0 };
         Ok(Self {
             raw,
@@ -340,7 +343,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             heard: voters::Heard::default(),
             active_term: None,
             applied,
-            has_told_of_lost_log: false,
+            readmission,
             leadership: Leadership { leader: None, controller_epoch: ControllerEpoch(0), is_active: false },
             output: Output::default(),
         })
@@ -349,6 +352,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     /// Time passes: one of [`NodeConfig::election_ticks`].
     pub fn tick(&mut self, moment: &Moment) -> Result<(), NodeError> {
         self.raw.tick();
+        self.probe()?;
         self.note_heard(moment);
         if self.driver.phase() == Phase::Active {
             self.end_sessions(moment)?;
@@ -400,22 +404,14 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             kind: format!("{:?}", message.get_msg_type()),
             why,
         })?;
-        if let Some(commit) = lost_log::distrust_commit(&self.raw.raft, &mut message)
-            && !std::mem::replace(&mut self.has_told_of_lost_log, true)
-        {
-            tracing::warn!(
-                leader = message.from,
-                commit,
-                log_end = self.raw.raft.raft_log.last_index(),
-                "this controller's log ends before what its leader believes it has: its disk was lost or replaced; \
-                 it is filled again"
-            );
+        if !self.screen(&mut message) {
+            return Ok(());
         }
         if lost_log::refill(&mut self.raw.raft, &message) {
             return Ok(());
         }
         let from = message.from;
-        self.heard.from(from);
+        self.heard.note(&message);
         let is_in_doubt = lost_log::is_in_doubt(&self.raw.raft, &message);
         if let Err(error) = self.raw.step(message) {
             // Normal while leadership moves; raft-rs has dropped the message.
@@ -423,6 +419,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         } else if is_in_doubt {
             self.raw.raft.send_append(from);
         }
+        self.admit_if_due();
         Ok(())
     }
 
@@ -566,7 +563,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             }
             next += entries.len() as u64;
             for entry in entries {
-                deltas.push(self.delta(&entry)?);
+                deltas.push(delta_of(&self.codec, &entry)?);
             }
         }
         Ok(Some(deltas))
@@ -584,6 +581,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             self.pursue_change(moment)?;
             self.confirm_reads();
         }
+        self.admit_if_due();
         self.raw.store().check()?;
         self.compact_if_due()?;
         let leadership = self.current_leadership();
@@ -681,19 +679,26 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     fn send(&mut self, messages: Vec<pb::Message>) -> Result<(), NodeError> {
-        for message in messages {
-            self.output.messages.push(Outgoing {
-                to: ControllerId(message.to),
-                is_snapshot: message.get_msg_type() == pb::MessageType::MsgSnapshot,
-                bytes: encoded(&message)?,
-            });
+        for mut message in messages {
+            if self.readmission.as_ref().is_none_or(|state| state.sends(&self.raw.raft, &mut message)) {
+                self.post(&message)?;
+            }
         }
+        Ok(())
+    }
+
+    fn post(&mut self, message: &pb::Message) -> Result<(), NodeError> {
+        self.output.messages.push(Outgoing {
+            to: ControllerId(message.to),
+            is_snapshot: message.get_msg_type() == pb::MessageType::MsgSnapshot,
+            bytes: encoded(message)?,
+        });
         Ok(())
     }
 
     fn apply(&mut self, entries: Vec<pb::Entry>) -> Result<(), NodeError> {
         for entry in entries {
-            let delta = self.delta(&entry)?;
+            let delta = delta_of(&self.codec, &entry)?;
             match self.proposed.front() {
                 Some((index, number)) if *index == entry.index && self.active_term == Some(entry.term) => {
                     let step =
@@ -720,25 +725,6 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             }
         }
         Ok(())
-    }
-
-    fn delta(&self, entry: &pb::Entry) -> Result<Delta, NodeError> {
-        let data = match entry.get_entry_type() {
-            pb::EntryType::EntryNormal => entry.data.clone(),
-            pb::EntryType::EntryConfChange => decoded::<pb::ConfChange>(&entry.data)?.context,
-            pb::EntryType::EntryConfChangeV2 => {
-                return Err(NodeError::Corrupt("an entry that changes several voters"));
-            }
-        };
-        let records = if data.is_empty() {
-            Vec::new()
-        } else {
-            self.codec
-                .decode_batch(data.to_vec().into())
-                .map_err(|cause| NodeError::Metadata { index: entry.index, cause: Box::new(cause) })?
-        };
-        let controller_epoch = epoch(entry.term);
-        Ok(Delta { index: MetadataIndex(entry.index), controller_epoch, records })
     }
 
     /// Stops deciding as soon as Raft says another may.
@@ -812,8 +798,10 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let raft = &self.raw.raft;
         // Without a vote it never asks for another leader, and raft-rs would never forget the last one.
         let is_heard = raft.promotable() || raft.election_elapsed < self.config.election_ticks.1;
+        // One that may not vote is not ready, so that a rolling restart waits for it.
+        let is_known = raft.leader_id != raft::INVALID_ID && is_heard && self.readmission.is_none();
         Leadership {
-            leader: (raft.leader_id != raft::INVALID_ID && is_heard).then_some(ControllerId(raft.leader_id)),
+            leader: is_known.then_some(ControllerId(raft.leader_id)),
             controller_epoch: epoch(raft.term),
             is_active: self.active_term.is_some(),
         }
@@ -863,6 +851,26 @@ fn answer(ended: Ended<Reply, Error>) -> Result<Reply, Error> {
 /// A Raft term as a controller epoch. A term grows by one with each election: 2^31 of them do not happen.
 fn epoch(term: u64) -> ControllerEpoch {
     ControllerEpoch(i32::try_from(term).unwrap_or(i32::MAX))
+}
+
+/// The change that an entry holds.
+pub(crate) fn delta_of(codec: &impl Codec, entry: &pb::Entry) -> Result<Delta, NodeError> {
+    let data = match entry.get_entry_type() {
+        pb::EntryType::EntryNormal => entry.data.clone(),
+        pb::EntryType::EntryConfChange => decoded::<pb::ConfChange>(&entry.data)?.context,
+        pb::EntryType::EntryConfChangeV2 => {
+            return Err(NodeError::Corrupt("an entry that changes several voters"));
+        }
+    };
+    let records = if data.is_empty() {
+        Vec::new()
+    } else {
+        codec
+            .decode_batch(data.to_vec().into())
+            .map_err(|cause| NodeError::Metadata { index: entry.index, cause: Box::new(cause) })?
+    };
+    let controller_epoch = epoch(entry.term);
+    Ok(Delta { index: MetadataIndex(entry.index), controller_epoch, records })
 }
 
 fn entries_of(delta: &Delta) -> Vec<Entry> {

@@ -50,6 +50,8 @@ impl<S: LogStore> RaftLog<S> {
                     (Key::ConfState, encoded(&members)?),
                     (Key::HardState, encoded(&pb::HardState::default())?),
                     (Key::Truncated, pair_bytes((0, 0))),
+                    // A single voter has nobody to wait for.
+                    (Key::Unadmitted, flag(voters.len() != 1)),
                 ],
                 sync: true,
             };
@@ -100,12 +102,34 @@ impl<S: LogStore> RaftLog<S> {
         Ok((log, data))
     }
 
+    /// As [`open`](Self::open), but refuses a log that has not begun.
+    pub(crate) fn open_begun(store: S) -> Result<(Self, Option<Bytes>), NodeError> {
+        Self::begun_with(&store)?.ok_or_else(|| NodeError::Config("this log is empty".to_owned()))?;
+        Self::open(store, &[])
+    }
+
+    pub(crate) fn current_term(&self) -> u64 {
+        self.hard_state.term
+    }
+
     /// The voters that the log began with; `None` if it has not begun, and the configuration still decides.
     fn begun_with(store: &S) -> Result<Option<pb::ConfState>, NodeError> {
         let Some(begun_with) = read(store, Key::ConfState)? else { return Ok(None) };
         let hard_state: pb::HardState = decoded(&required(store, Key::HardState)?)?;
         let has_said_nothing = hard_state.term == 0 && hard_state.vote == 0 && hard_state.commit == 0;
         Ok(if has_said_nothing { None } else { Some(decoded(&begun_with)?) })
+    }
+
+    /// Whether this node may vote; see [`crate::readmission`].
+    pub(crate) fn is_admitted(&self) -> Result<bool, NodeError> {
+        Ok(read(&self.store, Key::Unadmitted)? != Some(flag(true)))
+    }
+
+    /// Durable when it returns, with all that was stored before.
+    pub(crate) fn set_admitted(&mut self, is_admitted: bool) -> Result<(), NodeError> {
+        let batch =
+            Batch { remove: Vec::new(), put: vec![(Key::Unadmitted, flag(!is_admitted))], sync: true };
+        self.store.write(batch).map_err(|cause| NodeError::store("note whether it may vote", cause))
     }
 
     /// Who has the log and who votes, by id.
@@ -268,7 +292,8 @@ impl<S: LogStore> RaftLog<S> {
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    fn fail(&self, error: NodeError) {
+    /// Makes the next [`check`](Self::check) fail.
+    pub(crate) fn fail(&self, error: NodeError) {
         self.failure.borrow_mut().get_or_insert(error);
     }
 
@@ -365,6 +390,10 @@ pub(crate) fn decoded<M: protobuf::Message + Default>(bytes: &[u8]) -> Result<M,
     let mut message = M::default();
     message.merge_from_bytes(bytes).map_err(NodeError::Encoding)?;
     Ok(message)
+}
+
+fn flag(is_set: bool) -> Bytes {
+    Bytes::from_static(if is_set { &[1] } else { &[0] })
 }
 
 fn pair_bytes((index, term): (u64, u64)) -> Bytes {

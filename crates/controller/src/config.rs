@@ -37,7 +37,7 @@ pub struct Config {
     pub keep_entries: u64,
     /// The most nodes that watch at a time. 4096.
     pub watchers_max: usize,
-    /// In bytes: what the store keeps in memory. 1 MiB.
+    /// In bytes: sled's cache while a store of format version 1 is migrated. 1 MiB.
     pub store_cache_bytes: u64,
 }
 

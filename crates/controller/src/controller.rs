@@ -28,11 +28,11 @@ use crate::{
     metrics::Metrics,
     peers::{Peers, Sender},
     rpc::{ControllerRpc, RaftRpc},
-    store::{SledStore, StoreError},
+    store::{Store, StoreError},
     watchers::Watchers,
 };
 
-/// In bytes: the loop's stack. Deciding recurses nowhere; sled reads and writes on it.
+/// In bytes: the loop's stack. Deciding recurses nowhere.
 const STACK_BYTES: usize = 1 << 20;
 
 /// How long a cluster's controllers are asked to let this one join before it is said that they don't.
@@ -103,7 +103,7 @@ impl Controller {
         config.validate()?;
         let Environment { clock, entropy, registry, health } = environment;
         let metrics = Metrics::new(&registry);
-        let store = SledStore::open(
+        let store = Store::open(
             &config.data_dir,
             config.store_cache_bytes,
             Arc::clone(&clock),
@@ -161,7 +161,11 @@ impl Controller {
             stopped: self.stopped.clone(),
             has_told: Arc::default(),
         };
-        let controller = ControllerRpc { inbox: self.inbox.clone(), own_id: self.own_id };
+        let controller = ControllerRpc {
+            inbox: self.inbox.clone(),
+            own_id: self.own_id,
+            cluster_id: Arc::clone(&self.cluster_id),
+        };
         (
             RaftServiceServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
             ControllerServiceServer::new(controller).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX),

@@ -20,7 +20,7 @@ use crate::{
     inbox::Inbox,
     metrics::Metrics,
     peers::Peers,
-    store::SledStore,
+    store::Store,
     watchers::{CHANGES_MAX, WatchSender, Watchers},
 };
 
@@ -112,7 +112,7 @@ pub(crate) struct View {
 
 /// The loop with all it owns.
 pub(crate) struct EventLoop {
-    pub(crate) node: Node<SledStore, ProtoCodec, Caller>,
+    pub(crate) node: Node<Store, ProtoCodec, Caller>,
     pub(crate) inbox: Inbox<Event>,
     pub(crate) peers: Peers,
     pub(crate) watchers: Watchers,

@@ -21,12 +21,14 @@ mod event_loop;
 mod inbox;
 mod metrics;
 mod peers;
+mod recover;
 mod rpc;
 mod store;
 mod watchers;
 
 pub use config::{Config, ConfigError};
 pub use controller::{Controller, Environment, StartError, Stopped};
+pub use recover::recover;
 pub use rpc::{ControllerRpc, RaftRpc};
 pub use store::StoreError;
 

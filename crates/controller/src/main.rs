@@ -2,7 +2,7 @@
 
 mod settings;
 
-use std::{io::Write as _, process::ExitCode, time::Duration};
+use std::{io::Write as _, net::ToSocketAddrs as _, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use clap::Parser as _;
@@ -20,12 +20,45 @@ fn main() -> ExitCode {
 }
 
 fn run() -> anyhow::Result<ExitCode> {
-    let settings = settings::Flags::parse().load()?;
+    let flags = settings::Flags::parse();
+    let (recovers, accepts_loss) = (flags.recover, flags.accept_loss);
+    let settings = flags.load()?;
+    if recovers {
+        return recover(&settings, accepts_loss);
+    }
     semel_service::tls::install(settings.tls.as_ref())?;
     let runtime = runtime::build(settings.threads(), "semel-controller")?;
     let code = runtime.block_on(serve(settings));
     runtime.shutdown_timeout(Duration::from_secs(1));
     code
+}
+
+fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<ExitCode> {
+    let listen = settings.grpc_listen();
+    let bound = listen.to_socket_addrs().ok().and_then(|mut all| all.next());
+    let config = settings.controller(bound.with_context(|| format!("cannot resolve {listen}"))?)?;
+    anyhow::ensure!(config.data_dir.is_dir(), "there is no data directory {}", config.data_dir.display());
+    let image = semel_controller::recover(&config, accepts_loss).context("cannot recover")?;
+    println!(
+        "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\
+         Lost is what changed after it: topics, partitions, settings, users and quotas. Brokers set logs aside that it lacks.\n\
+         Replicas that it names as in sync may lack records since, and one that leads makes the others drop those.\n\
+         The other controllers must never start on their old data again: empty their directories, and add them anew.",
+        image.cluster_id().unwrap_or_default(),
+        image.controller_epoch(),
+        image.index(),
+        image.topic_count(),
+        image.partition_count(),
+        image.brokers().count(),
+    );
+    if accepts_loss {
+        println!("Controller {} is now the only voter. Start it as usual.", config.node_id);
+    } else {
+        println!(
+            "The metadata is unchanged. Use the copy with the highest epoch, then index, and add --accept-loss."
+        );
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn serve(settings: settings::Settings) -> anyhow::Result<ExitCode> {

@@ -35,6 +35,7 @@ use crate::{
 pub struct ControllerRpc {
     pub(crate) inbox: Inbox<Event>,
     pub(crate) own_id: ControllerId,
+    pub(crate) cluster_id: Arc<OnceLock<String>>,
 }
 
 /// `semel.internal.v1.RaftService` of one controller.
@@ -255,6 +256,7 @@ impl ControllerService for ControllerRpc {
             first_index: status.first.0,
             voters: voters.into_iter().map(convert::replica).collect(),
             controller_id: self.own_id.0,
+            cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
             observers: observers.into_iter().map(convert::replica).collect(),
         }))
     }

@@ -34,6 +34,13 @@ pub(crate) struct Flags {
     /// Join the cluster of these controllers: host:9191,…
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', conflicts_with = "voters")]
     join: Vec<String>,
+    /// Do not start: show what the cluster would go on with if this controller's log, or a backup of one, were its only copy.
+    /// For when a majority of the controllers is gone for good.
+    #[arg(long)]
+    pub(crate) recover: bool,
+    /// With --recover: make this controller the only voter. Whatever its log lacks is lost.
+    #[arg(long, requires = "recover")]
+    pub(crate) accept_loss: bool,
 }
 
 /// What the file may say.

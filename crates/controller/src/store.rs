@@ -1,16 +1,33 @@
-//! The Raft log in sled: one tree, one atomic batch for each turn, one flush where something must be durable.
+//! A controller's data directory: its lock, its format, and the Raft log in it.
 //!
 //! ```text
-//!   L <index, 8 bytes, big-endian>   a log entry (eraftpb.Entry)
-//!   M conf | hard | snapshot | trunc what `semel_control::log_store::Key` names
+//!   .lock      held while a controller runs
+//!   conf       marks format version 2; a controller of version 1 takes it for sled's, and does not start
+//!   raft.log   see semel_raft_store
 //! ```
 
-use std::{cell::Cell, fs, io, ops::Range, path::Path, path::PathBuf, sync::Arc, time::Duration};
+mod format_v1;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use semel_control::log_store::{Batch, Key, LogStore};
-use semel_env::Clock;
+use semel_env::{Clock, Disk, RealDisk};
+use semel_raft_store::RaftStore;
 use semel_service::metrics::Histogram;
+
+const LOCK: &str = ".lock";
+const MARK: &str = "conf";
+/// In the syntax of sled's settings, of which it reads all but the last four bytes, and with a version that it refuses.
+const MARK_TEXT: &[u8] = b"semel: controller store format 2, in raft.log\n\
+    segment_size: 524288\nuse_compression: false\nversion: 2.0\nend\n";
 
 /// Why the store failed.
 #[derive(Debug, thiserror::Error)]
@@ -18,184 +35,156 @@ pub enum StoreError {
     /// The directory cannot be prepared.
     #[error("cannot prepare directory {path}")]
     Directory {
-        /// Which.
+        /// The data directory.
         path: PathBuf,
         /// The system's error.
         #[source]
         cause: io::Error,
     },
-    /// It cannot be opened: it is in use by another process, or damaged.
-    #[error("cannot open the store in {path}")]
+    /// Another process has the directory.
+    #[error("data directory {0} is in use by another process")]
+    Locked(PathBuf),
+    /// The Raft log failed.
+    #[error(transparent)]
+    Log(#[from] semel_raft_store::Error),
+    /// A store of format version 1 is damaged. It was left as it is.
+    #[error(
+        "cannot migrate the store of format version 1 in {path}, which is left as it is; if a majority of the other controllers \
+         is intact, empty this directory and start again: they refill it"
+    )]
     Open {
-        /// Where.
+        /// The data directory.
         path: PathBuf,
-        /// The store's error.
+        /// sled's error.
         #[source]
         cause: sled::Error,
     },
-    /// A read failed.
+    /// No longer returned.
+    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
     #[error("cannot read from the store")]
     Read(#[source] sled::Error),
-    /// A write failed: the disk is full or broken.
+    /// No longer returned.
+    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
     #[error("cannot write to the store")]
     Write(#[source] sled::Error),
-    /// What was written cannot be made durable.
+    /// No longer returned.
+    #[deprecated = "failures of the Raft log are `StoreError::Log`"]
     #[error("cannot sync the store")]
     Sync(#[source] sled::Error),
-    /// A key that Semel does not write.
+    /// A store of format version 1 has a key that Semel does not write.
     #[error("the store has a malformed key")]
     Key,
 }
 
-/// An open store.
-pub(crate) struct SledStore {
-    tree: sled::Db,
-    /// Something has failed. sled's own drop flushes, and would wait without end for what was never written.
-    has_failed: Cell<bool>,
+/// An open data directory.
+pub(crate) struct Store {
+    log: RaftStore<RealDisk>,
     clock: Arc<dyn Clock>,
     sync_seconds: Histogram,
+    _lock: <RealDisk as Disk>::Lock,
 }
 
-impl SledStore {
+impl Store {
+    /// Makes the directory if it is missing, and migrates it if it is of format version 1.
     pub(crate) fn open(
         dir: &Path,
         cache_bytes: u64,
         clock: Arc<dyn Clock>,
         sync_seconds: Histogram,
     ) -> Result<Self, StoreError> {
-        let directory = |cause| StoreError::Directory { path: dir.to_owned(), cause };
-        fs::create_dir_all(dir).map_err(directory)?;
-        remove_broken_snapshots(dir).map_err(directory)?;
-        let open = || {
-            sled::Config::new()
-                .path(dir)
-                // We say when: a flush of its own would only cost.
-                .flush_every_ms(None)
-                .cache_capacity(cache_bytes)
-                .mode(sled::Mode::LowSpace)
-                .open()
-        };
-        // A process that was killed may hold the lock for a moment longer.
-        let mut tries = 0;
-        let tree = loop {
-            match open() {
-                Ok(tree) => break tree,
-                Err(sled::Error::Io(_)) if tries < 20 => {
-                    tries += 1;
-                    std::thread::sleep(Duration::from_millis(25));
-                }
-                Err(cause) => return Err(StoreError::Open { path: dir.to_owned(), cause }),
-            }
-        };
-        Ok(Self { tree, has_failed: Cell::new(false), clock, sync_seconds })
+        RealDisk.create_dir_durably(dir).map_err(in_directory(dir))?;
+        let lock = lock(&RealDisk, dir, LOCK)?;
+        let log = open_log(&RealDisk, dir, || format_v1::read(dir, cache_bytes))?;
+        Ok(Self { log, clock, sync_seconds, _lock: lock })
     }
 }
 
-impl SledStore {
-    /// sled tells of a failed write in the background at whatever is asked next, a read too.
-    fn unreadable(&self, cause: sled::Error) -> StoreError {
-        self.has_failed.set(true);
-        StoreError::Read(cause)
+/// The mark is the one step that a migration takes effect by: before it the old store counts, and is untouched.
+fn open_log<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    read_v1: impl FnOnce() -> Result<BTreeMap<Key, Bytes>, StoreError>,
+) -> Result<RaftStore<D>, StoreError> {
+    let names = disk.read_dir(dir).map_err(in_directory(dir))?;
+    let has = |name: &str| names.iter().any(|entry| entry.name == name);
+    let is_marked = has(MARK) && disk.read(&dir.join(MARK), 1 << 20).map_err(in_directory(dir))? == MARK_TEXT;
+    let is_v1 = !is_marked && has(format_v1::DATABASE);
+    // Held until the old store is gone: a controller of version 1 knows no other lock.
+    let _old_lock = is_v1.then(|| lock(disk, dir, format_v1::DATABASE)).transpose()?;
+    let log = if is_v1 {
+        let values = read_v1()?;
+        tracing::info!(directory = %dir.display(), values = values.len(), "migrating the store to format version 2");
+        RaftStore::create(disk.clone(), dir, values)?
+    } else if is_marked || has(semel_raft_store::FILE_NAME) {
+        RaftStore::open(disk.clone(), dir)?
+    } else {
+        RaftStore::create(disk.clone(), dir, BTreeMap::<Key, Bytes>::new())?
+    };
+    if !is_marked {
+        disk.write_atomic(&dir.join(MARK), MARK_TEXT).map_err(in_directory(dir))?;
     }
+    format_v1::remove(disk, dir).map_err(in_directory(dir))?;
+    Ok(log)
 }
 
-/// sled keeps a summary of its pages beside its log and refuses to open on one that a crash left half-written,
-/// though it needs none to open.
-fn remove_broken_snapshots(dir: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(dir)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let Some(name) = name.to_str() else { continue };
-        let is_snapshot = name.starts_with("snap.");
-        if is_snapshot && (name.ends_with(".generating") || entry.metadata()?.len() == 0) {
-            tracing::info!(name, "removing a half-written store summary");
-            fs::remove_file(entry.path())?;
+fn lock<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<D::Lock, StoreError> {
+    // A process that was killed may hold it for a moment longer.
+    for _ in 0..20 {
+        if let Some(lock) = disk.try_lock(&dir.join(name)).map_err(in_directory(dir))? {
+            return Ok(lock);
         }
+        std::thread::sleep(Duration::from_millis(25));
     }
-    Ok(())
+    Err(StoreError::Locked(dir.to_owned()))
 }
 
-impl LogStore for SledStore {
-    type Error = StoreError;
+fn in_directory(dir: &Path) -> impl FnOnce(io::Error) -> StoreError {
+    move |cause| StoreError::Directory { path: dir.to_owned(), cause }
+}
 
-    fn get(&self, key: Key) -> Result<Option<Bytes>, StoreError> {
-        let found = self.tree.get(key_bytes(key)).map_err(|cause| self.unreadable(cause))?;
-        Ok(found.map(|value| Bytes::copy_from_slice(&value)))
+impl LogStore for Store {
+    type Error = semel_raft_store::Error;
+
+    fn get(&self, key: Key) -> Result<Option<Bytes>, Self::Error> {
+        self.log.get(key)
     }
 
-    fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<(u64, Bytes)>, StoreError> {
-        let mut found = Vec::new();
-        let mut size = 0_u64;
-        let keys = key_bytes(Key::Entry(range.start))..key_bytes(Key::Entry(range.end));
-        for entry in self.tree.range(keys) {
-            let (key, value) = entry.map_err(|cause| self.unreadable(cause))?;
-            size += value.len() as u64;
-            if size > bytes_max && !found.is_empty() {
-                break;
-            }
-            let index = key.get(1..9).and_then(|bytes| bytes.try_into().ok()).ok_or(StoreError::Key)?;
-            found.push((u64::from_be_bytes(index), Bytes::copy_from_slice(&value)));
-        }
-        Ok(found)
+    fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<(u64, Bytes)>, Self::Error> {
+        self.log.entries(range, bytes_max)
     }
 
-    fn write(&mut self, batch: Batch) -> Result<(), StoreError> {
-        let mut changes = sled::Batch::default();
-        for range in batch.remove {
-            for index in range {
-                changes.remove(key_bytes(Key::Entry(index)));
-            }
-        }
-        // Within a batch the last change of a key counts: an entry that replaces a removed one stays.
-        for (key, value) in batch.put {
-            changes.insert(key_bytes(key), &value[..]);
-        }
-        // Until it has worked: a panic within sled, too, leaves a store that must not be flushed.
-        self.has_failed.set(true);
-        self.tree.apply_batch(changes).map_err(StoreError::Write)?;
-        if batch.sync {
-            let start = self.clock.monotonic();
-            self.tree.flush().map_err(StoreError::Sync)?;
+    fn write(&mut self, batch: Batch) -> Result<(), Self::Error> {
+        let start = batch.sync.then(|| self.clock.monotonic());
+        self.log.write(batch)?;
+        if let Some(start) = start {
             self.sync_seconds.observe(self.clock.monotonic().saturating_sub(start).as_secs_f64());
         }
-        self.has_failed.set(false);
         Ok(())
-    }
-}
-
-impl Drop for SledStore {
-    fn drop(&mut self) {
-        if self.has_failed.get() {
-            // One handle that is never dropped keeps the tree's own drop from running.
-            std::mem::forget(self.tree.clone());
-        }
-    }
-}
-
-fn key_bytes(key: Key) -> Vec<u8> {
-    match key {
-        Key::ConfState => b"Mconf".to_vec(),
-        Key::HardState => b"Mhard".to_vec(),
-        Key::Snapshot => b"Msnapshot".to_vec(),
-        Key::Truncated => b"Mtrunc".to_vec(),
-        Key::Entry(index) => {
-            let mut bytes = vec![b'L'];
-            bytes.extend_from_slice(&index.to_be_bytes());
-            bytes
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use semel_env::RealClock;
+    use std::fs;
+
+    use semel_env::{RealClock, sim::SimDisk};
     use semel_service::metrics::{LATENCY_BUCKETS, Registry};
 
     use super::*;
 
-    fn open(dir: &Path) -> SledStore {
+    fn open(dir: &Path) -> Result<Store, StoreError> {
         let seconds = Registry::new().histogram("test_seconds", "test", LATENCY_BUCKETS);
-        SledStore::open(dir, 1 << 20, Arc::new(RealClock::new()), seconds).unwrap()
+        Store::open(dir, 1 << 20, Arc::new(RealClock::new()), seconds)
+    }
+
+    /// As format version 1 has it, with a value that sled keeps in a file of its own.
+    fn write_v1(dir: &Path) -> sled::Db {
+        let old = sled::open(dir).unwrap();
+        old.insert(b"L\0\0\0\0\0\0\0\x07", b"seven").unwrap();
+        old.insert(b"Mhard", b"h").unwrap();
+        old.insert(b"Msnapshot", vec![9; 1 << 20]).unwrap();
+        old.flush().unwrap();
+        old
     }
 
     #[test]
@@ -203,21 +192,79 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let entry = |index: u64, text: &'static str| (Key::Entry(index), Bytes::from_static(text.as_bytes()));
         {
-            let mut store = open(dir.path());
+            let mut store = open(dir.path()).unwrap();
             let put = vec![entry(1, "a"), entry(2, "b"), entry(3, "c"), (Key::HardState, "h".into())];
             store.write(Batch { put, sync: true, ..Batch::default() }).unwrap();
             let mut batch = Batch { put: vec![entry(2, "B")], sync: true, ..Batch::default() };
             batch.remove.push(2..4);
             store.write(batch).unwrap();
+            assert!(matches!(open(dir.path()), Err(StoreError::Locked(_))));
         }
-        // What a crash may leave behind.
-        fs::write(dir.path().join("snap.0000000000000FFF"), b"").unwrap();
-        fs::write(dir.path().join("snap.0000000000001FFF.generating"), b"half").unwrap();
-        let store = open(dir.path());
+        let store = open(dir.path()).unwrap();
         let all = store.entries(0..u64::MAX, u64::MAX).unwrap();
         assert_eq!(all, [(1, Bytes::from_static(b"a")), (2, Bytes::from_static(b"B"))]);
         assert_eq!(store.entries(1..9, 1).unwrap().len(), 1);
         assert_eq!(store.get(Key::HardState).unwrap().as_deref(), Some(&b"h"[..]));
         assert_eq!(store.get(Key::Snapshot).unwrap(), None);
+    }
+
+    #[test]
+    fn version_1_is_migrated_once_nobody_uses_it_and_does_not_start_afterwards() {
+        let dir = tempfile::tempdir().unwrap();
+        let old = write_v1(dir.path());
+        assert!(matches!(open(dir.path()), Err(StoreError::Locked(_))));
+        drop(old);
+        // What a crash may leave behind.
+        fs::write(dir.path().join("snap.0000000000000FFF"), b"").unwrap();
+        fs::write(dir.path().join("snap.0000000000001FFF.generating"), b"half").unwrap();
+        for _ in 0..2 {
+            let store = open(dir.path()).unwrap();
+            assert_eq!(store.entries(0..u64::MAX, u64::MAX).unwrap(), [(7, Bytes::from_static(b"seven"))]);
+            assert_eq!(store.get(Key::HardState).unwrap().as_deref(), Some(&b"h"[..]));
+            assert_eq!(store.get(Key::Snapshot).unwrap().unwrap(), vec![9; 1 << 20]);
+            let names = RealDisk.read_dir(dir.path()).unwrap();
+            assert!(names.iter().map(|entry| &entry.name).eq([".lock", "conf", "raft.log"]), "{names:?}");
+            assert!(matches!(sled::open(dir.path()), Err(sled::Error::Unsupported(_))));
+        }
+    }
+
+    #[test]
+    fn a_version_1_that_does_not_open_is_refused_and_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(write_v1(dir.path()));
+        fs::write(dir.path().join("conf"), b"not what sled wrote").unwrap();
+        let before = fs::read(dir.path().join("db")).unwrap();
+        assert!(matches!(open(dir.path()), Err(StoreError::Open { .. })));
+        assert!(fs::read(dir.path().join("db")).unwrap() == before && !dir.path().join("raft.log").exists());
+    }
+
+    #[test]
+    fn a_missing_log_begins_no_new_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(open(dir.path()).unwrap());
+        fs::remove_file(dir.path().join("raft.log")).unwrap();
+        assert!(matches!(open(dir.path()), Err(StoreError::Log(_))));
+    }
+
+    #[test]
+    fn a_power_cut_at_any_step_of_a_migration_loses_nothing() {
+        let dir = Path::new("/c");
+        for (step, seed) in (0..20).flat_map(|step| (0..20).map(move |seed| (step, seed))) {
+            let disk = SimDisk::new(seed);
+            disk.create_dir_durably(dir).unwrap();
+            disk.write_atomic(&dir.join("conf"), b"sled's").unwrap();
+            disk.write_atomic(&dir.join("db"), b"state").unwrap();
+            let migrate = || {
+                open_log(&disk, dir, || {
+                    assert_eq!(disk.read(&dir.join("conf"), 99).unwrap(), b"sled's");
+                    Ok([(Key::HardState, disk.read(&dir.join("db"), 99).unwrap().into())].into())
+                })
+            };
+            disk.halt_after(step);
+            let is_done = migrate().is_ok();
+            assert!(is_done || step < 19, "a migration has more steps than are tried");
+            disk.crash();
+            assert_eq!(migrate().unwrap().get(Key::HardState).unwrap().unwrap(), "state", "step {step}");
+        }
     }
 }

@@ -160,13 +160,15 @@ fn patiently<T>(ask: impl Fn() -> Option<T>) -> Option<T> {
     })
 }
 
+/// After a power cut sled may panic, as it opens or at the first look at a page that it never synced.
 fn open_db(folder: &Path) -> sled::Result<sled::Db> {
-    sled::Config::new()
-        .path(folder)
-        .flush_every_ms(Some(5000))
-        .cache_capacity(CACHE_BYTES)
-        .mode(sled::Mode::LowSpace)
-        .open()
+    let opened = std::panic::catch_unwind(|| {
+        let config = sled::Config::new().path(folder).flush_every_ms(Some(5000)).cache_capacity(CACHE_BYTES);
+        let db = config.mode(sled::Mode::LowSpace).open()?;
+        db.iter().try_for_each(|pair| pair.map(drop))?;
+        Ok(db)
+    });
+    opened.unwrap_or_else(|_| Err(sled::Error::ReportableBug("sled panicked".to_owned())))
 }
 
 fn replace(

@@ -108,6 +108,7 @@ impl<R: Role> Host<R> {
             ready,
             heard: None,
             prover: proofs.prover(),
+            controllers: controllers.clone(),
         };
         let inner = Arc::new(Inner {
             role: Arc::new(role),
@@ -144,9 +145,7 @@ impl<R: Role> Host<R> {
         };
         let stop = inner.stop.clone();
         inner.tasks.spawn("coordinator metadata", stop.clone().run_until_cancelled_owned(supervisor.run()));
-        inner
-            .tasks
-            .spawn("coordinator session", stop.run_until_cancelled_owned(keep_up(controllers, membership)));
+        inner.tasks.spawn("coordinator session", stop.run_until_cancelled_owned(keep_up(membership)));
         Ok(Self { inner })
     }
 

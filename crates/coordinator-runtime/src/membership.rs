@@ -52,6 +52,7 @@ pub(crate) struct Membership {
     /// When a controller last answered.
     pub(crate) heard: Option<Instant>,
     pub(crate) prover: Prover,
+    pub(crate) controllers: ControllerClient,
 }
 
 /// Ends when `image` has all leases that were committed when this was called. Not as long as no controller leads.
@@ -110,14 +111,18 @@ impl Life for Membership {
 
     fn heard(&mut self, answer: CoordinatorSessionResponse) {
         self.heard = Some(Instant::now());
-        self.ready.ready();
+        match self.controllers.unreadable() {
+            None => self.ready.ready(),
+            Some(why) => self.ready.not_ready(why),
+        }
         self.prover.answered(MetadataIndex(answer.committed_index));
         self.may_leave.send_replace(answer.may_shutdown);
     }
 }
 
 /// Keeps up the membership until it is dropped, at whichever controller leads.
-pub(crate) async fn keep_up(controllers: ControllerClient, mut membership: Membership) {
+pub(crate) async fn keep_up(mut membership: Membership) {
+    let controllers = membership.controllers.clone();
     while let Err(error) = live(&controllers, INTERVAL, &mut membership).await {
         tracing::debug!(%error, "session with the controller ended");
         membership.prover.lost();

@@ -17,6 +17,9 @@ use crate::{
 /// Configuration entries that were set, by Kafka's name.
 pub type Configs = OrdMap<Arc<str>, Arc<str>>;
 
+/// A broker that was away for more deletions than this sets the older ones' logs aside instead of deleting them.
+const DELETED_TOPICS_MAX: usize = 10_000;
+
 /// For resources that have no entries.
 static NO_CONFIGS: LazyLock<Configs> = LazyLock::new(Configs::new);
 
@@ -31,6 +34,8 @@ pub struct ClusterImage {
     pub(crate) brokers: OrdMap<BrokerId, Arc<Broker>>,
     pub(crate) topics: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) names: OrdMap<TopicName, TopicId>,
+    /// The ids of the last [`DELETED_TOPICS_MAX`] topics that were deleted, as a set and oldest first.
+    pub(crate) deleted: (OrdSet<TopicId>, Vector<TopicId>),
     pub(crate) broker_configs: OrdMap<BrokerId, Configs>,
     pub(crate) cluster_configs: Configs,
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
@@ -187,6 +192,7 @@ impl ClusterImage {
             brokers: OrdMap::new(),
             topics: OrdMap::new(),
             names: OrdMap::new(),
+            deleted: (OrdSet::new(), Vector::new()),
             broker_configs: OrdMap::new(),
             cluster_configs: Configs::new(),
             group_configs: OrdMap::new(),
@@ -317,6 +323,12 @@ impl ClusterImage {
         self.topics.get(&id).map(|topic| &**topic)
     }
 
+    /// Whether a topic is known to have been deleted. That it is missing does not say so: metadata can be lost.
+    #[must_use]
+    pub fn was_deleted(&self, id: TopicId) -> bool {
+        self.deleted.0.contains(&id) && !self.topics.contains_key(&id)
+    }
+
     /// One partition.
     #[must_use]
     pub fn partition(&self, of: TopicPartition) -> Option<&Partition> {
@@ -414,7 +426,7 @@ impl ClusterImage {
     /// Applies one record committed at `index`.
     ///
     /// Total: a record that refers to what is not there (a partition of a topic that was removed, a broker's
-    /// earlier life, a gap in the partitions) changes nothing but the index.
+    /// earlier life, a gap in the partitions) changes nothing but the index, and what [was deleted](Self::was_deleted).
     pub fn apply(&mut self, index: MetadataIndex, record: &Record) {
         self.index = self.index.max(index);
         match record {
@@ -441,6 +453,7 @@ impl ClusterImage {
             }
             Record::TopicCreated { name, id } => self.create_topic(name, *id),
             Record::TopicRemoved { id } => {
+                self.remember_deleted(*id);
                 if let Some(topic) = self.topics.remove(id) {
                     self.names.remove(&topic.name);
                     self.forget_offline(|partition, _| partition.topic == *id);
@@ -511,6 +524,8 @@ impl ClusterImage {
                 ));
             }
         }
+        // Of topics that are not there, so that a node which keeps no such list passes over them.
+        records.extend(self.deleted.1.iter().map(|id| (at, Record::TopicRemoved { id: *id })));
         for topic in self.topics() {
             records.push((at, Record::TopicCreated { name: topic.name.clone(), id: topic.id }));
             for (partition, state) in topic.iter() {
@@ -575,6 +590,18 @@ impl ClusterImage {
         if self.offline.iter().any(|(partition, broker)| is_gone(*partition, *broker)) {
             let kept = self.offline.iter().filter(|(partition, broker)| !is_gone(*partition, *broker));
             self.offline = kept.copied().collect();
+        }
+    }
+
+    fn remember_deleted(&mut self, id: TopicId) {
+        let (set, order) = &mut self.deleted;
+        if set.insert(id).is_none() {
+            order.push_back(id);
+        }
+        if order.len() > DELETED_TOPICS_MAX
+            && let Some(oldest) = order.pop_front()
+        {
+            set.remove(&oldest);
         }
     }
 

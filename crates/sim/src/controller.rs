@@ -1,16 +1,17 @@
 //! A controller: the real [`Node`] with its Raft log on a simulated disk.
 
-use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, ops::Range, rc::Rc, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, path::Path, rc::Rc, time::Duration};
 
 use bytes::Bytes;
-use imbl::OrdMap;
 use semel_control::{
     Codec, Config, Node, NodeConfig, Output, Reply, Request,
-    log_store::{Batch, Key, LogStore},
+    log_store::Key,
     node::{Member, Moment},
 };
+use semel_env::{Disk as _, sim::SimDisk};
 use semel_metadata::{self as metadata, ClusterImage, Record};
 use semel_model::{ControllerId, MetadataIndex};
+use semel_raft_store::RaftStore;
 
 use crate::{
     message::{Datagram, Message},
@@ -55,56 +56,6 @@ impl Codec for Arena {
     }
 }
 
-/// A Raft log, and what of it survives a power cut.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RaftDisk(Rc<RefCell<(Values, Values)>>);
-
-type Values = OrdMap<Key, Bytes>;
-
-impl RaftDisk {
-    fn power_cut(&self) {
-        let mut disk = self.0.borrow_mut();
-        disk.0 = disk.1.clone();
-    }
-}
-
-impl LogStore for RaftDisk {
-    type Error = Infallible;
-    fn get(&self, key: Key) -> Result<Option<Bytes>, Infallible> {
-        Ok(self.0.borrow().0.get(&key).cloned())
-    }
-    fn entries(&self, range: Range<u64>, bytes_max: u64) -> Result<Vec<(u64, Bytes)>, Infallible> {
-        let mut size = 0;
-        let mut found = Vec::new();
-        for (key, bytes) in self.0.borrow().0.range(Key::Entry(range.start)..Key::Entry(range.end)) {
-            let Key::Entry(index) = key else { continue };
-            size += bytes.len() as u64;
-            if size > bytes_max && !found.is_empty() {
-                break;
-            }
-            found.push((*index, bytes.clone()));
-        }
-        Ok(found)
-    }
-    fn write(&mut self, batch: Batch) -> Result<(), Infallible> {
-        let mut disk = self.0.borrow_mut();
-        for range in batch.remove {
-            let gone: Vec<Key> =
-                disk.0.range(Key::Entry(range.start)..Key::Entry(range.end)).map(|(key, _)| *key).collect();
-            for key in gone {
-                disk.0.remove(&key);
-            }
-        }
-        for (key, bytes) in batch.put {
-            disk.0.insert(key, bytes);
-        }
-        if batch.sync {
-            disk.1 = disk.0.clone();
-        }
-        Ok(())
-    }
-}
-
 /// Who waits for an answer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Caller {
@@ -119,12 +70,12 @@ pub(crate) struct Controller {
     pub(crate) me: NodeId,
     voters: u8,
     arena: Arena,
-    disk: RaftDisk,
+    disk: SimDisk,
     running: Option<Running>,
 }
 
 struct Running {
-    node: Node<RaftDisk, Arena, Caller>,
+    node: Node<RaftStore<SimDisk>, Arena, Caller>,
     /// Streams by which members show that they live.
     members: BTreeMap<StreamId, Member>,
     /// Streams that watch, with the next change each is to get.
@@ -140,8 +91,8 @@ fn node(id: ControllerId) -> NodeId {
 }
 
 impl Controller {
-    pub(crate) fn new(me: NodeId, voters: u8, arena: Arena) -> Self {
-        Self { me, voters, arena, disk: RaftDisk::default(), running: None }
+    pub(crate) fn new(me: NodeId, voters: u8, arena: Arena, disk: SimDisk) -> Self {
+        Self { me, voters, arena, disk, running: None }
     }
 
     pub(crate) fn start(&mut self, world: &mut World) {
@@ -157,7 +108,16 @@ impl Controller {
             disconnect_grace: Duration::from_millis(500),
             ..Config::default()
         };
-        match Node::new(config, settings, self.disk.clone(), self.arena.clone()) {
+        let (disk, dir) = (self.disk.clone(), Path::new("/"));
+        let store = match disk.file_len(&dir.join(semel_raft_store::FILE_NAME)) {
+            Ok(_) => RaftStore::open(disk, dir),
+            Err(_) => RaftStore::create(disk, dir, BTreeMap::<Key, Bytes>::new()),
+        };
+        let store = match store {
+            Ok(store) => store,
+            Err(error) => return world.truth.fail("a controller's store opens", None, error.to_string()),
+        };
+        match Node::new(config, settings, store, self.arena.clone()) {
             Ok(node) => {
                 self.running = Some(Running { node, members: BTreeMap::new(), watchers: BTreeMap::new() });
                 world.machines[self.me.at()].is_up = true;
@@ -171,9 +131,7 @@ impl Controller {
     /// The process ends. With the power goes what was not synced.
     pub(crate) fn stop(&mut self, power_cut: bool) {
         self.running = None;
-        if power_cut {
-            self.disk.power_cut();
-        }
+        if power_cut { self.disk.crash() } else { self.disk.kill() }
     }
 
     /// What it has applied.

@@ -101,6 +101,8 @@ pub(super) struct Heard {
 struct HeardOf {
     /// Since the last tick.
     is_new: bool,
+    /// Whether it has said that it would vote.
+    is_admitted: bool,
     tick: u64,
     at: Option<Timestamp>,
     caught_up: Option<Timestamp>,
@@ -108,9 +110,10 @@ struct HeardOf {
 
 impl Heard {
     /// Another controller has sent a message.
-    pub(super) fn from(&mut self, id: u64) {
-        if let Some(replica) = self.replicas.get_mut(&id) {
+    pub(super) fn note(&mut self, message: &pb::Message) {
+        if let Some(replica) = self.replicas.get_mut(&message.from) {
             replica.is_new = true;
+            replica.is_admitted = crate::readmission::tells_admission(message).unwrap_or(replica.is_admitted);
         }
     }
 }
@@ -267,7 +270,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     /// even.
     fn step_to_remove(&self, id: ControllerId) -> Step {
         let others = self.raw.store().members().voters.iter().filter(|voter| **voter != id.0);
-        let (count, alive) = (others.clone().count(), others.filter(|voter| self.is_alive(**voter)).count());
+        let (count, alive) =
+            (others.clone().count(), others.filter(|voter| self.would_vote(**voter)).count());
         if alive > count / 2 {
             Step::Propose(ChangeController::Remove(id))
         } else if self.heard.now - self.heard.since <= self.patience() {
@@ -363,6 +367,12 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         id == self.config.id.0 || heard.is_some_and(|heard| self.heard.now - heard.tick <= self.patience())
     }
 
+    /// Only such may make up a new majority: one that is still being refilled could not elect the leader that it needs.
+    fn would_vote(&self, id: u64) -> bool {
+        id == self.config.id.0
+            || self.is_alive(id) && self.heard.replicas.get(&id).is_some_and(|heard| heard.is_admitted)
+    }
+
     /// In ticks.
     fn patience(&self) -> u64 {
         self.config.election_ticks.1 as u64
@@ -370,7 +380,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
 
     fn has_caught_up(&self, id: u64) -> bool {
         let raft = &self.raw.raft;
-        self.is_alive(id)
+        self.would_vote(id)
             && raft.prs().get(id).is_some_and(|progress| {
                 progress.state == ProgressState::Replicate
                     && progress.matched + CAUGHT_UP_ENTRIES >= raft.raft_log.last_index()

@@ -2,7 +2,7 @@
 
 use semel_model::MetadataIndex;
 
-use crate::harness::{Cluster, bring_up_broker, catch_up, create, id};
+use crate::harness::{Cluster, bring_up_broker, catch_up, create, id, topic};
 
 /// How the follower's disk is lost: what the leader notices of it, and whether it has more to send.
 #[derive(Clone, Copy, Debug)]
@@ -85,4 +85,79 @@ fn a_leader_that_lost_its_disk_follows_and_is_filled_again() {
     cluster.check_agreement();
     let image = cluster.nodes[leader].as_ref().unwrap().image();
     assert_eq!(image.topics().count(), 31);
+}
+
+fn run_without_a_leader(cluster: &mut Cluster) {
+    for _ in 0..300 {
+        cluster.round(0);
+        let active = cluster.nodes.iter().flatten().filter(|node| node.status().leadership.is_active);
+        assert_eq!(active.count(), 0, "a leader without what was acknowledged");
+    }
+}
+
+/// A topic is on the leader and on one follower alone, and that follower loses its disk.
+#[test]
+fn a_controller_that_lost_its_disk_elects_nobody() {
+    for joins in [false, true] {
+        let mut cluster = Cluster::new(3, 29);
+        let (leader, _) = cluster.elect();
+        bring_up_broker(&mut cluster, leader);
+        let (wiped, behind) = ((leader + 1) % 3, (leader + 2) % 3);
+        cluster.crash(behind);
+        create(&mut cluster, leader, 0);
+        cluster.crash(leader);
+        cluster.lose_disk(wiped);
+        cluster.start_as(wiped, joins);
+        cluster.start(behind);
+        run_without_a_leader(&mut cluster);
+        // Nor does a restart make it forget that it must not vote.
+        cluster.crash(wiped);
+        cluster.start_as(wiped, joins);
+        run_without_a_leader(&mut cluster);
+
+        cluster.start(leader);
+        assert_eq!(cluster.elect().0, leader);
+        cluster.settle();
+        cluster.crash(leader);
+        let (next, _) = cluster.elect();
+        assert!(cluster.nodes[next].as_ref().unwrap().image().topic_by_name("t0").is_some());
+    }
+}
+
+/// The old leader does not know of its successor, whose one follower forgets that too.
+#[test]
+fn a_controller_that_lost_its_disk_helps_no_deposed_leader() {
+    for joins in [false, true] {
+        let mut cluster = Cluster::new(3, 31);
+        let (old, _) = cluster.elect();
+        bring_up_broker(&mut cluster, old);
+        // It stands still, and so does not notice that nobody answers.
+        let paused = cluster.nodes[old].take();
+        let new = loop {
+            cluster.round(0);
+            let is_active = |at: &usize| {
+                cluster.nodes[*at].as_ref().is_some_and(|node| node.status().leadership.is_active)
+            };
+            if let Some(new) = (0..3).find(is_active) {
+                break new;
+            }
+            assert!(cluster.tick < 1000, "no successor");
+        };
+        create(&mut cluster, new, 0);
+        let wiped = 3 - old - new;
+        cluster.crash(new);
+        cluster.lose_disk(wiped);
+        cluster.wire.clear();
+        cluster.nodes[old] = paused;
+        cluster.start_as(wiped, joins);
+        cluster.request(old, topic("of-the-old".to_owned()), 1);
+        (0..300).for_each(|_| cluster.round(0));
+        assert!(!matches!(cluster.answers.get(&1), Some(Ok(_))), "{:?}", cluster.answers.get(&1));
+
+        cluster.start(new);
+        let (leader, _) = cluster.elect();
+        cluster.settle();
+        cluster.check_agreement();
+        assert!(cluster.nodes[leader].as_ref().unwrap().image().topic_by_name("t0").is_some());
+    }
 }

@@ -526,6 +526,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         Bound::Range(0, INT),
         "How many Kafka connections one address may have.",
     ),
+    dynamic(
+        "max.decompressed.message.bytes",
+        Kind::Int,
+        "2147483639",
+        Bound::Range(1, INT),
+        "The largest record of a compressed batch, once it is decompressed.",
+    ),
     read_only(
         "max.incremental.fetch.session.cache.slots",
         Kind::Int,
@@ -669,6 +676,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "If any are named, Kafka clients must prove by one of them that they are a user.",
     ),
     dynamic(
+        "semel.compressed.validation",
+        Kind::Boolean,
+        "true",
+        Bound::Any,
+        "Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that stops every reader.",
+    ),
+    dynamic(
         "semel.durability",
         Kind::String,
         "fsync",
@@ -688,6 +702,13 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet",
         Bound::Any,
         "Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.",
+    ),
+    read_only(
+        "semel.producer.state.max.entries",
+        Kind::Int,
+        "1000000",
+        Bound::Range(1, 5_000_000),
+        "How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused until others expire.",
     ),
     read_only(
         "semel.transaction.guard",

@@ -139,6 +139,14 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         "After how long a record must have been open to compaction.",
     ),
     def(
+        "max.decompressed.message.bytes",
+        Kind::Int,
+        "2147483639",
+        Bound::Range(1, INT),
+        &[("max.decompressed.message.bytes", 1)],
+        "The largest record of a compressed batch, once it is decompressed.",
+    ),
+    def(
         "max.message.bytes",
         Kind::Int,
         "1048588",
@@ -257,6 +265,14 @@ pub const TOPIC_CONFIGS: &[ConfigDef] = &[
         Bound::Range(1, MAX),
         &[("log.roll.ms", 1), ("log.roll.hours", HOUR)],
         "After how long a new segment is begun, full or not.",
+    ),
+    def(
+        "semel.compressed.validation",
+        Kind::Boolean,
+        "true",
+        Bound::Any,
+        &[("semel.compressed.validation", 1)],
+        "Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that stops every reader.",
     ),
     def(
         "semel.durability",

@@ -64,6 +64,7 @@ struct Inner {
     /// Where the next round over `addresses` starts.
     next: AtomicUsize,
     channels: Mutex<BTreeMap<String, Channel>>,
+    unreadable: watch::Sender<Option<String>>,
 }
 
 impl ControllerClient {
@@ -78,6 +79,7 @@ impl ControllerClient {
                 committed: watch::Sender::new(MetadataIndex::ZERO),
                 next: AtomicUsize::new(0),
                 channels: Mutex::new(BTreeMap::new()),
+                unreadable: watch::Sender::new(None),
             }),
         }
     }
@@ -205,6 +207,17 @@ impl ControllerClient {
     /// Who leads, as it becomes known.
     pub fn lead(&self) -> watch::Receiver<Lead> {
         self.inner.lead.subscribe()
+    }
+
+    /// Why this node cannot follow the metadata, while its watcher stands before something that it cannot decode.
+    #[must_use]
+    pub fn unreadable(&self) -> Option<String> {
+        self.inner.unreadable.borrow().clone()
+    }
+
+    /// Returns whether the metadata had been readable until now.
+    pub(super) fn set_unreadable(&self, why: Option<String>) -> bool {
+        self.inner.unreadable.send_replace(why).is_none()
     }
 
     /// Calls the leader until it answers or `within` is over.

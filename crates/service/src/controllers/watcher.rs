@@ -82,8 +82,17 @@ impl MetadataWatcher {
                 return Err(Error::from_status(&status));
             }
         };
-        let message = watch_message(message)
-            .map_err(|error| Error::new(ErrorCode::InvalidRequest, error.to_string()))?;
+        let message = watch_message(message).map_err(|error| {
+            let why = format!(
+                "cannot decode the metadata after index {} ({error}): a later release wrote it; upgrade this node",
+                self.session.subscribe_from()
+            );
+            if self.controllers.set_unreadable(Some(why.clone())) {
+                tracing::error!(controller = address, "{why}");
+            }
+            Error::new(ErrorCode::InvalidRequest, why)
+        })?;
+        self.controllers.set_unreadable(None);
         match self.session.receive(message) {
             Ok(_) => {
                 self.controllers.observe(self.session.controller_epoch());
