@@ -125,8 +125,10 @@ fn clean_one(
             ),
         }
     }
-    let Some((partition, plan)) = best else { return false };
-    let cleaned = match plan.run(&mut || !stop.load(Ordering::Relaxed) && !partition.is_retired()) {
+    let Some((partition, mut plan)) = best else { return false };
+    let Some(replicated_end) = partition.tend(|replica, _| replica.replicated_end()) else { return true };
+    let expires_below = plan.keep_unreplicated(replicated_end);
+    let mut cleaned = match plan.run(&mut || !stop.load(Ordering::Relaxed) && !partition.is_retired()) {
         Ok(cleaned) => cleaned,
         Err(CleanError::Stopped) => return false,
         Err(_) if partition.is_retired() => return true,
@@ -144,7 +146,14 @@ fn clean_one(
             return true;
         }
     };
-    match partition.tend(|_, log| log.install_cleaned(cleaned)) {
+    let installed = partition.tend(|replica, log| {
+        // A replica that began to copy meanwhile may have a value, and would not get its tombstone.
+        if replica.replicated_end() < expires_below {
+            cleaned.abandon();
+        }
+        log.install_cleaned(cleaned)
+    });
+    match installed {
         None => true,
         Some(Ok(stats)) => {
             metrics.compacted_bytes.inc_by(stats.bytes_read.saturating_sub(stats.bytes_written));

@@ -8,6 +8,7 @@ use std::sync::{
 use parking_lot::{Condvar, Mutex};
 use semel_env::RealDisk;
 use semel_log::{LogDir, Offsets, Opened, PartitionName, Reach, StorageError};
+use semel_model::MetadataIndex;
 
 use crate::{failure::chain, flusher::Flusher};
 
@@ -87,6 +88,8 @@ pub(crate) struct Checkpoints {
     pub(crate) log_starts: Offsets,
     pub(crate) high_watermarks: Offsets,
     pub(crate) cleaned: Offsets,
+    /// The newest metadata that the broker has seen; 0 if it is not known.
+    pub(crate) metadata_index: u64,
 }
 
 impl Checkpoints {
@@ -98,13 +101,14 @@ impl Checkpoints {
             log_starts: opened.log_starts.clone(),
             high_watermarks: opened.high_watermarks.clone(),
             cleaned: opened.cleaned.clone(),
+            metadata_index: 0,
         }
     }
 
     /// Whether the files may speak of this partition. While they do, no other of its name may be made: a start after a
     /// crash would take the earlier one's offsets for promises of the new one.
     pub(crate) fn may_name(&self, name: &PartitionName) -> bool {
-        self.recovery_points.contains_key(name) || self.log_starts.contains_key(name)
+        self.unsure || self.recovery_points.contains_key(name) || self.log_starts.contains_key(name)
     }
 
     /// Writes the files whose content differs from `written`, the last that was.
@@ -123,6 +127,9 @@ impl Checkpoints {
         }
         if unsure || self.cleaned != written.cleaned {
             dir.write_cleaned(&self.cleaned)?;
+        }
+        if unsure || self.metadata_index != written.metadata_index {
+            dir.write_metadata_index(MetadataIndex(self.metadata_index))?;
         }
         *written = self;
         Ok(())

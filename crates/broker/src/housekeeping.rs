@@ -133,6 +133,9 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
             }
         }
         if removal.due(now) {
+            let producers =
+                partitions.iter().filter_map(|one| one.tend(|replica, _| replica.active_producers().len()));
+            metrics.producers.recount(producers.sum());
             for partition in &partitions {
                 if let Some(Err(error)) = partition.tend(|_, log| log.remove_due(wall)) {
                     partition.directory().trouble(&error);

@@ -32,6 +32,7 @@ mod node;
 mod ops;
 mod partition;
 mod partitions;
+mod producer_budget;
 mod producer_ids;
 mod relocations;
 mod replication;
@@ -155,10 +156,11 @@ impl Broker {
 
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
-        let metrics = Arc::new(PartitionMetrics::new(&registry));
         let statics = Arc::new(startup::static_configs(&config, &kafka_host, kafka_port));
         // Only settings from the file count before the first metadata is there; these can't change at run time.
         let effective = resolve_broker(&ClusterImage::new(), config.id, &statics);
+        let producers_max = effective.long("semel.producer.state.max.entries").unwrap_or(i64::MAX);
+        let metrics = Arc::new(PartitionMetrics::new(&registry, producers_max));
         let gateway_config = startup::gateway_config(&effective, runtime::raise_open_files());
         gateway_config.validate()?;
         let metadata = Arc::new(MetadataCache::new());
@@ -183,7 +185,15 @@ impl Broker {
             heartbeat_interval: millis(&effective, "broker.heartbeat.interval.ms", 2000),
         };
         ready.not_ready("waiting for a controller");
-        if let Err(error) = join(&config, &controller, &registration, &mut identity, &mut dirs, &stop).await {
+        dirs.opened
+            .iter()
+            .filter_map(|(dir, _)| dir.metadata_index())
+            .for_each(|seen| registration.saw_metadata(seen));
+        let joined = tokio::select! {
+            joined = join(&config, &controller, &registration, &mut identity, &mut dirs, &stop) => joined,
+            never = report_refusal(&registration, &ready) => match never {},
+        };
+        if let Err(error) = joined {
             dirs.give_back();
             return Err(error);
         }
@@ -365,6 +375,18 @@ async fn join(
     dirs.bind_cluster(&identity.cluster_id)
 }
 
+/// Says in `ready` why a broker that starts does not register.
+async fn report_refusal(registration: &Registration, ready: &Reporter) -> std::convert::Infallible {
+    let mut refusal = registration.refusal();
+    loop {
+        // The sender lives in the registration.
+        let _ = refusal.changed().await;
+        if let Some(why) = refusal.borrow_and_update().clone() {
+            ready.not_ready(why);
+        }
+    }
+}
+
 /// What runs from the registration on.
 struct Tasks {
     node: Arc<Node>,
@@ -470,6 +492,10 @@ async fn report_readiness(
         is_heard.set(i64::from(answers));
         let state = if node.partitions.directories().iter().all(|directory| directory.dir.has_failed()) {
             Component::Failed("every log directory has failed".to_owned())
+        } else if let Some(why) =
+            node.registration.refusal().borrow().clone().or_else(|| node.controller.unreadable())
+        {
+            Component::NotReady(why)
         } else {
             rollout::readiness(&image, node.id, answers, has_caught_up)
         };

@@ -2,14 +2,21 @@
 //!
 //! What a message means is decided by [`semel_metadata::Session`] and by the controller; this only carries.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use semel_metadata::ClusterImage;
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex};
 use semel_proto::{
-    internal::v1::{HeartbeatRequest, HeartbeatResponse, RegisterBrokerRequest},
+    internal::v1::{DescribeQuorumRequest, HeartbeatRequest, HeartbeatResponse, RegisterBrokerRequest},
     v1::{Error, ErrorCode},
 };
 use semel_service::controllers::{
@@ -25,30 +32,57 @@ use crate::node::Node;
 
 /// How long one attempt to register may take before it is logged and tried again.
 const REGISTER_ATTEMPT: Duration = Duration::from_secs(5);
+/// A controller that is behind for a shorter time may only be catching up with its leader.
+const BEHIND_GRACE: Duration = Duration::from_secs(3);
 /// How long a stopping broker waits for the controller to move its leaderships away.
 const HANDOVER_WAIT: Duration = Duration::from_secs(5);
 
 /// Which life of this broker the controller knows. Shared by everyone who must name it.
 #[derive(Clone, Debug)]
-pub(crate) struct Registration(Arc<watch::Sender<BrokerEpoch>>);
+pub(crate) struct Registration(Arc<Registered>);
+
+#[derive(Debug)]
+struct Registered {
+    epoch: watch::Sender<BrokerEpoch>,
+    /// The newest metadata index that this broker has seen, also before this start.
+    metadata_seen: AtomicU64,
+    /// Why it does not register, while the controllers are behind that.
+    refusal: watch::Sender<Option<String>>,
+}
 
 impl Registration {
     pub(crate) fn none() -> Self {
-        Self(Arc::new(watch::Sender::new(BrokerEpoch::NONE)))
+        Self(Arc::new(Registered {
+            epoch: watch::Sender::new(BrokerEpoch::NONE),
+            metadata_seen: AtomicU64::new(0),
+            refusal: watch::Sender::new(None),
+        }))
     }
 
     pub(crate) fn epoch(&self) -> BrokerEpoch {
-        *self.0.borrow()
+        *self.0.epoch.borrow()
     }
 
     /// Ends as soon as the controller knows this broker in another life than `epoch`.
     pub(crate) async fn replaced(&self, epoch: BrokerEpoch) {
         // The sender lives in self.
-        let _ = self.0.subscribe().wait_for(|current| *current != epoch).await;
+        let _ = self.0.epoch.subscribe().wait_for(|current| *current != epoch).await;
+    }
+
+    pub(crate) fn saw_metadata(&self, index: MetadataIndex) {
+        self.0.metadata_seen.fetch_max(index.get(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn metadata_seen(&self) -> MetadataIndex {
+        MetadataIndex(self.0.metadata_seen.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn refusal(&self) -> watch::Receiver<Option<String>> {
+        self.0.refusal.subscribe()
     }
 
     fn set(&self, epoch: BrokerEpoch) {
-        self.0.send_replace(epoch);
+        self.0.epoch.send_replace(epoch);
     }
 }
 
@@ -110,6 +144,13 @@ pub(crate) async fn register(
     stop: &CancellationToken,
 ) -> Result<String, NotRegistered> {
     loop {
+        if stop
+            .run_until_cancelled(until_not_behind(controller, registration, &identity.cluster_id))
+            .await
+            .is_none()
+        {
+            return Err(NotRegistered::Stopped);
+        }
         // A process that lives has lost nothing, whatever the controller forgot.
         let previous = match registration.epoch() {
             BrokerEpoch::NONE => identity.ended_by,
@@ -159,6 +200,45 @@ pub(crate) async fn register(
             () = stop.cancelled() => {}
         }
     }
+}
+
+/// Waits while the controllers lack metadata that this broker has seen. They have lost it then, and would give out leader
+/// epochs and producer ids a second time.
+async fn until_not_behind(controller: &ControllerClient, registration: &Registration, cluster_id: &str) {
+    let (seen, mut behind_since) = (registration.metadata_seen().get(), None);
+    if seen == 0 {
+        return;
+    }
+    loop {
+        let ask = |mut client: Client| async move { client.describe_quorum(DescribeQuorumRequest {}).await };
+        match controller.ask(REGISTER_ATTEMPT, ask).await {
+            // The registration names that mistake.
+            Ok(quorum) if !quorum.cluster_id.is_empty() && quorum.cluster_id != cluster_id => break,
+            Ok(quorum) if quorum.committed_index >= seen => break,
+            Ok(quorum) if quorum.leader_id == quorum.controller_id => {
+                if behind_since.get_or_insert_with(Instant::now).elapsed() >= BEHIND_GRACE {
+                    let why = format!(
+                        "the controllers have metadata up to index {}, and this broker has seen {seen}: they have lost some, so it \
+                         does not follow them; start the controllers that have it, or run `semel-controller --recover` on the \
+                         best copy; to follow them as they are, stop this broker and delete {} in each log directory",
+                        quorum.committed_index,
+                        semel_log::METADATA_CHECKPOINT
+                    );
+                    if registration.0.refusal.send_replace(Some(why.clone())).is_none() {
+                        error!("{why}");
+                    }
+                }
+            }
+            Ok(quorum) => {
+                if let Some(leader) = quorum.voters.into_iter().find(|voter| voter.id == quorum.leader_id) {
+                    controller.learned_leader(leader.grpc_address);
+                }
+            }
+            Err(error) => warn!(%error, "cannot register yet"),
+        }
+        tokio::time::sleep(RECONNECT_PAUSE).await;
+    }
+    registration.0.refusal.send_replace(None);
 }
 
 /// Follows the metadata until `stop`: applies each change on this broker, then publishes the image. A change that is

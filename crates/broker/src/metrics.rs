@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use semel_service::metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
 
-use crate::node::Node;
+use crate::{node::Node, producer_budget::ProducerBudget};
 
 /// Shared by all partitions of the node.
 pub(crate) struct PartitionMetrics {
@@ -19,11 +19,13 @@ pub(crate) struct PartitionMetrics {
     pub(crate) replicated_bytes: IntCounter,
     pub(crate) isr_shrinks: IntCounter,
     pub(crate) isr_expands: IntCounter,
+    pub(crate) producers: ProducerBudget,
 }
 
 impl PartitionMetrics {
-    pub(crate) fn new(registry: &Registry) -> Self {
+    pub(crate) fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
+            producers: ProducerBudget::new(registry, producers_max),
             duplicates: registry.counter(
                 "duplicate_batches_total",
                 "Retries of acknowledged batches, answered with their first offset",
@@ -78,6 +80,10 @@ pub(crate) fn on_scrape(registry: &Registry, node: &Arc<Node>) {
         "Partitions led by this broker that refuse acks=all: fewer in sync than min.insync.replicas",
     );
     let failed = registry.gauge("log_directories_failed", "Log directories that have failed");
+    let strays = registry.gauge(
+        "logs_set_aside",
+        "Logs that the metadata does not know, kept as *-stray in the log directories",
+    );
     let total = registry.gauge_vec(
         "log_directory_total_bytes",
         "Size of the file system that a log directory is on",
@@ -129,6 +135,9 @@ pub(crate) fn on_scrape(registry: &Registry, node: &Arc<Node>) {
         let broken =
             node.partitions.directories().iter().filter(|directory| directory.dir.has_failed()).count();
         failed.set(i64::try_from(broken + node.unusable.len()).unwrap_or(i64::MAX));
+        let set_aside: usize =
+            node.partitions.directories().iter().map(|directory| directory.dir.stray_count()).sum();
+        strays.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
         index.set(i64::try_from(node.metadata.image().index().get()).unwrap_or(i64::MAX));
     });
 }

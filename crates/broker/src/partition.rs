@@ -4,10 +4,11 @@
 //! something is synced. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
 //! Here are reads, roles and durability; [`append`] has what producers send, [`coordinated`] what coordinators do,
-//! [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
+//! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
 
 mod append;
 mod coordinated;
+mod deleted;
 mod relocated;
 mod replicated;
 
@@ -17,7 +18,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
-use semel_log::{PartitionLog, ReadError, RetentionError, StorageError, TimestampOffset};
+use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
 use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp, TopicName, TopicPartition};
 use semel_partition::{FollowerState, LeaderState, Replica, RoleKind, Verifications};
 use semel_record::ProducerSnapshotEntry;
@@ -28,7 +29,7 @@ pub(crate) use semel_partition::{Acks, Isolation, ServedBy};
 use self::append::Waiter;
 pub(crate) use self::append::{Append, Appended, Asked, Claim, Protocol, appended};
 pub(crate) use self::coordinated::{Coordinated, Ending, Written};
-pub(crate) use self::replicated::{Fed, Whereabouts};
+pub(crate) use self::replicated::{Fed, LeaderOffsets, Whereabouts};
 
 use crate::{
     directory::Directory,
@@ -74,6 +75,7 @@ struct State {
     store: DiskStore,
     /// Batches whose transaction has yet to be confirmed by its coordinator.
     verifications: Verifications<Work<Waiter>>,
+    starts: deleted::DurableStarts,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -169,6 +171,7 @@ impl Partition {
             last_fed: Mutex::default(),
             metrics,
             state: Mutex::new(State {
+                starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,
                 verifications: Verifications::default(),
                 unflushed_from: None,
@@ -363,48 +366,6 @@ impl Partition {
 
     pub(crate) fn active_producers(&self) -> Result<Vec<ProducerSnapshotEntry>, Failure> {
         self.as_leader(None, |replica, _| Ok(replica.active_producers().collect()))
-    }
-
-    /// Deletes records below `before`; [`Offset`] -1 is the high watermark. Returns the new log start.
-    pub(crate) fn delete_records(&self, before: Offset) -> Result<Offset, Failure> {
-        if !self.settings.load().log.cleanup_policy.delete {
-            return Err(Failure::new(
-                ErrorCode::PolicyViolation,
-                format!(
-                    "records of {:?} can't be deleted: its cleanup.policy is not delete",
-                    self.topic.as_str()
-                ),
-            ));
-        }
-        let mut state = self.state.lock();
-        state
-            .store
-            .replica
-            .validate_fetch_epoch(None, ServedBy::Leader)
-            .map_err(|error| partition_failure(&error))?;
-        let high_watermark = state.store.replica.high_watermark();
-        let to = if before == Offset(-1) { high_watermark } else { before };
-        if to < Offset::ZERO || to > high_watermark {
-            return Err(Failure::new(
-                ErrorCode::OffsetOutOfRange,
-                format!("can't delete before {to}: the high watermark is {high_watermark}"),
-            ));
-        }
-        let Store { replica, log } = &mut state.store;
-        log.delete_before(to, high_watermark).map_err(|error| {
-            if let RetentionError::Storage(cause) = &error {
-                self.directory().trouble(cause);
-            }
-            Failure::new(ErrorCode::KafkaStorageError, crate::failure::chain(&error))
-        })?;
-        replica.log_start_moved(log.log_start_offset());
-        let log_start_offset = replica.log_start_offset();
-        drop(state);
-        // Durable at the next checkpoint; a crash before it brings records back that were asked to go, none that
-        // were never there. Kafka promises no more.
-        self.directory().checkpoint_soon();
-        self.waiters.changed();
-        Ok(log_start_offset)
     }
 
     /// The controller decided who leads.

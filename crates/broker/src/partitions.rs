@@ -1,6 +1,8 @@
 //! All partitions of this broker: opened, given their roles, reconfigured and removed as the metadata says; looked up
 //! by every request without a lock.
 
+mod removal;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -240,13 +242,14 @@ impl Partitions {
     /// Does what the step from `before` to `after` asks of this broker. Blocks: logs are opened and recovered.
     pub(crate) fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
         let mut obeyed = self.obeyed.lock();
+        self.registration.saw_metadata(after.index());
         let steps = steps(self.me, &changes_between(before, after), after, &self.hosted.load().by_id);
         // What goes, goes first: a topic that was deleted and made again needs its name.
         let mut dropped = BTreeSet::new();
         let mut to_host = Vec::new();
         for step in &steps {
             match step {
-                Step::Drop(id) => self.drop_partition(*id, &mut dropped),
+                Step::Drop(id) => self.drop_partition(*id, after, &mut dropped),
                 Step::Host(id) => to_host.push(*id),
                 Step::TakeRole(_) | Step::Reconfigure(_) => {}
             }
@@ -312,6 +315,7 @@ impl Partitions {
         // An older one would give a log that is opened now a role that is over, and nobody would give it another.
         let obeyed = self.obeyed.lock();
         let image = &*obeyed;
+        self.directories.iter().for_each(|directory| directory.dir.recount_strays());
         for partition in self.all() {
             if partition.directory().dir.has_failed() {
                 partition.go_offline();
@@ -396,7 +400,7 @@ impl Partitions {
             })
             .collect();
         let host = |(id, topic, settings): &(TopicPartition, TopicName, Arc<TopicSettings>)| {
-            let opened = self.open(*id, topic, settings.clone());
+            let opened = self.open(*id, topic, settings.clone(), image);
             if let Err(error) = &opened {
                 tracing::error!(
                     partition = %format_args!("{topic}-{}", id.partition), error = format!("{error:#}"),
@@ -447,6 +451,7 @@ impl Partitions {
         id: TopicPartition,
         topic: &TopicName,
         settings: Arc<TopicSettings>,
+        image: &ClusterImage,
     ) -> Result<Partition, anyhow::Error> {
         let name = PartitionName { topic: topic.clone(), partition: id.partition };
         let now = self.clock.now();
@@ -455,7 +460,7 @@ impl Partitions {
         let found = match found {
             // Deleted and created again while this broker was away.
             Some(old) if old.at.topic_id.is_some_and(|found| found != id.topic) => {
-                self.doom(&old.directory, &name)?;
+                self.discard(&old.directory, &name, old.at.topic_id, image)?;
                 self.found.lock().remove(&name);
                 self.forget_name(&old.directory, &name)?;
                 None
@@ -470,6 +475,7 @@ impl Partitions {
                 anyhow::bail!("it may lie in a log directory that could not be opened")
             }
             None => {
+                self.take_back(&name, id.topic)?;
                 let directory = self.place(&name)?;
                 let exists =
                     directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok();
@@ -484,8 +490,8 @@ impl Partitions {
             }
         };
         let at = match directory.dir.create_partition(&name, id.topic) {
-            Err(LogDirError::InconsistentTopicId { .. }) => {
-                self.doom(&directory, &name)?;
+            Err(LogDirError::InconsistentTopicId { found, .. }) => {
+                self.discard(&directory, &name, Some(found), image)?;
                 self.forget_name(&directory, &name)?;
                 directory.dir.create_partition(&name, id.topic)?
             }
@@ -547,7 +553,8 @@ impl Partitions {
             min_insync_replicas: settings.min_insync_replicas,
             producer_id_expiration: self.producer_id_expiration,
             transaction_verification: self.transaction_verification,
-            ..semel_partition::Config::default()
+            // The broker's budget bounds them, and forgets nobody.
+            producers_max: usize::MAX,
         }
     }
 
@@ -589,7 +596,7 @@ impl Partitions {
         }
     }
 
-    fn drop_partition(&self, id: TopicPartition, touched: &mut BTreeSet<PathBuf>) {
+    fn drop_partition(&self, id: TopicPartition, image: &ClusterImage, touched: &mut BTreeSet<PathBuf>) {
         let mut hosted = Hosted::clone(&self.hosted.load());
         let Some(partition) = hosted.remove(id) else { return };
         self.hosted.store(Arc::new(hosted));
@@ -597,22 +604,9 @@ impl Partitions {
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
         touched.insert(partition.directory().dir.path().to_owned());
-        if let Err(error) = self.doom(&partition.directory(), &name) {
+        if let Err(error) = self.discard(&partition.directory(), &name, Some(id.topic), image) {
             tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
         }
-    }
-
-    /// Renames a partition's directory, to be removed later.
-    fn doom(&self, directory: &Arc<Directory>, name: &PartitionName) -> Result<(), anyhow::Error> {
-        let path = directory.dir.doom_partition(name, self.entropy.uuid().as_u128())?;
-        self.remove_later(directory.clone(), path);
-        Ok(())
-    }
-
-    /// Of a partition's directory that was renamed to be removed.
-    pub(crate) fn remove_later(&self, directory: Arc<Directory>, path: PathBuf) {
-        const DELAY: Millis = Millis(60_000);
-        self.doomed.lock().push((self.clock.now().plus(DELAY), directory, path));
     }
 
     /// Writes what a start needs to know of the logs in a directory and can't read from them. A failure costs that
@@ -623,6 +617,7 @@ impl Partitions {
         }
         let mut written = directory.checkpoints.lock();
         let mut points = Checkpoints::default();
+        points.metadata_index = self.registration.metadata_seen().get();
         for (name, log) in &*self.found.lock() {
             if Arc::ptr_eq(&log.directory, directory) {
                 if let Some(point) = log.known.recovery_point {
@@ -635,9 +630,11 @@ impl Partitions {
         }
         let mut open = self.all();
         open.retain(|partition| Arc::ptr_eq(&partition.directory(), directory));
+        let mut starts = Vec::with_capacity(open.len());
         for partition in &open {
             let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
             partition.tend(|replica, log| {
+                starts.push((partition, log.log_start_offset()));
                 points.recovery_points.insert(name.clone(), log.flushed_end());
                 points.log_starts.insert(name.clone(), log.log_start_offset());
                 points.high_watermarks.insert(name.clone(), replica.high_watermark());
@@ -645,13 +642,11 @@ impl Partitions {
             });
         }
         if let Err(error) = points.write(&directory.dir, &mut written) {
-            // The next one writes everything again.
-            *written = Checkpoints::default();
             directory.trouble(&error);
             return;
         }
-        for partition in open {
-            partition.tend(|_, log| log.set_awaits_checkpoint(false));
+        for (partition, log_start_offset) in starts {
+            partition.checkpointed(log_start_offset);
         }
     }
 
@@ -692,39 +687,6 @@ impl Partitions {
             }
             if let Err(error) = directory.dir.mark_clean(broker_epoch) {
                 tracing::warn!(error = chain(&error), "cannot mark the log directory as cleanly ended");
-            }
-        }
-    }
-
-    /// Removes logs on disk whose topics are not in the cluster any more: they were deleted while this broker was
-    /// away. A log whose topic id is not known is left alone.
-    fn drop_strays(&self, image: &ClusterImage) {
-        let found = std::mem::take(&mut *self.found.lock());
-        for (name, log) in found {
-            match log.at.topic_id {
-                Some(id) if image.topic(id).is_none_or(|topic| topic.partition(name.partition).is_none()) => {
-                    tracing::info!(partition = %name, topic_id = %id, "topic was deleted while this broker was away");
-                    if let Err(error) = self.doom(&log.directory, &name) {
-                        tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
-                    }
-                }
-                _ => {
-                    tracing::warn!(partition = %name, path = %log.at.path.display(), "log is nobody's, left alone")
-                }
-            }
-        }
-    }
-
-    /// Removes directories of dropped partitions whose time has come.
-    pub(crate) fn remove_doomed(&self) {
-        let now = self.clock.now();
-        let due: Vec<_> = self.doomed.lock().extract_if(.., |(at, _, _)| *at <= now).collect();
-        for (_, directory, path) in due {
-            if let Err(error) = directory.dir.remove_doomed(&path) {
-                tracing::warn!(
-                    error = chain(&error),
-                    "cannot remove a deleted partition, the next start will"
-                );
             }
         }
     }

@@ -4,11 +4,12 @@
 use semel_metadata::config::{Effective, ThrottledReplicas};
 use semel_model::{Millis, Timestamp};
 pub(crate) use semel_partition::Durability;
-use semel_record::{Codec, Compression, DecodeLimits, Limits};
+use semel_record::{Codec, Compressed, Compression, DecodeLimits, Limits};
 
-/// What a produced batch may unpack to where the topic must look into it (another codec, keys for compaction), in bytes:
-/// sixty times the default largest batch. A topic that stores what it gets has no such bound.
+/// What a produced batch may decompress to, in bytes: sixty times the default largest batch. A topic that takes larger ones
+/// gets [`UNPACKED_RATIO_MAX`] times its limit, up to what compaction can read.
 const UNPACKED_BYTES_MAX: usize = 64 << 20;
+const UNPACKED_RATIO_MAX: usize = 16;
 
 /// Everything an append, a read or housekeeping asks of a topic's configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,6 +19,8 @@ pub(crate) struct TopicSettings {
     pub(crate) min_insync_replicas: usize,
     /// The codec stored, where it is not the producer's choice (`compression.type`).
     pub(crate) compression: Option<Compression>,
+    /// `semel.compressed.validation` and `max.decompressed.message.bytes`.
+    pub(crate) compressed: Compressed,
     /// `message.timestamp.type=LogAppendTime`.
     pub(crate) append_time: bool,
     timestamp_before_max: Millis,
@@ -83,6 +86,10 @@ impl TopicSettings {
                 }
                 _ => None,
             },
+            compressed: compressed(
+                effective.boolean("semel.compressed.validation") != Some(false),
+                size("max.decompressed.message.bytes") as usize,
+            ),
             append_time: effective.text("message.timestamp.type") == Some("LogAppendTime"),
             timestamp_before_max: Millis(long("message.timestamp.before.max.ms")),
             timestamp_after_max: Millis(long("message.timestamp.after.max.ms")),
@@ -104,12 +111,24 @@ impl TopicSettings {
                 now.plus(self.timestamp_after_max),
             )
         };
+        let unpacked = (self.log.max_message_bytes as usize).saturating_mul(UNPACKED_RATIO_MAX);
+        let decompressed_bytes_max = unpacked.min(self.log.decompressed_bytes_max).max(UNPACKED_BYTES_MAX);
         Limits {
             message_bytes_max: self.log.max_message_bytes as usize,
             timestamp_min,
             timestamp_max,
             keys_required: self.log.cleanup_policy.compact,
-            decode: DecodeLimits { decompressed_bytes_max: UNPACKED_BYTES_MAX },
+            decode: DecodeLimits { decompressed_bytes_max },
         }
+    }
+}
+
+/// A limit on records is kept also where producers are trusted, which takes looking at them.
+fn compressed(is_validated: bool, record_bytes_max: usize) -> Compressed {
+    const UNLIMITED: usize = 2_147_483_639;
+    if is_validated || record_bytes_max < UNLIMITED {
+        Compressed::Checked { record_bytes_max }
+    } else {
+        Compressed::Trusted
     }
 }

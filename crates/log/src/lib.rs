@@ -68,7 +68,10 @@ pub use config::{CleanupPolicy, Config, ConfigError};
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
-pub use log_dir::{DirectoryId, Identity, LogDir, LogDirError, MetaProperties, Opened, PartitionDir, pick};
+pub use log_dir::{
+    DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, Opened, PartitionDir,
+    pick,
+};
 pub use lookup::TimestampOffset;
 pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};

@@ -7,8 +7,8 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use semel_env::{Disk, Space};
-use semel_model::{BrokerEpoch, BrokerId, TopicId};
+use semel_env::{DirEntry, Disk, Space};
+use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId};
 use thiserror::Error;
 
 use crate::{
@@ -24,6 +24,8 @@ const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED: &str = "cleaner-offset-checkpoint";
+/// Semel's own. Kafka passes over files that it does not know.
+pub const METADATA_CHECKPOINT: &str = "metadata-index-checkpoint";
 const DELETE: &str = "-delete";
 const STRAY: &str = "-stray";
 /// How often the log of one partition is set aside before an operator must look.
@@ -200,6 +202,7 @@ pub struct LogDir<D: Disk> {
     _lock: D::Lock,
     failed: AtomicBool,
     pub(crate) partitions: AtomicUsize,
+    strays: AtomicUsize,
 }
 
 impl<D: Disk> LogDir<D> {
@@ -207,12 +210,7 @@ impl<D: Disk> LogDir<D> {
     ///
     /// Works on a full disk too, unless the directory is a new one.
     pub fn open(disk: D, path: PathBuf, identity: &Identity) -> Result<(Self, Opened), LogDirError> {
-        if disk.read_dir(&path).is_err() {
-            disk.create_dir_all(&path).doing("create", &path)?;
-            let parent =
-                path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-            disk.sync_dir(parent).doing("sync", parent)?;
-        }
+        disk.create_dir_durably(&path).doing("create", &path)?;
         let lock_path = path.join(LOCK);
         let lock = disk.try_lock(&lock_path).doing("lock", &lock_path)?;
         let Some(lock) = lock else { return Err(LogDirError::Locked { path }) };
@@ -239,7 +237,9 @@ impl<D: Disk> LogDir<D> {
         opened.high_watermarks = read(HIGH_WATERMARKS)?;
         opened.cleaned = read(CLEANED)?;
         opened.damaged_checkpoints = damaged;
-        for entry in disk.read_dir(&path).doing("list", &path)? {
+        let entries = disk.read_dir(&path).doing("list", &path)?;
+        let strays = AtomicUsize::new(count_strays(&entries));
+        for entry in entries {
             let entry_path = path.join(&entry.name);
             if entry.is_dir && entry.name.ends_with(DELETE) {
                 disk.remove_dir_all(&entry_path).doing("remove", &entry_path)?;
@@ -252,7 +252,10 @@ impl<D: Disk> LogDir<D> {
             }
         }
         let partitions = AtomicUsize::new(opened.partitions.len());
-        Ok((Self { disk, path, meta, _lock: lock, failed: AtomicBool::new(false), partitions }, opened))
+        Ok((
+            Self { disk, path, meta, _lock: lock, failed: AtomicBool::new(false), partitions, strays },
+            opened,
+        ))
     }
 
     /// Checks or writes `meta.properties`.
@@ -366,7 +369,12 @@ impl<D: Disk> LogDir<D> {
                 }
                 Some(_) => return Ok(PartitionDir { name: name.clone(), path, topic_id: Some(topic_id) }),
                 None if entries.iter().any(|entry| parse_segment_file(&entry.name, LOG).is_some()) => {
-                    self.set_aside(name, &path, topic_id)?;
+                    let to = self.set_partition_aside(name, topic_id)?;
+                    is_new = true;
+                    tracing::error!(
+                        partition = %name, from = %path.display(), to = %to.display(),
+                        "partition metadata cannot be read, the log is set aside and a new one is made"
+                    );
                 }
                 // Its maker did not get further.
                 None => {}
@@ -385,26 +393,75 @@ impl<D: Disk> LogDir<D> {
         Ok(PartitionDir { name: name.clone(), path, topic_id: Some(topic_id) })
     }
 
-    /// Renames the directory of a log that nobody can be given.
-    fn set_aside(&self, name: &PartitionName, from: &Path, topic_id: TopicId) -> Result<(), StorageError> {
-        let id = u128::from_be_bytes(topic_id.to_bytes());
-        for attempt in 0..STRAYS_MAX {
-            let suffix = format!("-{}.{id:032x}.{attempt}{STRAY}", name.partition);
-            let to = self.path.join(with_room(name.topic.as_str(), &suffix));
+    /// Renames a partition's directory to `<name>.<topic id>.<number>-stray`, on stable storage when this returns. Nothing
+    /// deletes it there. Returns that path.
+    pub fn set_partition_aside(
+        &self,
+        name: &PartitionName,
+        topic_id: TopicId,
+    ) -> Result<PathBuf, StorageError> {
+        let from = self.path.join(name.to_string());
+        for to in self.stray_paths(name, topic_id) {
             match self.disk.read_dir(&to) {
                 Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
-                    tracing::error!(
-                        partition = %name, from = %from.display(), to = %to.display(),
-                        "partition metadata cannot be read, the log is set aside and a new one is made"
-                    );
-                    self.disk.rename(from, &to).doing("rename", from)?;
-                    return self.disk.sync_dir(&self.path).doing("sync", &self.path);
+                    self.disk.rename(&from, &to).doing("rename", &from)?;
+                    self.partitions.fetch_sub(1, Ordering::Relaxed);
+                    self.strays.fetch_add(1, Ordering::Relaxed);
+                    return self.disk.sync_dir(&self.path).doing("sync", &self.path).map(|()| to);
                 }
                 Err(cause) => return Err(StorageError::new("list", &to, cause)),
                 Ok(_) => {}
             }
         }
-        Err(StorageError::invalid("set aside", from, "too many logs of this partition were set aside before"))
+        Err(StorageError::invalid(
+            "set aside",
+            &from,
+            "too many logs of this partition were set aside before",
+        ))
+    }
+
+    /// Undoes [`set_partition_aside`](Self::set_partition_aside) for a log of this topic, if there is one and its name is free.
+    /// Returns whether it did.
+    pub fn take_partition_back(&self, name: &PartitionName, topic_id: TopicId) -> Result<bool, StorageError> {
+        let to = self.path.join(name.to_string());
+        if self.stray_count() == 0 || self.disk.read_dir(&to).is_ok() {
+            return Ok(false);
+        }
+        for from in self.stray_paths(name, topic_id).rev() {
+            if read_topic_id(&self.disk, &from)? == Some(topic_id) {
+                self.disk.rename(&from, &to).doing("rename", &from)?;
+                self.partitions.fetch_add(1, Ordering::Relaxed);
+                return self.disk.sync_dir(&self.path).doing("sync", &self.path).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn stray_paths(
+        &self,
+        name: &PartitionName,
+        topic_id: TopicId,
+    ) -> impl DoubleEndedIterator<Item = PathBuf> {
+        let id = u128::from_be_bytes(topic_id.to_bytes());
+        (0..STRAYS_MAX).map(move |attempt| {
+            let suffix = format!("-{}.{id:032x}.{attempt}{STRAY}", name.partition);
+            self.path.join(with_room(name.topic.as_str(), &suffix))
+        })
+    }
+
+    /// How many logs are set aside here. Those that went since count until [`recount_strays`](Self::recount_strays).
+    #[must_use]
+    pub fn stray_count(&self) -> usize {
+        self.strays.load(Ordering::Relaxed)
+    }
+
+    /// Notices logs that were taken back or deleted by hand. Reads the directory only if any was set aside.
+    pub fn recount_strays(&self) {
+        if self.stray_count() > 0
+            && let Ok(entries) = self.disk.read_dir(&self.path)
+        {
+            self.strays.store(count_strays(&entries), Ordering::Relaxed);
+        }
     }
 
     /// Takes a partition out: its directory is renamed to `<name>.<unique>-delete`, on stable storage when this
@@ -451,6 +508,21 @@ impl<D: Disk> LogDir<D> {
         checkpoint::write_offsets(&self.disk, &self.path.join(CLEANED), offsets)
     }
 
+    /// Writes [`METADATA_CHECKPOINT`], in one step: the newest metadata that this directory's broker has seen.
+    pub fn write_metadata_index(&self, index: MetadataIndex) -> Result<(), StorageError> {
+        let path = self.path.join(METADATA_CHECKPOINT);
+        self.disk
+            .write_atomic(&path, checkpoint::render([index.get()].into_iter()).as_bytes())
+            .doing("write", &path)
+    }
+
+    /// What [`write_metadata_index`](Self::write_metadata_index) wrote; `None` if the file is missing or cannot be read.
+    #[must_use]
+    pub fn metadata_index(&self) -> Option<MetadataIndex> {
+        let text = checkpoint::read_text(&self.disk, &self.path.join(METADATA_CHECKPOINT)).ok()??;
+        checkpoint::parse(&text, |line| line.parse().ok().map(MetadataIndex)).ok()?.pop()
+    }
+
     /// Marks the directory as properly ended: after every log in it was closed and the checkpoints were written.
     pub fn mark_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         let path = self.path.join(CLEAN_SHUTDOWN);
@@ -466,6 +538,10 @@ pub fn pick<'a, T, D: Disk + 'a>(
     dir_of: impl Fn(&'a T) -> &'a LogDir<D>,
 ) -> Option<&'a T> {
     dirs.into_iter().filter(|dir| !dir_of(dir).has_failed()).min_by_key(|dir| dir_of(dir).partition_count())
+}
+
+fn count_strays(entries: &[DirEntry]) -> usize {
+    entries.iter().filter(|entry| entry.is_dir && entry.name.ends_with(STRAY)).count()
 }
 
 /// A directory's name, of which the topic's part is cut short if need be. Topic names are ASCII.

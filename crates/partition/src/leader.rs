@@ -178,7 +178,7 @@ impl Replica {
         self.check_newer(state.leader_epoch, state.partition_epoch)?;
         self.leader_epoch = state.leader_epoch;
         self.partition_epoch = state.partition_epoch;
-        self.role = Role::Follower { leader: state.leader };
+        self.role = Role::Follower { leader: state.leader, replicated_end: Offset::ZERO };
         Ok(())
     }
 
@@ -256,6 +256,29 @@ impl Replica {
         match self.role {
             Role::Follower { .. } => self.raise_high_watermark(high_watermark.min(self.log_end_offset)),
             Role::Unassigned | Role::Leader(_) | Role::Offline | Role::Retired => None,
+        }
+    }
+
+    /// The offset (exclusive) below which every assigned replica, in sync or not, is known to have the log on stable storage.
+    /// Compaction keeps tombstones and markers from there on: a replica that missed one would keep what it deleted or aborted.
+    ///
+    /// It goes back when a replica is added, and is 0 until all have been heard under this leader.
+    #[must_use]
+    pub fn replicated_end(&self) -> Offset {
+        match &self.role {
+            Role::Leader(leadership) => {
+                let ends = leadership.followers.values().map(|follower| follower.flushed_end);
+                ends.fold(self.high_watermark, Offset::min).max(Offset::ZERO)
+            }
+            Role::Follower { replicated_end, .. } => *replicated_end,
+            Role::Unassigned | Role::Offline | Role::Retired => Offset::ZERO,
+        }
+    }
+
+    /// A follower hears its leader's [`replicated_end`](Self::replicated_end).
+    pub fn leader_replicated_end(&mut self, told: Offset) {
+        if let Role::Follower { replicated_end, .. } = &mut self.role {
+            *replicated_end = told;
         }
     }
 

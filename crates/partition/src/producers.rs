@@ -322,6 +322,10 @@ impl ProducerTable {
         self.producers.len() < max || open < max || self.producers.contains_key(&producer_id)
     }
 
+    pub(crate) fn contains(&self, producer_id: ProducerId) -> bool {
+        self.producers.contains_key(&producer_id)
+    }
+
     /// Takes note of a data batch in the log; `true` if it opens a transaction.
     pub(crate) fn apply_data(&mut self, header: &BatchHeader, now: Timestamp) -> bool {
         let producer = self.used(header, now);

@@ -54,7 +54,11 @@ pub enum RoleKind {
 #[derive(Clone, Debug)]
 pub(crate) enum Role {
     Unassigned,
-    Follower { leader: BrokerId },
+    Follower {
+        leader: BrokerId,
+        /// As its leader told it last: see [`Replica::replicated_end`].
+        replicated_end: Offset,
+    },
     Leader(Leadership),
     Offline,
     Retired,
@@ -252,6 +256,12 @@ impl Replica {
         self.producers.expire(now, self.config.producer_id_expiration)
     }
 
+    /// Whether this producer has an entry here, so that a batch of it needs no further memory.
+    #[must_use]
+    pub fn knows_producer(&self, producer_id: semel_model::ProducerId) -> bool {
+        self.producers.contains(producer_id)
+    }
+
     /// The producer table as a snapshot has it, valid at the log's end; by producer id.
     #[must_use]
     pub fn snapshot_producers(&self) -> Vec<ProducerSnapshotEntry> {
@@ -341,7 +351,7 @@ impl Replica {
     #[must_use]
     pub const fn leader(&self) -> Option<BrokerId> {
         match self.role {
-            Role::Follower { leader } => Some(leader),
+            Role::Follower { leader, .. } => Some(leader),
             Role::Leader(_) => Some(self.broker),
             Role::Unassigned | Role::Offline | Role::Retired => None,
         }

@@ -66,6 +66,7 @@ mod tests {
             flow: 300,
             high_watermark: 1 << 40,
             log_start_offset: 5,
+            replicated_end: 77,
             batches,
             end,
         }

@@ -103,6 +103,16 @@ pub enum BatchError {
         /// Counted from 0 in the batch.
         index: i32,
     },
+    /// A record of a compressed batch is too large once it is decompressed.
+    #[error("record {index} decompresses to {size} bytes, and max.decompressed.message.bytes is {max}")]
+    RecordTooLarge {
+        /// Counted from 0 in the batch.
+        index: i32,
+        /// In bytes.
+        size: usize,
+        /// In bytes, inclusive.
+        max: usize,
+    },
     /// Only coordinators write control batches.
     #[error("a client may not write a control batch")]
     ControlBatch,
@@ -205,6 +215,7 @@ impl BatchError {
             | Self::BadCount { .. }
             | Self::MalformedRecord { .. }
             | Self::MissingKey { .. }
+            | Self::RecordTooLarge { .. }
             | Self::ControlBatch
             | Self::ReservedAttributes { .. }
             | Self::BadProducer { .. }

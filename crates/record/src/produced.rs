@@ -20,7 +20,7 @@ pub struct Limits {
     /// Whether each record needs a key, as compaction does. A compressed batch is then decompressed, within
     /// `decode`.
     pub keys_required: bool,
-    /// For `keys_required`.
+    /// For a compressed batch that is looked into.
     pub decode: DecodeLimits,
 }
 
@@ -37,17 +37,37 @@ impl Default for Limits {
     }
 }
 
+/// What is checked of the records in a compressed batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compressed {
+    /// All that is checked of plain ones, within [`Limits::decode`].
+    Checked {
+        /// Of one decompressed record, inclusive (`max.decompressed.message.bytes`).
+        record_bytes_max: usize,
+    },
+    /// Nothing, unless [`Limits::keys_required`] or a missing max timestamp needs them: a wrong batch is stored, and stops its readers.
+    Trusted,
+}
+
+/// [`validate_produced_with`] for a producer whose compressed batches are [trusted](Compressed::Trusted).
+pub fn validate_produced(records: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
+    validate_produced_with(records, limits, Compressed::Trusted)
+}
+
 /// Checks what a producer sent for one partition: exactly one well-formed batch that this topic takes.
 ///
-/// Costs the header, one pass for the CRC and, if the batch is not compressed, one walk over the records without
-/// allocation. Compressed records are not looked at, but for `keys_required` or a missing max timestamp; every reader
-/// of them has to bound and check for itself.
+/// Costs the header, one pass for the CRC, and one walk over the records: without allocation if they are plain, and as
+/// `compressed` says if they are not.
 /// The base offset is not looked at: the leader stamps its own. A max timestamp that is not
 /// the records' is corrected, since time indexes are built on it.
 ///
 /// Errors: any [`BatchError`] but [`BatchError::NoRecords`], [`BatchError::Compress`] and
 /// [`BatchError::MalformedControlRecord`].
-pub fn validate_produced(records: Bytes, limits: &Limits) -> Result<Batch, BatchError> {
+pub fn validate_produced_with(
+    records: Bytes,
+    limits: &Limits,
+    compressed: Compressed,
+) -> Result<Batch, BatchError> {
     if records.is_empty() {
         return Err(BatchError::NotOneBatch { extra_bytes: 0 });
     }
@@ -65,9 +85,11 @@ pub fn validate_produced(records: Bytes, limits: &Limits) -> Result<Batch, Batch
     // Sarama leaves it to the broker; a batch without it could not be found by time.
     let lacks_max = header.max_timestamp == Timestamp::NONE && header.base_timestamp != Timestamp::NONE;
     let max_timestamp = if codec == Codec::None {
-        walk(RecordViews::new(&header, &batch.bytes[BatchHeader::SIZE..]), limits)?
+        walk(RecordViews::new(&header, &batch.bytes[BatchHeader::SIZE..]), limits, usize::MAX)?
+    } else if let Compressed::Checked { record_bytes_max } = compressed {
+        walk(batch.payload(&limits.decode)?.views(), limits, record_bytes_max)?
     } else if limits.keys_required || lacks_max {
-        walk(batch.payload(&limits.decode)?.views(), limits)?
+        walk(batch.payload(&limits.decode)?.views(), limits, usize::MAX)?
     } else {
         header.max_timestamp
     };
@@ -167,10 +189,13 @@ fn check_timestamp(timestamp: Timestamp, limits: &Limits) -> Result<(), BatchErr
 }
 
 /// Checks each record, and gives the largest timestamp.
-fn walk(views: RecordViews<'_>, limits: &Limits) -> Result<Timestamp, BatchError> {
+fn walk(views: RecordViews<'_>, limits: &Limits, record_bytes_max: usize) -> Result<Timestamp, BatchError> {
     let mut largest = Timestamp::NONE;
     for (index, view) in (0..).zip(views) {
         let view = view?;
+        if view.raw.len() > record_bytes_max {
+            return Err(BatchError::RecordTooLarge { index, size: view.raw.len(), max: record_bytes_max });
+        }
         check_record(index, &view, limits)?;
         largest = largest.max(view.timestamp);
     }

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 
 use bytes::Bytes;
 use semel_env::Disk;
-use semel_log::{AppendError, ReadError, RetentionError, StorageError, TruncateError};
+use semel_log::{AppendError, ReadError, RetentionError, Slice, StorageError, TruncateError};
 use semel_model::{EpochEnd, LeaderEpoch, Offset, Timestamp};
 use semel_partition::{
     Applied, FlowStart,
     flow::{compare, cut, refill_from},
 };
-use semel_record::{BatchError, BatchHeader, Batches, ControlRecord, DecodeLimits};
+use semel_record::{BatchError, BatchHeader, Batches, ControlRecord, DecodeLimits, EndTransactionMarker};
 
 use crate::{Store, WriteError};
 
@@ -77,7 +77,23 @@ impl<D: Disk> Store<D> {
     #[must_use]
     pub fn compare(&self, tip: EpochEnd) -> FlowStart {
         let ended = self.log.end_offset_for_epoch(tip.leader_epoch);
-        compare(tip, self.log.log_start_offset(), self.tip(), ended)
+        let start = self.log.log_start_offset();
+        if tip.end_offset > start {
+            return compare(tip, start, self.tip(), ended);
+        }
+        // Batches are copied whole, so a log that starts inside one is copied from that batch's base.
+        let base = self.read_for_follower(start, 1).map_or(start, |slice| slice.start_offset.min(start));
+        if tip.end_offset > base { FlowStart::StartOver(base) } else { compare(tip, base, self.tip(), ended) }
+    }
+
+    /// The batches for a follower whose log ends at `next`: one at least, if there is any.
+    ///
+    /// Errors: as [`semel_log::PartitionLog::read`].
+    pub fn read_for_follower(&self, next: Offset, max_bytes: u32) -> Result<Slice<D>, ReadError> {
+        let read = |from| self.log.read(from, max_bytes, self.log.log_end_offset(), true);
+        let slice = read(next.max(self.log.log_start_offset()))?;
+        // Before the log's start only the base of its first batch can be read.
+        if next < self.log.log_start_offset() && slice.start_offset != next { read(next) } else { Ok(slice) }
     }
 
     /// A follower cuts its log by what its leader answered. Durable when it returns.
@@ -124,39 +140,48 @@ impl<D: Disk> Store<D> {
         }
         let current = self.replica.leader_epoch();
         // Before anything is appended: what a marker says must be known when it is applied.
-        let mut markers = Vec::new();
+        let (mut markers, mut end) = (Vec::new(), 0);
         for batch in Batches::new(batches.clone()) {
             let batch = batch?;
+            end += batch.bytes.len();
             let given = batch.header.leader_epoch;
             if given > current {
                 return Err(semel_partition::Error::UnknownLeaderEpoch { given, current }.into());
             }
             if batch.header.attributes.is_control() {
                 batch.verify_crc()?;
-                markers.push(match ControlRecord::of(&batch, &CONTROL)? {
-                    Some(ControlRecord::EndTransaction(marker)) => Some(marker),
-                    _ => None,
-                });
+                if let Some(ControlRecord::EndTransaction(marker)) = ControlRecord::of(&batch, &CONTROL)? {
+                    markers.push((end, batch.header.base_offset, marker));
+                }
             }
         }
-        let mut markers = markers.into_iter();
-        let mut ended: Vec<Applied> = Vec::new();
+        // An aborted transaction belongs in the index of its marker's segment, which the next batch may close.
+        let mut start = 0;
+        for (end, offset, marker) in markers {
+            self.append_copies(&batches.slice(start..end), Some((offset, &marker)), now)?;
+            start = end;
+        }
+        self.append_copies(&batches.slice(start..), None, now)
+    }
+
+    /// `marker` is that of the last batch, with its offset. No other batch has one.
+    fn append_copies(
+        &mut self,
+        batches: &Bytes,
+        marker: Option<(Offset, &EndTransactionMarker)>,
+        now: Timestamp,
+    ) -> Result<(), FollowError> {
+        let mut last: Option<Applied> = None;
         let Self { replica, log } = self;
         let replica = RefCell::new(replica);
         let producers = || replica.borrow().snapshot_producers();
         let appended = log.append_as_follower(batches, now, &producers, &mut |batch, _| {
-            let is_control = batch.header.attributes.is_control();
-            let marker = if is_control { markers.next().flatten() } else { None };
-            let applied = replica.borrow_mut().apply(&batch.header, marker.as_ref(), now);
-            if applied.completed.is_some() {
-                ended.push(applied);
-            }
+            let marker =
+                marker.filter(|(offset, _)| *offset == batch.header.base_offset).map(|(_, marker)| marker);
+            last = Some(replica.borrow_mut().apply(&batch.header, marker, now));
         });
-        // Also of the batches before one that was refused.
-        for applied in &ended {
-            self.note_aborted(applied)?;
-        }
         appended.map_err(WriteError::from)?;
+        last.iter().try_for_each(|applied| self.note_aborted(applied))?;
         Ok(())
     }
 

@@ -9,11 +9,14 @@ use std::{
 use proptest::prelude::*;
 use semel_env::{Disk, sim::SimDisk};
 use semel_log::{Known, PartitionLog};
-use semel_model::{BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
+use semel_model::{
+    BrokerEpoch, BrokerId, CoordinatorEpoch, EpochEnd, LeaderEpoch, Millis, Offset, PartitionEpoch,
+    ProducerEpoch, ProducerId, Sequence, Timestamp,
+};
 use semel_partition::{
     Acks, AppendContext, Config, FlowStart, FollowerPosition, FollowerState, LeaderState, Verdict,
 };
-use semel_record::BatchBuilder;
+use semel_record::{BatchBuilder, EndTransactionMarker, Outcome, control::end_txn_marker};
 use semel_store::Store;
 
 const DIR: &str = "/data/t-0";
@@ -282,4 +285,32 @@ proptest! {
         prop_assert_eq!(cluster.isr.len(), COUNT);
         prop_assert_eq!(cluster.committed.len(), all.len());
     }
+}
+
+#[test]
+fn a_follower_knows_of_an_abort_whose_segment_the_same_copy_closes() {
+    let mut cluster = Cluster::new();
+    let (now, id, epoch) = (Timestamp(cluster.now), ProducerId(7), ProducerEpoch(0));
+    let leader = cluster.nodes[0].store.as_mut().unwrap();
+    let mut records = BatchBuilder::new().producer(id, epoch, Sequence(0)).transactional();
+    records.push(now, None, Some(b"aborted"), &[]);
+    leader.write(&records.build().unwrap(), None, Offset(0), LeaderEpoch(0), now).unwrap();
+    let abort = EndTransactionMarker { outcome: Outcome::Abort, coordinator_epoch: CoordinatorEpoch(0) };
+    leader
+        .write(&end_txn_marker(abort, id, epoch, now), Some(&abort), Offset(1), LeaderEpoch(0), now)
+        .unwrap();
+    (0..40).for_each(|_| cluster.append());
+
+    let leader = &cluster.nodes[0].store.as_ref().unwrap().log;
+    let end = leader.log_end_offset();
+    let aborted = leader.aborted_transactions(Offset::ZERO, end, 9).unwrap();
+    let segments = leader.segments().map(|base| leader.read(base, 2000, end, true).unwrap().read().unwrap());
+    let all = segments.collect::<Vec<_>>().concat();
+    assert!(aborted.len() == 1 && leader.segment_count() > 2);
+    let follower = cluster.nodes[1].store.as_mut().unwrap();
+    follower.replicate(&all.into(), now).unwrap();
+    assert_eq!(follower.log.aborted_transactions(Offset::ZERO, end, 9).unwrap(), aborted);
+    // An entry in a later segment's index would go with that segment.
+    follower.log.truncate_to(Offset(2), now).unwrap();
+    assert_eq!(follower.log.aborted_transactions(Offset::ZERO, Offset(2), 9).unwrap(), aborted);
 }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// How long a change may take when the caller gave no deadline.
-const WITHIN: Duration = Duration::from_secs(30);
+pub(super) const WITHIN: Duration = Duration::from_secs(30);
 
 /// Answers for one broker.
 #[derive(Clone)]
@@ -129,10 +129,15 @@ impl AdminService for Admin {
         request: Request<v1::DeleteTopicsRequest>,
     ) -> Result<Response<v1::DeleteTopicsResponse>, Status> {
         use internal::delete_topics_request::{Topic, topic::By};
+        let agent =
+            request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+        let peer =
+            request.remote_addr().map_or_else(|| "an unknown address".to_owned(), |peer| peer.to_string());
+        let by = format!("gRPC client {agent} at {peer}");
         let topics =
             request.into_inner().names.into_iter().map(|name| Topic { by: Some(By::Name(name)) }).collect();
         let response =
-            self.door.node()?.delete_topics(internal::DeleteTopicsRequest { topics }, WITHIN).await?;
+            self.door.node()?.delete_topics(internal::DeleteTopicsRequest { topics }, WITHIN, &by).await?;
         let results = response
             .results
             .into_iter()

@@ -334,6 +334,9 @@ impl LogService for Log {
         let partition = self.door.node()?.partitions.by_name(&request.topic, request.partition)?;
         let log_start_offset =
             self.door.change(|_| partition.delete_records(Offset(request.before_offset)))?;
+        partition
+            .until_start_is_durable(log_start_offset, tokio::time::Instant::now() + super::admin::WITHIN)
+            .await?;
         Ok(Response::new(v1::DeleteRecordsResponse { log_start_offset: log_start_offset.get() }))
     }
 }

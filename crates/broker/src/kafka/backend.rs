@@ -282,10 +282,14 @@ impl Backend for KafkaBackend {
                 self.later(|node| async move { topics::create_topics(&node, request).await })
             }
             Request::DeleteTopics(request) => {
-                self.later(move |node| async move { topics::delete_topics(&node, request, version).await })
+                let (client, peer) = (&context.client, context.connection.peer);
+                let by = format!("user {}, Kafka client {} at {peer}", client.user, client.id);
+                self.later(
+                    move |node| async move { topics::delete_topics(&node, request, version, &by).await },
+                )
             }
             Request::DeleteRecords(request) => {
-                self.blocking(move |node| offsets::delete_records(node, &request))
+                self.later(move |node| async move { offsets::delete_records(&node, &request).await })
             }
             Request::OffsetForLeaderEpoch(request) => {
                 Reply::now(offsets::offset_for_leader_epoch(node, &request))

@@ -1,5 +1,6 @@
 //! ListOffsets, OffsetForLeaderEpoch, DeleteRecords.
 
+use futures::future::join_all;
 use semel_kafka_wire::{
     ErrorCode,
     messages::{
@@ -23,6 +24,7 @@ use crate::{
     failure::Failure,
     node::Node,
     ops::offsets::{Found, Position},
+    ops::topics::within,
     partition::Isolation,
 };
 
@@ -149,32 +151,23 @@ pub(crate) fn offset_for_leader_epoch(
     OffsetForLeaderEpochResponse { topics, ..Default::default() }
 }
 
-pub(crate) fn delete_records(node: &Node, request: &DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let topics = request
-        .topics
-        .iter()
-        .map(|topic| DeleteRecordsTopicResult {
-            name: topic.name.clone(),
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|asked| {
-                    let deleted = node
-                        .partitions
-                        .by_name(&topic.name, asked.partition_index)
-                        .and_then(|partition| partition.delete_records(Offset(asked.offset)));
-                    let (low_watermark, error_code) = match deleted {
-                        Ok(log_start_offset) => (log_start_offset.get(), ErrorCode::None),
-                        Err(failure) => (-1, failure.code),
-                    };
-                    DeleteRecordsPartitionResult {
-                        partition_index: asked.partition_index,
-                        low_watermark,
-                        error_code,
-                    }
-                })
-                .collect(),
-        })
-        .collect();
-    DeleteRecordsResponse { topics, ..Default::default() }
+pub(crate) async fn delete_records(node: &Node, request: &DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let deadline = tokio::time::Instant::now() + within(request.timeout_ms);
+    // All at once, so that one checkpoint serves them.
+    let topics = request.topics.iter().map(|topic| async move {
+        let partitions = topic.partitions.iter().map(|asked| async move {
+            let deleted = async {
+                let partition = node.partitions.by_name(&topic.name, asked.partition_index)?;
+                let start = partition.delete_records(Offset(asked.offset))?;
+                partition.until_start_is_durable(start, deadline).await.map(|()| start)
+            };
+            let (low_watermark, error_code) = match deleted.await {
+                Ok(log_start_offset) => (log_start_offset.get(), ErrorCode::None),
+                Err(failure) => (-1, failure.code),
+            };
+            DeleteRecordsPartitionResult { partition_index: asked.partition_index, low_watermark, error_code }
+        });
+        DeleteRecordsTopicResult { name: topic.name.clone(), partitions: join_all(partitions).await }
+    });
+    DeleteRecordsResponse { topics: join_all(topics).await, ..Default::default() }
 }

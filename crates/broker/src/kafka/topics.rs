@@ -195,6 +195,7 @@ pub(crate) async fn delete_topics(
     node: &Node,
     request: DeleteTopicsRequest,
     version: i16,
+    asked_by: &str,
 ) -> DeleteTopicsResponse {
     use internal::delete_topics_request::{Topic, topic::By};
     let topics: Vec<Topic> = if version >= 6 {
@@ -213,7 +214,11 @@ pub(crate) async fn delete_topics(
     };
     let by_id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(TopicId::ZERO, TopicId::from_bytes);
     let responses = match node
-        .delete_topics(internal::DeleteTopicsRequest { topics: topics.clone() }, within(request.timeout_ms))
+        .delete_topics(
+            internal::DeleteTopicsRequest { topics: topics.clone() },
+            within(request.timeout_ms),
+            asked_by,
+        )
         .await
     {
         Ok(response) => response

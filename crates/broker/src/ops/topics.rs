@@ -59,6 +59,7 @@ impl Node {
         &self,
         mut request: internal::DeleteTopicsRequest,
         within: Duration,
+        asked_by: &str,
     ) -> Result<internal::DeleteTopicsResponse, Failure> {
         if !self.may_delete_topics {
             return Err(Failure::new(
@@ -86,7 +87,11 @@ impl Node {
                 let request = request.clone();
                 async move { client.delete_topics(request).await }
             })
-            .await?;
+            .await
+            .inspect_err(|error| tracing::info!(topics = ?request.topics, asked_by, %error, "topics may have been deleted"))?;
+        for deleted in response.results.iter().filter(|result| result.error.is_none()) {
+            tracing::info!(topic = deleted.name, asked_by, "topic deleted");
+        }
         self.applied(response.metadata_index).await;
         response.results.extend(refused);
         Ok(response)

@@ -12,7 +12,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_log::AppendError;
 use semel_model::{Offset, Timestamp};
 use semel_partition::Acks;
-use semel_record::{Batch, refused_records, validate_produced};
+use semel_record::{Batch, refused_records, validate_produced_with};
 use semel_store::{
     ToWrite, WriteError,
     produced::{self, Produced, Taken, Verified},
@@ -108,16 +108,22 @@ impl Partition {
     ) -> Result<Append, Failure> {
         let settings = self.settings.load();
         let limits = settings.limits(now);
-        let batch = validate_produced(records.clone(), &limits).map_err(|refusal| {
-            let culprits = refused_records(records, &limits, &refusal).into_iter();
-            Failure {
-                records: culprits.map(|(index, why)| (index, why.to_string())).collect(),
-                ..refusal.into()
-            }
-        })?;
+        let batch =
+            validate_produced_with(records.clone(), &limits, settings.compressed).map_err(|refusal| {
+                let culprits = refused_records(records, &limits, &refusal).into_iter();
+                Failure {
+                    records: culprits.map(|(index, why)| (index, why.to_string())).collect(),
+                    ..refusal.into()
+                }
+            })?;
         let batch = prepared(batch, &settings, now)?;
         let mut state = self.state.lock();
         let State { store, verifications, .. } = &mut *state;
+        let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(batch.header.producer_id);
+        // One that does not lead says that instead, so that the client looks for the leader.
+        if is_new && store.replica.role() == semel_partition::RoleKind::Leader {
+            self.metrics.producers.admit()?;
+        }
         let mut waits = None;
         let taken = store.produce(
             verifications,

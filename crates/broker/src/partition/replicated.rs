@@ -25,9 +25,17 @@ use crate::{
 pub(crate) struct Fed {
     /// What follows there, if anything does.
     pub(crate) slice: Option<Slice>,
+    pub(crate) offsets: LeaderOffsets,
+    pub(crate) log_end_offset: Offset,
+}
+
+/// The offsets that a leader tells its followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderOffsets {
     pub(crate) high_watermark: Offset,
     pub(crate) log_start_offset: Offset,
-    pub(crate) log_end_offset: Offset,
+    /// See [`semel_partition::Replica::replicated_end`]. Only compaction needs it: 0 for other topics.
+    pub(crate) replicated_end: Offset,
 }
 
 /// Where this follower is.
@@ -36,6 +44,7 @@ pub(crate) struct Whereabouts {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) tip: EpochEnd,
     pub(crate) flushed_end: Offset,
+    pub(crate) durable_log_start: Offset,
     /// Whether the leader waits for `flushed_end` and not for the log's end.
     pub(crate) counts_synced: bool,
 }
@@ -128,23 +137,37 @@ impl Partition {
         &self,
         broker: BrokerId,
         position: FollowerPosition,
+        durable_log_start: Option<Offset>,
         now: Timestamp,
         lag_max: Millis,
         may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
     ) -> Result<bool, Failure> {
         let mut state = self.state.lock();
+        let replicated_end = self.replicated_end(&state.store.replica);
         let moved = state
             .store
             .replica
             .follower_fetched(broker, position, now)
             .map_err(|error| partition_failure(&error))?;
+        let has_new_start = state.starts.follower_is_at(broker, durable_log_start);
         // One that is in sync and keeps up changes nothing: this is asked with each position.
         let replica = &state.store.replica;
         let is_in_sync = replica.isr().is_some_and(|isr| isr.contains(&broker));
         let wants_isr_change = !is_in_sync && replica.isr_change(now, lag_max, may_join).is_some();
+        let has_new_end = self.replicated_end(replica) != replicated_end;
         drop(state);
         self.high_watermark_moved(moved);
+        if has_new_start {
+            self.waiters.changed();
+        }
+        if has_new_end && moved.is_none() {
+            self.subscribers.tell();
+        }
         Ok(wants_isr_change)
+    }
+
+    fn replicated_end(&self, replica: &semel_partition::Replica) -> Offset {
+        if self.settings.load().log.cleanup_policy.compact { replica.replicated_end() } else { Offset::ZERO }
     }
 
     /// Whether producers wait for that follower.
@@ -167,15 +190,15 @@ impl Partition {
             .validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)
             .map_err(|error| partition_failure(&error))?;
         let log_end_offset = replica.log_end_offset();
-        let slice = state
-            .store
-            .log
-            .read(next, max_bytes, log_end_offset, true)
-            .map_err(|error| self.read_failed(&error))?;
+        let slice =
+            state.store.read_for_follower(next, max_bytes).map_err(|error| self.read_failed(&error))?;
         Ok(Fed {
             slice: (!slice.is_empty()).then_some(slice),
-            high_watermark: replica.high_watermark(),
-            log_start_offset: replica.log_start_offset(),
+            offsets: LeaderOffsets {
+                high_watermark: replica.high_watermark(),
+                log_start_offset: replica.log_start_offset(),
+                replicated_end: self.replicated_end(replica),
+            },
             log_end_offset,
         })
     }
@@ -223,6 +246,7 @@ impl Partition {
             leader_epoch: replica.leader_epoch(),
             tip: state.store.tip(),
             flushed_end: replica.flushed_end(),
+            durable_log_start: state.starts.own,
             counts_synced: replica.config().durability == Durability::Fsync,
         })
     }
@@ -234,18 +258,21 @@ impl Partition {
         self: &Arc<Self>,
         leader_epoch: LeaderEpoch,
         batches: &Bytes,
-        high_watermark: Offset,
-        log_start_offset: Offset,
+        leader: LeaderOffsets,
         now: Timestamp,
     ) -> Result<(), Failure> {
         let settings = self.settings.load();
         let mut state = self.state.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
-        let before = state.store.log.log_end_offset();
+        let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
+        state.store.replica.leader_replicated_end(leader.replicated_end);
         let taken = state
             .store
             .replicate(batches, now)
-            .and_then(|()| state.store.leader_moved(high_watermark, log_start_offset));
+            .and_then(|()| state.store.leader_moved(leader.high_watermark, leader.log_start_offset));
+        if state.store.log.log_start_offset() > start {
+            self.directory().checkpoint_soon();
+        }
         // Also of what came before an error: it has to be synced and told like the rest.
         if state.store.log.log_end_offset() > before {
             self.unlock(state, &settings);

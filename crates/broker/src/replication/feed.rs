@@ -34,7 +34,7 @@ use crate::{
     failure::Failure,
     grpc::FrontDoor,
     node::Node,
-    partition::{Fed, Partition},
+    partition::{Fed, LeaderOffsets, Partition},
 };
 
 /// What one partition gets at a time, in bytes: others shall have their turn. A larger batch goes all the same.
@@ -113,7 +113,7 @@ struct Flow {
     leader_epoch: LeaderEpoch,
     next: Offset,
     /// The watermarks that the follower was told last.
-    told: (Offset, Offset),
+    told: Option<LeaderOffsets>,
     /// Bytes of batches sent in this flow, and how many the follower takes; `None`: no limit.
     sent: u64,
     take_max: Option<u64>,
@@ -183,8 +183,15 @@ impl Feed {
         };
         let node = &self.node;
         let may_join = |broker, life| may_join(&node.metadata.image(), id, broker, life);
-        let wants_isr_change =
-            partition.follower_is_at(self.follower, at, node.clock.now(), node.isr.lag_max(), &may_join)?;
+        let start = position.durable_log_start_offset.map(Offset);
+        let wants_isr_change = partition.follower_is_at(
+            self.follower,
+            at,
+            start,
+            node.clock.now(),
+            node.isr.lag_max(),
+            &may_join,
+        )?;
         if wants_isr_change {
             self.node.isr.consider(&partition);
         }
@@ -207,7 +214,7 @@ impl Feed {
             subscription: subscription.clone(),
             leader_epoch: at.leader_epoch,
             next: at.log_end_offset,
-            told: (Offset(-1), Offset(-1)),
+            told: None,
             sent: 0,
             take_max: position.take_max,
         };
@@ -344,9 +351,9 @@ impl Feed {
         }
         let bytes_max = PART_BYTES.min(u32::try_from(taken.min(sendable)).unwrap_or(u32::MAX));
         // If retention was faster than this follower, where it can go on is told when it begins again.
-        let Fed { slice, high_watermark, log_start_offset, log_end_offset } =
+        let Fed { slice, offsets, log_end_offset } =
             partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
-        let watermarks = (high_watermark, log_start_offset);
+        let watermarks = Some(offsets);
         let (batches, next) = match slice {
             None if watermarks == told => return Ok(Due::Nothing),
             None if patient => return Ok(Due::Watermarks),
@@ -382,8 +389,9 @@ impl Feed {
             topic_id: topic_id_bytes(id.topic),
             partition: id.partition.get(),
             flow: number,
-            high_watermark: high_watermark.get(),
-            log_start_offset: log_start_offset.get(),
+            high_watermark: offsets.high_watermark.get(),
+            log_start_offset: offsets.log_start_offset.get(),
+            replicated_end: offsets.replicated_end.get(),
             batches,
             end: None,
         }))

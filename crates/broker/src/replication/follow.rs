@@ -40,7 +40,7 @@ use crate::{
     failure::Failure,
     lifecycle::Registration,
     metadata_cache::MetadataCache,
-    partition::{Partition, Whereabouts},
+    partition::{LeaderOffsets, Partition, Whereabouts},
 };
 
 /// Messages to a leader that wait for the connection. Leaders read them whatever else they do.
@@ -56,7 +56,7 @@ const REMINDER: Duration = Duration::from_secs(5);
 /// How often throttled replicas may be granted more.
 const GRANTS: Duration = Duration::from_millis(50);
 /// Where a follower is before it has said so.
-const NOTHING_TOLD: (Offset, Offset) = (Offset(-1), Offset(-1));
+const NOTHING_TOLD: (Offset, Offset, Offset) = (Offset(-1), Offset(-1), Offset(-1));
 
 /// All that this broker follows.
 pub(crate) struct Fetchers {
@@ -109,8 +109,8 @@ struct Following {
     leader_epoch: LeaderEpoch,
     /// 0 while it has not begun.
     flow: u64,
-    /// The end of the log and of what is synced, as the leader was told last.
-    told: (Offset, Offset),
+    /// The end of the log, the end of what is synced, and the durable log start, as the leader was told last.
+    told: (Offset, Offset, Offset),
     /// What the leader may send in this flow.
     allowance: Allowance,
 }
@@ -346,7 +346,7 @@ impl Fetcher {
             let Some(at) = following.whereabouts() else { continue };
             *flows += 1;
             following.flow = *flows;
-            following.told = (at.tip.end_offset, at.flushed_end);
+            following.told = (at.tip.end_offset, at.flushed_end, at.durable_log_start);
             following.allowance = Allowance::default();
             self.throttle(&image, id, following, throttled);
             let last_epoch = Some(at.tip.leader_epoch.get());
@@ -356,13 +356,15 @@ impl Fetcher {
             let Some(following) = partitions.get_mut(id).filter(|following| following.flow != 0) else {
                 continue;
             };
-            let (told_end, told_flushed) = following.told;
+            let (told_end, told_flushed, told_start) = following.told;
             // What is written and not kept yet is no news to a leader.
             let is_news = |at: &Whereabouts| {
-                if at.counts_synced { at.flushed_end != told_flushed } else { at.tip.end_offset != told_end }
+                at.flushed_end != told_flushed
+                    || at.durable_log_start != told_start
+                    || (!at.counts_synced && at.tip.end_offset != told_end)
             };
             let Some(at) = following.whereabouts().filter(is_news) else { continue };
-            following.told = (at.tip.end_offset, at.flushed_end);
+            following.told = (at.tip.end_offset, at.flushed_end, at.durable_log_start);
             positions.push(following.position(*id, &at));
         }
         positions
@@ -458,10 +460,12 @@ impl Fetcher {
         let now = self.common.clock.now();
         match part.end {
             None => {
-                let (high_watermark, log_start) =
-                    (Offset(part.high_watermark), Offset(part.log_start_offset));
-                let taken =
-                    partition.take_replicated(leader_epoch, &part.batches, high_watermark, log_start, now);
+                let leader = LeaderOffsets {
+                    high_watermark: Offset(part.high_watermark),
+                    log_start_offset: Offset(part.log_start_offset),
+                    replicated_end: Offset(part.replicated_end),
+                };
+                let taken = partition.take_replicated(leader_epoch, &part.batches, leader, now);
                 if let Err(failure) = taken {
                     self.failed(id, &partition, &failure);
                 }
@@ -540,6 +544,7 @@ impl Following {
             log_end_offset: at.tip.end_offset.get(),
             flushed_end: at.flushed_end.get(),
             take_max: self.allowance.max(),
+            durable_log_start_offset: Some(at.durable_log_start.get()),
             ..blank(id)
         }
     }

@@ -68,6 +68,9 @@ impl Group {
             changes.push(Change::Member(id.clone(), Some(Arc::new(member))));
         }
         if earlier.is_none() || topics != before.topics {
+            changes.extend(
+                topics.iter().flat_map(|(topic, count)| self.begin_added(group_id, group, *topic, *count)),
+            );
             epoch = group.epoch_for(earlier.map(|_| &*before), &topics);
             // What it sent is what it knows: that answer too may be lost.
             let current = Current { epoch, previous_epoch: request.epoch, topics: topics.clone() };

@@ -9,7 +9,7 @@ use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 use semel_share::Progress;
 
-use super::{Change, Reply, records};
+use super::{Change, Reply, ShareGroup, records};
 use crate::{
     error::Error,
     ids::GroupId,
@@ -100,6 +100,30 @@ impl Group {
                 done(gone.map(|(of, _)| Change::Progress(of, None)).collect())
             }
         }
+    }
+
+    /// Partitions that were added to a topic after the group had begun to read it are read from their start, whatever
+    /// `share.auto.offset.reset` says: records may be in them before any member hears of them.
+    pub(super) fn begin_added(
+        &self,
+        group_id: &GroupId,
+        group: &ShareGroup,
+        topic: TopicId,
+        count: i32,
+    ) -> Vec<Change> {
+        let assigned = group.currents.values().flat_map(|current| &current.topics);
+        let assigned = assigned.filter(|(id, _)| *id == topic).map(|(_, count)| *count);
+        let read =
+            self.progress_of(group_id).filter(|(of, _)| of.topic == topic).map(|(of, _)| of.partition.0 + 1);
+        let added = assigned.chain(read).max().unwrap_or(count)..count;
+        let start = Kept { state_epoch: 0, leader_epoch: LeaderEpoch::NONE, progress: Progress::of(0, []) };
+        let begin = |index| {
+            Change::Progress(
+                TopicPartition { topic, partition: PartitionIndex(index) },
+                Some(Arc::new(start.clone())),
+            )
+        };
+        added.map(begin).collect()
     }
 
     pub(crate) fn progress_of(

@@ -125,6 +125,8 @@ pub(crate) struct Keep<'a> {
     pub map: &'a OffsetMap,
     /// Records from here on were not put in the map, and all stay (exclusive end of what is cleaned).
     pub cleaned_to: Offset,
+    /// Tombstones and markers from here on stay, whatever their horizon: some replica may not have them.
+    pub replicated_end: Offset,
     pub producers: &'a LastOfProducers,
     pub now: Timestamp,
     pub delete_retention_ms: Millis,
@@ -146,7 +148,7 @@ impl Keep<'_> {
         let header = &batch.header;
         let is_control = header.attributes.is_control();
         let horizon = header.delete_horizon();
-        let horizon_passed = horizon.is_some_and(|horizon| horizon <= self.now);
+        let horizon_passed = self.has_expired(header);
         let (discard, marks_nothing) = if is_control {
             let control = ControlRecord::of(batch, &self.limits)?;
             let (nothing_left, still_aborts) = transactions.control(header, control);
@@ -188,7 +190,12 @@ impl Keep<'_> {
         // A record without a key says nothing about any; compacted topics refuse them at the door.
         let Some(key) = view.key else { return false };
         let is_last_of_key = self.map.get(key).is_none_or(|last| last <= offset);
-        let may_be_tombstone = header.delete_horizon().is_none_or(|horizon| self.now < horizon);
-        is_last_of_key && (view.value.is_some() || may_be_tombstone)
+        is_last_of_key && (view.value.is_some() || !self.has_expired(header))
+    }
+
+    /// Whether the batch's tombstones, or its marker, may go.
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        header.last_offset() < self.replicated_end
+            && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
     }
 }

@@ -95,6 +95,7 @@ pub struct CleanPlan<D: Disk> {
     sources: Vec<Source<D>>,
     first_dirty_offset: Offset,
     aborted: Vec<AbortedTransaction>,
+    replicated_end: Offset,
     truncations: u64,
     dirty_ratio: f64,
 }
@@ -146,6 +147,11 @@ struct Group {
 }
 
 impl Cleaned {
+    /// Makes [`PartitionLog::install_cleaned`] remove the new segments and change nothing, as after a truncation.
+    pub fn abandon(&mut self) {
+        self.truncations = u64::MAX;
+    }
+
     /// What the run did.
     #[must_use]
     pub fn stats(&self) -> CleanStats {
@@ -202,6 +208,7 @@ impl<D: Disk> PartitionLog<D> {
             sources,
             first_dirty_offset,
             aborted,
+            replicated_end: end,
             truncations: self.truncations,
             dirty_ratio,
         }))
@@ -257,6 +264,13 @@ impl<D: Disk> PartitionLog<D> {
 }
 
 impl<D: Disk> CleanPlan<D> {
+    /// Keeps tombstones and transaction markers from `replicated_end` on, which a replica may not have yet. Returns the offset
+    /// below which they may still go.
+    pub fn keep_unreplicated(&mut self, replicated_end: Offset) -> Offset {
+        self.replicated_end = self.replicated_end.min(replicated_end);
+        self.replicated_end
+    }
+
     /// The share of bytes that were never cleaned.
     #[must_use]
     pub fn dirty_ratio(&self) -> f64 {

@@ -44,6 +44,7 @@ impl<D: Disk> CleanPlan<D> {
         let keep = Keep {
             map,
             cleaned_to,
+            replicated_end: self.replicated_end,
             producers: &producers,
             now: self.request.now,
             delete_retention_ms: self.config.delete_retention_ms,

@@ -1285,6 +1285,18 @@ spec:
           annotations:
             summary: 'A log directory of {{ $labels.instance }} has failed'
             description: 'Its replicas are offline until the disk is replaced and the broker restarted. See: semel cluster log-dirs.'
+        - alert: SemelLogsSetAside
+          expr: semel_logs_set_aside > 0
+          labels: {severity: page}
+          annotations:
+            summary: '{{ $labels.instance }} has logs that the metadata does not know'
+            description: 'The controllers may have lost topics. The logs are kept as *-stray in its log directories; its log names them.'
+        - alert: SemelProducerStateFillsUp
+          expr: semel_producer_state_entries / semel_producer_state_max_entries > 0.8
+          labels: {severity: ticket}
+          annotations:
+            summary: '{{ $labels.instance }} will soon refuse new producers'
+            description: 'Find the clients that make a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
         - alert: SemelDiskFillsUp
           expr: semel_log_directory_usable_bytes / semel_log_directory_total_bytes < 0.15
           for: 10m
