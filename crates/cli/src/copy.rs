@@ -3,7 +3,10 @@
 use std::borrow::Cow;
 
 use clap::Args;
-use semel_client::{DeadLetters, ProcessConfig, ProcessError, ProducerRecord, TransactionError};
+use semel_client::{
+    Cluster, DeadLetters, Isolation, Offset, PartitionIndex, ProcessConfig, ProcessError, ProducerRecord,
+    TransactionError,
+};
 
 use crate::{
     Global,
@@ -18,9 +21,9 @@ pub struct CopyArgs {
     pub(crate) from: String,
     /// The topic to write. With as many partitions as the first it gets the same records in each
     to: String,
-    /// The group that shares the work, and knows how far it is. Several copies of one group are faster
-    #[arg(short, long, value_name = "GROUP", default_value = "semel-copy")]
-    group: String,
+    /// The group that shares the work, and knows how far it is. Several copies of one group are faster [default: semel-copy:FROM:TO]
+    #[arg(short, long, value_name = "GROUP")]
+    group: Option<String>,
     /// A name that no other running copy has. One that starts again under the same name goes on at once
     #[arg(long, value_name = "ID")]
     id: String,
@@ -41,7 +44,11 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
     // Whatever a topic refuses once, it refuses again.
     let dead_letters =
         args.dead_letters.as_deref().map(|topic| DeadLetters { attempts: 1, ..DeadLetters::to(topic) });
-    let config = ProcessConfig { dead_letters, ..ProcessConfig::new(&args.group, [&args.from], &args.id) };
+    let group = match &args.group {
+        Some(group) => group.clone(),
+        None => default_group(&cluster, &args, sizes.1, io).await?,
+    };
+    let config = ProcessConfig { dead_letters, ..ProcessConfig::new(&group, [&args.from], &args.id) };
     let mut process = cluster.process(config).await.map_err(|error| Failure::chain(&error))?;
     let mut copied = 0;
     let copying = async {
@@ -82,4 +89,34 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
         ));
     }
     Ok(())
+}
+
+/// A group for this pair of topics. Earlier releases had one for all pairs: a copy that they began goes on in it.
+async fn default_group(
+    cluster: &Cluster,
+    args: &CopyArgs,
+    partitions: usize,
+    io: &mut Io,
+) -> Result<String, Failure> {
+    const SHARED: &str = "semel-copy";
+    // No topic's name has a colon.
+    let own = format!("{SHARED}:{}:{}", args.from, args.to);
+    let shared = cluster.group(SHARED).positions(Vec::new()).await?;
+    if !shared.iter().any(|position| position.topic == args.from) {
+        return Ok(own);
+    }
+    let mut has_records = false;
+    for partition in (0..).take(partitions).map(PartitionIndex) {
+        has_records |=
+            cluster.offsets(&args.to, partition, Isolation::ReadUncommitted).await?.end > Offset::ZERO;
+    }
+    // After the records: a copy makes its group before it writes any.
+    if !has_records || cluster.list_groups().await?.iter().any(|group| group.group_id == own) {
+        return Ok(own);
+    }
+    io.tell(&format!(
+        "going on in group {SHARED}; if that has copied {} to another topic, use --group {own}\n",
+        args.from
+    ));
+    Ok(SHARED.to_owned())
 }

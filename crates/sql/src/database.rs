@@ -52,23 +52,45 @@ pub(crate) async fn begin<DB: Database>(
     pool: &Pool<DB>,
     idle: Duration,
 ) -> sqlx::Result<Transaction<'static, DB>> {
+    begin_as(pool, idle, false).await
+}
+
+/// As [`begin`], and the commit returns when all that the transaction did is on stable storage, whatever the database's default is.
+///
+/// A connection to SQLite keeps `synchronous = EXTRA` afterwards. Below that, a power cut can leave the journal of a committed
+/// transaction, which then rolls it back.
+pub(crate) async fn begin_durable<DB: Database>(
+    pool: &Pool<DB>,
+    idle: Duration,
+) -> sqlx::Result<Transaction<'static, DB>> {
+    begin_as(pool, idle, true).await
+}
+
+async fn begin_as<DB: Database>(
+    pool: &Pool<DB>,
+    idle: Duration,
+    is_durable: bool,
+) -> sqlx::Result<Transaction<'static, DB>> {
     // In a task of its own: sqlx does not roll back a BEGIN whose answer nobody waited for, and the pool's next user would be in it.
     let pool = pool.clone();
-    let begun = tokio::spawn(async move { pool.begin().await }).await;
-    let mut work = begun.map_err(|_| sqlx::Error::WorkerCrashed)??;
+    let begun = tokio::spawn(async move {
+        let mut work = pool.begin().await?;
+        if is_durable {
+            let script = match DB::dialect(&work) {
+                Dialect::Postgres => "SET LOCAL synchronous_commit = on",
+                // It can't be set within a transaction.
+                Dialect::Sqlite => "COMMIT; PRAGMA synchronous = EXTRA; BEGIN",
+            };
+            DB::script(&mut work, script).await?;
+        }
+        Ok::<_, sqlx::Error>(work)
+    });
+    let mut work = begun.await.map_err(|_| sqlx::Error::WorkerCrashed)??;
     if DB::dialect(&work) == Dialect::Postgres {
         let millis = i32::try_from(idle.as_millis()).unwrap_or(i32::MAX).max(1);
         DB::script(&mut work, &format!("SET LOCAL idle_in_transaction_session_timeout = {millis}")).await?;
     }
     Ok(work)
-}
-
-/// Returns when all that this transaction did is on the database's stable storage, whatever the server's default is.
-pub(crate) async fn commit_durably<DB: Database>(mut work: Transaction<'static, DB>) -> sqlx::Result<()> {
-    if DB::dialect(&work) == Dialect::Postgres {
-        DB::script(&mut work, "SET LOCAL synchronous_commit = on").await?;
-    }
-    work.commit().await
 }
 
 /// A column as bytes: SQLite keeps text as text, whatever the column says.

@@ -109,7 +109,7 @@ pub(super) async fn seal<DB: Database>(pool: &Pool<DB>, rows_max: u32) -> sqlx::
         return Ok(None);
     }
     let new = RealEntropy.uuid().to_string();
-    let mut work = database::begin(pool, IDLE).await?;
+    let mut work = database::begin_durable(pool, IDLE).await?;
     let sql = "UPDATE semel_outbox_relay SET batch = COALESCE(batch, $1) RETURNING batch";
     let row =
         DB::rows(&mut work, sql, &[new.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
@@ -119,7 +119,7 @@ pub(super) async fn seal<DB: Database>(pool: &Pool<DB>, rows_max: u32) -> sqlx::
         DB::rows(&mut work, sql, &[new.as_str().into(), i64::from(rows_max).into()]).await?;
     }
     tracing::trace!(step = "sealing");
-    database::commit_durably(work).await?;
+    work.commit().await?;
     Ok(Some(batch))
 }
 
@@ -176,6 +176,25 @@ mod tests {
             let headers: Vec<_> = pairs.into_iter().map(header).collect();
             prop_assert_eq!(read_headers(&write_headers(&headers)), Some(headers));
         }
+    }
+
+    /// A seal that a power cut undoes is made again under another name, and its rows are sent twice.
+    #[tokio::test]
+    async fn sqlite_seals_with_the_syncs_that_outlast_a_power_cut() {
+        let pool = sqlx::sqlite::SqlitePoolOptions::new()
+            .max_connections(1)
+            .connect("sqlite::memory:")
+            .await
+            .unwrap();
+        crate::create_tables(&pool).await.unwrap();
+        christen(&pool, "outbox").await.unwrap();
+        let script = "PRAGMA synchronous = NORMAL; CREATE TABLE seen (level INTEGER);
+            CREATE TRIGGER sealed AFTER UPDATE ON semel_outbox BEGIN INSERT INTO seen SELECT * FROM pragma_synchronous; END;
+            INSERT INTO semel_outbox (topic) VALUES ('t')";
+        sqlx::raw_sql(script).execute(&pool).await.unwrap();
+        assert!(seal(&pool, 10).await.unwrap().is_some());
+        let levels: Vec<i64> = sqlx::query_scalar("SELECT level FROM seen").fetch_all(&pool).await.unwrap();
+        assert_eq!(levels, [3], "EXTRA");
     }
 
     #[test]
