@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::Stdio,
     sync::atomic::{AtomicU16, Ordering},
@@ -106,7 +106,11 @@ fn free_address() -> anyhow::Result<String> {
     let start = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
     for _ in 0..PORTS {
         let port = PORTS + (start + GIVEN.fetch_add(1, Ordering::Relaxed)) % PORTS;
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
+        if let Ok(claim) = UdpSocket::bind(("127.0.0.1", port))
+            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
+        {
+            // Held until this process ends, so that another demo passes the port over also while nobody listens on it.
+            std::mem::forget(claim);
             return Ok(listener.local_addr()?.to_string());
         }
     }
