@@ -9,9 +9,7 @@ pub enum Regression {
     SecondRoundSkipped,
     /// A broker repeats a ConsumerGroupHeartbeat of unknown outcome, and the assignment in the first response is lost.
     HeartbeatRepeated,
-    /// A commit that its client gave up waits for the shard, and overwrites later ones.
-    AbandonedCommitApplied,
-    /// A delayed commit undoes later ones of its member.
+    /// A commit that was delayed, on its way or before its shard, undoes later ones of its member.
     CommitGoesBack,
     /// A log that no checkpoint names rolls without a sync, and a power cut leaves a hole in it.
     RollNotSynced,
@@ -30,10 +28,9 @@ thread_local! {
 
 impl Regression {
     /// Every regression.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 7] = [
         Self::SecondRoundSkipped,
         Self::HeartbeatRepeated,
-        Self::AbandonedCommitApplied,
         Self::CommitGoesBack,
         Self::RollNotSynced,
         Self::LeaderEpochKept,

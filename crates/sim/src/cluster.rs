@@ -8,7 +8,7 @@ use semel_control::{
 };
 use semel_env::sim::SimDisk;
 use semel_metadata::{ClusterImage, CoordinatorKind};
-use semel_model::{BrokerId, TopicId, TopicPartition};
+use semel_model::{BrokerId, Regression, TopicId, TopicPartition};
 use semel_partition::Durability;
 
 use crate::{
@@ -44,19 +44,24 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(seed: u64, flaw: Option<Flaw>, is_read: bool) -> Self {
+    pub(crate) fn new(seed: u64, flaw: Option<Flaw>, aim: Option<Regression>, is_read: bool) -> Self {
         let mut random = Random::new(seed);
         let mut settings = Settings::draw(&mut random);
         // Now and then a guard that is on meets the worst that is known for it.
         let tried = seed.is_multiple_of(20).then(|| Flaw::ALL[(seed / 20) as usize % Flaw::ALL.len()]);
-        if let Some(flaw) = flaw.or(tried) {
+        if let Some(regression) = aim {
+            settings.aim_at(regression);
+        } else if let Some(flaw) = flaw.or(tried) {
             settings.provoke(flaw);
         }
         let mut history = History::new(is_read);
         history.note(Duration::ZERO, None, None, || format!("{settings:?}"));
         let arena = Arena::default();
         let controllers = (0..settings.controllers)
-            .map(|at| Controller::new(NodeId(at), settings.controllers, arena.clone()))
+            .map(|at| {
+                let disk = SimDisk::new(seed.rotate_left(8) ^ u64::from(at));
+                Controller::new(NodeId(at), settings.controllers, arena.clone(), disk)
+            })
             .collect();
         let brokers = (0..settings.brokers)
             .map(|at| {

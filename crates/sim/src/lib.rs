@@ -33,6 +33,7 @@ mod world;
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use cluster::Cluster;
+use semel_model::Regression;
 pub use truth::Violation;
 
 /// A guard that is off: what the checks must notice.
@@ -137,7 +138,17 @@ pub struct Outcome {
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
 #[must_use]
 pub fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
-    let mut cluster = Cluster::new(seed, flaw, history_lines > 0);
+    finish(Cluster::new(seed, flaw, None, history_lines > 0), history_lines)
+}
+
+/// Runs a seed under the workload that makes a fixed fault likely: with the fix, unless the caller has
+/// [planted](Regression::planted) the fault.
+#[must_use]
+pub fn run_aimed(seed: u64, aim: Regression, history_lines: usize) -> Outcome {
+    finish(Cluster::new(seed, None, Some(aim), history_lines > 0), history_lines)
+}
+
+fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
     // An assertion that fails in a core is a finding like any other.
     if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| cluster.run())) {
         let text = panic.downcast_ref::<String>().map(String::as_str);

@@ -29,9 +29,12 @@ struct Arguments {
     /// Turns off one guard, which must be noticed: its number in the list of known flaws.
     #[arg(long, value_name = "NUMBER")]
     flaw: Option<usize>,
-    /// Puts a fixed fault back, to find a seed that reaches it: its name, such as CommitGoesBack.
-    #[arg(long, value_name = "NAME", value_parser = regression)]
+    /// Puts a fixed fault back, under a workload that makes it likely: its name, such as CommitGoesBack.
+    #[arg(long, value_name = "NAME", value_parser = regression, conflicts_with = "flaw")]
     regression: Option<Regression>,
+    /// Runs that workload with the fix in place.
+    #[arg(long, requires = "regression")]
+    fixed: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -59,7 +62,8 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let flaw = arguments.flaw.and_then(|number| Flaw::ALL.get(number).copied());
     let run = |seed, flaw, lines| match arguments.regression {
-        Some(regression) => regression.planted(|| semel_sim::run(seed, flaw, lines)),
+        Some(regression) if arguments.fixed => semel_sim::run_aimed(seed, regression, lines),
+        Some(regression) => regression.planted(|| semel_sim::run_aimed(seed, regression, lines)),
         None => semel_sim::run(seed, flaw, lines),
     };
     // What a core says when it stops itself is told with the seed.
@@ -68,7 +72,7 @@ fn main() -> ExitCode {
         let outcome = run(arguments.seed, flaw, lines);
         outcome.history.iter().for_each(|line| println!("{line}"));
         let mut total = Total::default();
-        total.add(arguments.seed, outcome);
+        total.add(arguments.seed, outcome, &arguments);
         return verdict(&total, Duration::ZERO);
     }
     let clock = RealClock::new();
@@ -83,7 +87,7 @@ fn main() -> ExitCode {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let outcome = run(seed, flaw, 0);
                     let mut total = total.lock().unwrap_or_else(PoisonError::into_inner);
-                    total.add(seed, outcome);
+                    total.add(seed, outcome, &arguments);
                     if total.simulated >= wanted || (total.failed > 0 && !arguments.all) {
                         is_over.store(true, Ordering::Relaxed);
                     }
@@ -96,25 +100,30 @@ fn main() -> ExitCode {
 }
 
 impl Total {
-    fn add(&mut self, seed: u64, outcome: Outcome) {
+    fn add(&mut self, seed: u64, outcome: Outcome, arguments: &Arguments) {
         self.runs += 1;
         self.simulated += outcome.simulated;
         self.events += outcome.events;
         self.acknowledged += outcome.acknowledged;
         self.committed += outcome.committed;
         if outcome.violation.is_some() {
-            tell(seed, &outcome);
+            tell(seed, &outcome, arguments);
             self.failed += 1;
         }
     }
 }
 
-fn tell(seed: u64, outcome: &Outcome) {
+fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
     let Some(violation) = &outcome.violation else { return };
     let place = outcome.place.as_ref().map_or_else(String::new, |place| format!(" in {place}"));
     println!("seed {seed}, after {:.3} s{place}: {}", outcome.simulated.as_secs_f64(), violation.invariant);
     println!("  {}", violation.seen);
-    println!("  again, with its story: scripts/simulate --seed {seed} --replay 200");
+    let planted = match (arguments.flaw, arguments.regression) {
+        (Some(flaw), _) => format!(" --flaw {flaw}"),
+        (_, Some(name)) => format!(" --regression {name:?}{}", if arguments.fixed { " --fixed" } else { "" }),
+        _ => String::new(),
+    };
+    println!("  again, with its story: scripts/simulate --seed {seed} --replay 200{planted}");
 }
 
 fn verdict(total: &Total, took: Duration) -> ExitCode {

@@ -8,7 +8,7 @@ use semel_client_core::{
     producer,
 };
 use semel_metadata::CoordinatorKind;
-use semel_model::Millis;
+use semel_model::{Millis, Regression};
 use semel_partition::Durability;
 use semel_shard::Limits;
 
@@ -65,6 +65,12 @@ pub(crate) struct Settings {
     pub(crate) pace: Duration,
     /// Workers sometimes abort while their batches are under way.
     pub(crate) is_impatient: bool,
+    /// Consumers reach their group's coordinator through a broker, as Kafka's clients do.
+    pub(crate) asks_brokers: bool,
+    /// How many of a thousand requests reach a coordinator only after their clients have given them up.
+    pub(crate) questions_late: u64,
+    /// How many of a thousand answers of coordinators never reach their brokers.
+    pub(crate) answers_lost: u64,
     /// Each with the time from one to the next, on average.
     pub(crate) faults: Vec<(Fault, Duration)>,
 }
@@ -126,6 +132,9 @@ impl Settings {
             request_timeout,
             pace,
             is_impatient: false,
+            asks_brokers: false,
+            questions_late: 0,
+            answers_lost: 0,
             faults,
         }
     }
@@ -202,6 +211,73 @@ impl Settings {
         self.durability = Durability::Fsync;
         self.pace = Duration::from_millis(40);
         self.duration = Duration::from_secs(180);
+    }
+
+    /// Makes it likely that the run reaches this fixed fault.
+    pub(crate) fn aim_at(&mut self, regression: Regression) {
+        let (seconds, millis) = (Duration::from_secs, Duration::from_millis);
+        let readers = |protocol, is_static, commits_itself| {
+            let group = Some("readers".into());
+            let habit = Habit {
+                group,
+                protocol,
+                is_static,
+                commits_itself,
+                ..Habit::new(vec![SOURCE], Isolation::ReadCommitted)
+            };
+            [vec![Task::Produce], vec![Task::Consume(habit); 3]].concat()
+        };
+        let (cooperative, coordinated) = (
+            GroupProtocol::classic(&[Strategy::CooperativeSticky]),
+            GroupProtocol::Coordinator { assignor: None },
+        );
+        (self.controllers, self.brokers, self.coordinators, self.shards) = (1, 3, 2, 1);
+        (self.partitions, self.durability, self.loss) = (3, Durability::Fsync, 0);
+        (self.latency, self.request_timeout) = ((millis(0), millis(60)), seconds(2));
+        (self.pace, self.duration) = (millis(200), seconds(30));
+        let faults: &[(Fault, u64)] = match regression {
+            Regression::SecondRoundSkipped => {
+                (self.tasks, self.member_timeout) = (readers(cooperative, true, true), Millis(3000));
+                &[(Fault::KillClient, 1000)]
+            }
+            // The next rebalance would mend these two, so their runs are short.
+            Regression::ClaimForgotten => {
+                (self.tasks, self.member_timeout) = (readers(cooperative, false, true), Millis(3000));
+                (self.duration, self.pace, self.partitions) = (seconds(12), millis(40), 6);
+                self.request_timeout = millis(500);
+                &[(Fault::PauseClient, 4000)]
+            }
+            Regression::HeartbeatRepeated => {
+                (self.tasks, self.member_timeout) = (readers(coordinated, false, true), Millis(3000));
+                (self.duration, self.pace, self.answers_lost) = (seconds(15), seconds(1), 300);
+                self.asks_brokers = true;
+                &[(Fault::PauseClient, 6000)]
+            }
+            Regression::CommitGoesBack => {
+                let eager = GroupProtocol::classic(&[Strategy::RoundRobin]);
+                (self.tasks, self.member_timeout) = (readers(eager, false, true), Millis(9000));
+                (self.latency, self.questions_late, self.asks_brokers) = ((millis(0), millis(1)), 50, true);
+                &[]
+            }
+            Regression::RollNotSynced => {
+                (self.tasks, self.coordinators, self.brokers) = (vec![Task::Produce; 2], 0, 5);
+                (self.segment_bytes, self.sync, self.pace) = (4 << 10, millis(30), millis(40));
+                &[(Fault::Reassign, 500), (Fault::PowerCut, 2000)]
+            }
+            Regression::LeaderEpochKept => {
+                // The settings of the seed that found it: few records, so a broker that is cut off still looks caught up.
+                *self = Self::draw(&mut Random::new(1226));
+                return;
+            }
+            Regression::LateOffsetsTaken => {
+                self.provoke(Flaw::LateRequestsTaken);
+                (self.transaction_timeout, self.member_timeout) = (Millis(20_000), Millis(9000));
+                (self.latency, self.questions_late) = ((millis(1), millis(5)), 50);
+                (self.pace, self.duration) = (millis(100), seconds(30));
+                &[]
+            }
+        };
+        self.faults = faults.iter().map(|(fault, every)| (*fault, millis(*every))).collect();
     }
 
     pub(crate) fn nodes(&self) -> usize {

@@ -323,13 +323,23 @@ impl World {
 
     /// Sends from `me`. What is sent on a stream that has ended is lost.
     pub(crate) fn send(&mut self, me: NodeId, id: StreamId, message: Message) {
+        self.send_late(me, id, message, Duration::ZERO);
+    }
+
+    /// Whether something goes wrong now that does so often in a thousand while faults last. Draws nothing for 0.
+    pub(crate) fn goes_wrong(&mut self, in_thousand: u64) -> bool {
+        in_thousand > 0 && self.now < self.settings.duration && self.random.chance(in_thousand)
+    }
+
+    /// The message takes `delay` longer than the network does.
+    pub(crate) fn send_late(&mut self, me: NodeId, id: StreamId, message: Message, delay: Duration) {
         let Some(stream) = self.streams.get(&id) else { return };
         let own = usize::from(stream.ends[0].node != me);
         if !stream.ends[own].is_open {
             return;
         }
         let to = stream.ends[1 - own].node;
-        let mut due = self.now + self.latency(me, to);
+        let mut due = self.now + self.latency(me, to) + delay;
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let end = &mut stream.ends[1 - own];
         if let Some((last, _)) = end.coming.back() {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use semel_sim::{Flaw, run};
+use semel_model::Regression;
+use semel_sim::{Flaw, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -44,7 +45,7 @@ fn known_flaws_are_found() {
     }
 }
 
-/// Each found a fault. They meet it as long as the simulation draws as it does.
+/// Each found a fault once. Whether a fault is still reached is the next test's to show.
 #[test]
 fn seeds_that_failed_pass() {
     for (seed, fault) in [
@@ -58,5 +59,31 @@ fn seeds_that_failed_pass() {
         (4272, "a partition that was given up between join and sync stayed nobody's"),
     ] {
         assert_eq!(run(seed, None, 0).violation, None, "{fault}");
+    }
+}
+
+/// A change of the simulation's draws moves a fault to other seeds, so the search goes on from the pinned one.
+#[test]
+fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
+    const FURTHER_SEEDS: u64 = 300;
+    const HEALS: &str = "the cluster heals when all faults are over";
+    const NOT_LOST: &str = "1: what was acknowledged is not lost";
+    for regression in Regression::ALL {
+        let (pinned, invariant) = match regression {
+            Regression::SecondRoundSkipped => (22, HEALS),
+            Regression::HeartbeatRepeated => (16, HEALS),
+            Regression::ClaimForgotten => (1, HEALS),
+            Regression::RollNotSynced => (7, NOT_LOST),
+            Regression::LeaderEpochKept => (1226, NOT_LOST),
+            Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
+            Regression::LateOffsetsTaken => {
+                (9, "7: no late request of an ended transaction joins the next one")
+            }
+        };
+        let reached = (pinned..pinned + FURTHER_SEEDS)
+            .find_map(|seed| Some((seed, regression.planted(|| run_aimed(seed, regression, 0)).violation?)));
+        let (seed, violation) = reached.unwrap_or_else(|| panic!("no seed reaches {regression:?}"));
+        assert_eq!(violation.invariant, invariant, "{regression:?}, seed {seed}: {violation:?}");
+        assert_eq!(run_aimed(seed, regression, 0).violation, None, "{regression:?}, seed {seed}");
     }
 }

@@ -95,9 +95,23 @@ impl Running {
         match carried.route.next(world.now - carried.begun, Owner::of(image, carried.shard)) {
             Next::Ask(owner) => {
                 let to = NodeId::of(&owner.address);
-                let stream = *self.carrying.streams.entry(to).or_insert_with(|| world.open(self.me, to));
+                let (stream, delay) = if world.goes_wrong(world.settings.questions_late) {
+                    // On a stream of its own, so that its client's next attempt overtakes it.
+                    let patience = world.settings.request_timeout;
+                    (world.open(self.me, to), world.random.between(patience, patience * 2))
+                } else {
+                    (
+                        *self.carrying.streams.entry(to).or_insert_with(|| world.open(self.me, to)),
+                        Duration::ZERO,
+                    )
+                };
                 carried.out = Some((owner, world.now, stream));
-                world.send(self.me, stream, Message::Ask(call, Box::new(carried.question.clone())));
+                world.send_late(
+                    self.me,
+                    stream,
+                    Message::Ask(call, Box::new(carried.question.clone())),
+                    delay,
+                );
             }
             Next::Wait(pause) => world.timer(self.me, pause, Timer::Carry(call)),
             Next::Fail(code) => {
@@ -119,6 +133,7 @@ impl Running {
     /// A coordinator has answered.
     pub(super) fn told(&mut self, call: u64, answer: Answer, world: &mut World) {
         let ended = match answer {
+            _ if world.goes_wrong(world.settings.answers_lost) => Ended::Unknown,
             Err(Failure::Unavailable(why)) => match why {
                 Unavailable::NotCoordinator => Ended::NotCoordinator,
                 Unavailable::Loading | Unavailable::Busy => Ended::Loading,

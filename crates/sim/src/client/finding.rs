@@ -122,6 +122,7 @@ impl<T> Finding<T> {
                 let route = self.view.route(&topic, partition, stale, world);
                 route.map(Found::Leader).map_err(|code| answered(code, &from.address()))
             }
+            Sought::Coordinator(_) if world.settings.asks_brokers => Ok(Found::Coordinator(from)),
             Sought::Coordinator(group) => {
                 let kind = CoordinatorKind::Group;
                 let count = image.topic_by_name(kind.topic()).map_or(0, Topic::partition_count);

@@ -184,13 +184,10 @@ fn commit(
         metadata: metadata.clone(),
     });
     let offsets = offsets.collect();
-    // It guards against an abandoned commit too.
-    let is_unguarded =
-        Regression::CommitGoesBack.is_planted() || Regression::AbandonedCommitApplied.is_planted();
     Ask::Commit(OffsetCommit {
         group_id: group.into(),
         committer,
-        forward_only: forward_only && !is_unguarded,
+        forward_only: forward_only && !Regression::CommitGoesBack.is_planted(),
         knows_epochs: true,
         retention: None,
         offsets,

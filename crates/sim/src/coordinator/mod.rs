@@ -16,7 +16,7 @@ use semel_control::ops::coordinators::{CoordinatorAnswer, CoordinatorBeat, Lease
 use semel_group::GroupRole;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{self as metadata, CoordinatorId, CoordinatorKind, Shard as ShardId};
-use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, Regression, TopicPartition};
+use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, TopicPartition};
 use semel_shard::{Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing};
 use semel_store::Ending;
 use semel_txn::TransactionRole;
@@ -522,7 +522,7 @@ impl<R: Serve> Hosting<R> {
                     && worker.shard.has_room()
                     && let Some((request, front)) = worker.inbox.pop_front()
                 {
-                    if self.fronts.contains_key(&front) || Regression::AbandonedCommitApplied.is_planted() {
+                    if self.fronts.contains_key(&front) {
                         worker.shard.request(at, request, front);
                     }
                     continue;
