@@ -15,9 +15,11 @@ LOCAL = pathlib.Path(os.environ.get("LOCAL_KUBE_DIR") or pathlib.Path(tempfile.g
 
 
 def local_script():
-    """The program that runs a cluster on this machine, if there is one beside the checkout."""
-    script = pathlib.Path(os.environ.get("LOCAL_KUBE_SH") or ROOT.parent / "shared/kube/kube.sh")
-    return script if script.is_file() else None
+    """The program that runs a cluster on this machine, if LOCAL_KUBE_SH names one."""
+    if not (named := os.environ.get("LOCAL_KUBE_SH")):
+        return None
+    script = pathlib.Path(named).absolute()
+    return script if script.is_file() else fail(f"LOCAL_KUBE_SH names {named}, which is no file")
 
 
 def helm_program():
@@ -83,9 +85,10 @@ def find():
     if not script or os.geteuid() != 0:
         return None
     run(script, "deps")
-    images = run(ROOT / "scripts/images", "--output", LOCAL / "semel-images").splitlines()
+    programs = os.environ.get("SEMEL_BIN_DIR") or ROOT / "target/release"
+    images = run(ROOT / "scripts/images", "--bin", programs, "--output", LOCAL / "semel-images").splitlines()
     with tempfile.TemporaryDirectory() as elsewhere:
-        again = run(ROOT / "scripts/images", "--output", elsewhere, "semel-controller").split()[1]
+        again = run(ROOT / "scripts/images", "--bin", programs, "--output", elsewhere, "semel-controller").split()[1]
     if not any(again in line for line in images):
         fail("the same program gave another image when it was built again")
     is_up = run(script, "status", LOCAL, check=False).returncode == 0

@@ -99,3 +99,32 @@ fn two_hundred_megabytes_over_grpc() -> Result<()> {
     ensure!(read(&node, "after")? == hash, "other bytes came back after kill -9");
     node.stop()
 }
+
+/// Copies of one topic had one group by default, so the second copied nothing.
+#[test]
+fn each_copy_of_a_topic_gets_all_of_it() -> Result<()> {
+    let mut node = Dev::start()?;
+    let lines = node.scratch().join("lines");
+    std::fs::write(&lines, "a\nb\n")?;
+    run(&node, &["topic", "create", "source", "old", "one", "two"], None)?;
+    let copy = |to: &str, more: &[&str], records: usize| {
+        let command = semel(&node, &[&["copy", "source", to, "--id", to], more].concat())?;
+        let mut copying =
+            semel_tests::node::Process::spawn("copy", command, &node.scratch().join("copy.log"))?;
+        let read =
+            || run(&node, &["consume", to, "--from", "beginning", "-e", "--isolation", "committed"], None);
+        semel_tests::wait::until(format!("a copy in {to}"), LIMIT, || {
+            Ok((read()?.lines().count() >= records).then_some(()))
+        })?;
+        copying.kill()?;
+        read()
+    };
+    run(&node, &["produce", "source"], Some(&lines))?;
+    // As an earlier release began it.
+    ensure!(copy("old", &["--group", "semel-copy"], 2)? == "a\nb\n");
+    ensure!(copy("one", &[], 2)? == "a\nb\n" && copy("two", &[], 2)? == "a\nb\n");
+    std::fs::write(&lines, "c\n")?;
+    run(&node, &["produce", "source"], Some(&lines))?;
+    ensure!(copy("old", &[], 3)? == "a\nb\nc\n" && copy("one", &[], 3)? == "a\nb\nc\n");
+    node.stop()
+}

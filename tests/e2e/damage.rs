@@ -148,7 +148,7 @@ fn a_controller_whose_store_lost_its_end_is_filled_again() -> Result<()> {
         let leader = cluster.leader()?;
         let (hurt, other) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.kill_controller(hurt)?;
-        let path = cluster.path(&format!("c{}", hurt + 1)).join("db");
+        let path = cluster.path(&format!("c{}", hurt + 1)).join("raft.log");
         let end = fs::read(&path)?.iter().rposition(|byte| *byte != 0).context("an empty store")? as u64;
         let file = File::options().write(true).open(&path)?;
         if is_cut { file.set_len(end - 1000) } else { file.write_all_at(&[0; 1001], end - 1000) }?;

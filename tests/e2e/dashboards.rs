@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -22,11 +21,7 @@ const ADDED: [&str; 4] = ["namespace", "instance", "job", "le"];
 type Served = BTreeMap<String, BTreeSet<String>>;
 
 fn scrape(http: SocketAddr) -> Result<Served> {
-    let mut stream = TcpStream::connect(http)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text)?;
+    let (_, text) = semel_tests::http::get(http, "/metrics")?;
     let mut served = Served::new();
     for line in text.lines().filter(|line| line.starts_with("semel_") || line.starts_with("process_")) {
         served.extend(named(line));

@@ -1,6 +1,6 @@
 //! End to end: real binaries, clients that no one here wrote, real signals.
 //!
-//! One binary, so that a change links once; the test runner gives each test its process and runs them one at a time
+//! One binary, so that a change links once; the test runner gives each test its process and runs several at a time
 //! (`.config/nextest.toml`). `SEMEL_TEST_PEER=kafka` runs the same tests on Apache Kafka, which tells a wrong test from
 //! a wrong Semel.
 
@@ -16,6 +16,7 @@ mod dashboards;
 mod databases;
 mod dataset;
 mod dead_letters;
+mod deletions;
 mod disks;
 mod dump_log;
 mod duties;
@@ -29,6 +30,8 @@ mod java_eos;
 mod kill;
 mod lifecycle;
 mod log_dirs;
+mod lost_metadata;
+mod power;
 mod protocol;
 mod quotas;
 mod reassignment;

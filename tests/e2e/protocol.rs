@@ -250,3 +250,31 @@ fn no_topic_is_deleted_where_that_is_forbidden() -> Result<()> {
     conn.await_topic("kept", 1)?;
     node.stop()
 }
+
+#[test]
+fn semel_refuses_new_producers_rather_than_forget_one() -> Result<()> {
+    const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
+    let mut node = Dev::set(&["semel.producer.state.max.entries=3"])?;
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("t", 1, &[])?;
+    conn.create_topic("other", 1, &[])?;
+    let producers = [conn.init_producer_id()?, conn.init_producer_id()?, conn.init_producer_id()?];
+    let batch = |at: usize, sequence| {
+        Batch::of(1_750_000_000_000, &[(None, Some(b"x"))]).by(producers[at], sequence).encode()
+    };
+    for (topic, at) in [("t", 0), ("t", 1), ("other", 0)] {
+        ensure!(conn.produce(topic, 0, &batch(at, 0))?.code == code::NONE);
+    }
+    wait::until("three entries", wire::LIMIT, || {
+        let (_, metrics) = semel_tests::http::get(node.addresses().http, "/metrics")?;
+        Ok(metrics.contains("semel_producer_state_entries 3").then_some(()))
+    })?;
+    ensure!(conn.produce("t", 0, &batch(2, 0))?.code == THROTTLING_QUOTA_EXCEEDED);
+    ensure!(conn.produce("t", 0, &batch(0, 0))?.base_offset == 0, "a retry");
+    ensure!(conn.produce("t", 0, &batch(0, 1))?.base_offset == 2);
+    conn.delete_topic("other")?;
+    wait::until("room", wire::LIMIT, || {
+        Ok((conn.produce("t", 0, &batch(2, 0))?.code == code::NONE).then_some(()))
+    })?;
+    node.stop()
+}

@@ -113,3 +113,44 @@ fn a_refusal_names_the_records_that_are_to_blame() -> Result<()> {
     }
     node.stop()
 }
+
+/// A Zstandard frame that holds `plain` as it is.
+fn zstd(plain: &Batch) -> Batch {
+    let records = semel_tests::batch::zstd_bomb(&plain.records, plain.records.len() as u64 + 1);
+    Batch { attributes: 4, records, ..plain.clone() }
+}
+
+#[test]
+fn semel_checks_compressed_batches_unless_their_producers_are_trusted() -> Result<()> {
+    let mut node = Dev::start()?;
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("checked", 1, &[("max.decompressed.message.bytes", "100")])?;
+    conn.create_topic("trusted", 1, &[("semel.compressed.validation", "false")])?;
+    let of = |values: &[&[u8]]| {
+        let mut batch =
+            Batch::of(clock::unix_ms(), &values.iter().map(|value| (None, Some(*value))).collect::<Vec<_>>());
+        // The count of headers, which the frame adds as a run of one zero.
+        batch.records.pop();
+        zstd(&batch)
+    };
+    ensure!(conn.produce("checked", 0, &of(&[b"a", b"b"]).encode())?.code == 0);
+    for (what, batch) in [
+        (
+            "the gzip bit over plain bytes",
+            Batch { attributes: 1, ..Batch::of(clock::unix_ms(), &[(None, Some(b"a"))]) },
+        ),
+        ("more records than claimed", Batch { count: 1, last_offset_delta: 0, ..of(&[b"a", b"b"]) }),
+        ("fewer records than claimed", Batch { count: 3, last_offset_delta: 2, ..of(&[b"a", b"b"]) }),
+        ("a record over the limit", of(&[&[7; 101]])),
+    ] {
+        let code = conn.produce("checked", 0, &batch.encode())?.code;
+        // CORRUPT_MESSAGE, INVALID_RECORD.
+        ensure!([2, 87].contains(&code), "{what}: {code}");
+        ensure!(conn.produce("trusted", 0, &batch.encode())?.code == 0, "{what}");
+    }
+    ensure!(conn.list_offset("checked", 0, -1)?.2 == 2);
+    let both = [("semel.compressed.validation", "false"), ("max.decompressed.message.bytes", "100")];
+    conn.create_topic("limited", 1, &both)?;
+    ensure!(conn.produce("limited", 0, &of(&[&[7; 101]]).encode())?.code != 0);
+    node.stop()
+}

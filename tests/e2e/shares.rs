@@ -23,13 +23,14 @@ const GROUP: &str = "workers";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
-/// A member that reads partition 0 of `t`.
+/// A member that reads one partition of `t`: 0, unless a test says otherwise.
 struct Worker {
     name: &'static str,
     client: Client,
     topic_id: TopicId,
     epoch: i32,
     patience_ms: i32,
+    partition: i32,
 }
 
 impl Worker {
@@ -48,7 +49,7 @@ impl Worker {
         );
         ensure!(joined.is_ok(), "{joined:?}");
         let mut client = Client::open(leader)?;
-        Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0, patience_ms: 200 })
+        Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0, patience_ms: 200, partition: 0 })
     }
 
     /// Says this of these offsets, and asks for so many records.
@@ -58,7 +59,8 @@ impl Worker {
             last_offset: *at,
             acknowledge_types: vec![*kind],
         });
-        let partitions = vec![FetchPartition { partition_index: 0, acknowledgement_batches: said.collect() }];
+        let partitions =
+            vec![FetchPartition { partition_index: self.partition, acknowledgement_batches: said.collect() }];
         let request = m::ShareFetchRequest {
             group_id: Some(GROUP.into()),
             member_id: Some(self.name.into()),
@@ -154,6 +156,36 @@ fn records_come_back_until_somebody_accepts_them() -> Result<()> {
         again.extend(c.take(9)?);
     }
     ensure!(again.iter().map(|(at, _)| *at).eq([0, 2, 5]), "{again:?}");
+    node.stop()
+}
+
+/// The group reads from the latest offset, and records are in a new partition before any member hears of it.
+#[test]
+fn a_partition_that_is_added_is_read_from_its_start() -> Result<()> {
+    let mut node = Dev::start()?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
+    let mut client = Client::open(node.kafka())?;
+    write(&mut client, 2)?;
+    let mut a = Worker::join("a", node.kafka())?;
+    ensure!(a.ask(&[], 9)?.acquired_records.is_empty());
+    let topics =
+        vec![m::create_partitions::CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
+    client.ask(3, m::CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false })?;
+    Conn::open(node.kafka())?.await_topic("t", 2)?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(&b"job"[..])); 3]);
+    ensure!(client.produce_batch(9, None, "t", 1, &batch)?.0 == E::None);
+    let heartbeat = m::ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "a".into(),
+        subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
+    };
+    wait::until("the new partition to be assigned", wire::LIMIT, || {
+        let assigned =
+            client.ask(1, heartbeat.clone())?.assignment.into_iter().flat_map(|all| all.topic_partitions);
+        Ok(assigned.flat_map(|topic| topic.partitions).find(|partition| *partition == 1))
+    })?;
+    ensure!(Worker { partition: 1, ..Worker::join("b", node.kafka())? }.take(9)? == [(0, 1), (1, 1), (2, 1)]);
     node.stop()
 }
 

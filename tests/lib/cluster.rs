@@ -4,10 +4,8 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -15,8 +13,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::net::Net;
-use crate::node::{Process, binary, free_port};
-use crate::{tools, wait};
+use crate::node::{Process, free_port};
+use crate::programs::Programs;
+use crate::{http, tools, wait};
 
 const READY: Duration = Duration::from_secs(30);
 const LIMIT: Duration = Duration::from_secs(60);
@@ -98,7 +97,10 @@ pub struct Cluster {
     controllers: Vec<Option<Process>>,
     /// gRPC ports of the voters, whose ids are 1, 2, ...
     voters: Vec<Door>,
+    /// Their HTTP ports.
+    voters_http: Vec<u16>,
     net: Option<Net>,
+    programs: Programs,
     /// The brokers', by Kafka's names.
     settings: String,
     /// Whether brokers have a second log directory.
@@ -141,29 +143,59 @@ impl Cluster {
         Self::build(Some(net.clone()), voters, brokers, settings)
     }
 
+    /// Controllers, brokers and so many coordinators of each kind, none of which runs yet: their data can be laid out before
+    /// [`start_nodes`](Self::start_nodes).
+    ///
+    /// # Errors
+    /// There is no folder or no port for them.
+    pub fn planned(
+        programs: Programs,
+        [voters, brokers, coordinators]: [usize; 3],
+        settings: &[(&str, &str)],
+    ) -> Result<Self> {
+        let mut cluster = Self::plan(None, voters, settings)?;
+        cluster.programs = programs;
+        for _ in 0..brokers {
+            cluster.plan_broker()?;
+        }
+        for kind in Kind::ALL {
+            for _ in 0..coordinators {
+                cluster.plan_coordinator(kind)?;
+            }
+        }
+        Ok(cluster)
+    }
+
+    /// Whatever is started from now on is of this build.
+    pub fn use_programs(&mut self, programs: Programs) {
+        self.programs = programs;
+    }
+
     fn build(net: Option<Net>, voters: usize, brokers: usize, settings: &[(&str, &str)]) -> Result<Self> {
+        let mut cluster = Self::plan(net, voters, settings)?;
+        cluster.start_nodes(&cluster.nodes())?;
+        for _ in 0..brokers {
+            cluster.add_broker()?;
+        }
+        Ok(cluster)
+    }
+
+    fn plan(net: Option<Net>, voters: usize, settings: &[(&str, &str)]) -> Result<Self> {
         let mut cluster = Self {
             settings: settings.iter().map(|(name, value)| format!("\"{name}\" = \"{value}\"\n")).collect(),
             dir: tempfile::Builder::new().prefix("semel-cluster-").tempdir()?,
             voters: Vec::new(),
+            voters_http: (0..voters).map(|_| free_port()).collect::<Result<_>>()?,
             controllers: (0..voters).map(|_| None).collect(),
             brokers: Vec::new(),
             coordinators: Vec::new(),
             net,
+            programs: Programs::default(),
             has_spare_dirs: false,
         };
         for id in 1..=voters {
             let door = cluster.door(&format!("c{id}"))?;
             cluster.voters.push(door);
-        }
-        for index in 0..voters {
-            cluster.start_controller(index)?;
-        }
-        for index in 0..voters {
-            cluster.await_controller(index)?;
-        }
-        for _ in 0..brokers {
-            cluster.add_broker()?;
         }
         Ok(cluster)
     }
@@ -189,10 +221,11 @@ impl Cluster {
         let id = index + 1;
         let voters = self.voters.iter().zip(1..).map(|(door, id)| format!("{id}=127.0.0.1:{}", door.told));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let mut command = Command::new(binary("semel-controller")?);
+        let mut command = self.programs.command("semel-controller")?;
         command.arg("--node-id").arg(id.to_string()).arg("--data").arg(self.path(&format!("c{id}")));
         command.arg("--grpc").arg(format!("127.0.0.1:{}", self.voters[index].listen));
-        command.arg("--http").arg("127.0.0.1:0").arg("--voters").arg(voters);
+        command.arg("--http").arg(self.http_of(Node::Controller(index)).to_string());
+        command.arg("--voters").arg(voters);
         let log = self.path(&format!("c{id}.log"));
         let process = Process::spawn(&format!("controller {id}"), command, &log)?;
         self.announce(&format!("c{id}"), &process);
@@ -222,11 +255,16 @@ impl Cluster {
     /// # Errors
     /// It does not become ready.
     pub fn add_broker(&mut self) -> Result<usize> {
+        let index = self.plan_broker()?;
+        self.start_broker(index)?;
+        Ok(index)
+    }
+
+    fn plan_broker(&mut self) -> Result<usize> {
         let index = self.brokers.len();
         let name = format!("b{}", index + 1);
         let (kafka, grpc) = (self.door(&name)?, self.door(&name)?);
         self.brokers.push(Broker { process: None, kafka, grpc, http: free_port()? });
-        self.start_broker(index)?;
         Ok(index)
     }
 
@@ -295,10 +333,15 @@ impl Cluster {
     /// # Errors
     /// It does not become ready.
     pub fn add(&mut self, kind: Kind) -> Result<usize> {
+        let number = self.plan_coordinator(kind)?;
+        self.revive(number)?;
+        Ok(number)
+    }
+
+    fn plan_coordinator(&mut self, kind: Kind) -> Result<usize> {
         let number = self.coordinators.len();
         let (grpc, http) = (self.door(&format!("{}-{number}", kind.name()))?, free_port()?);
         self.coordinators.push(Coordinator { process: None, kind, number, grpc, http });
-        self.revive(number)?;
         Ok(number)
     }
 
@@ -444,12 +487,8 @@ impl Cluster {
 
     /// How many shards a coordinator serves, by its own metrics.
     fn held(&self, number: usize) -> Result<u32> {
-        let Coordinator { kind, http, .. } = self.coordinators[number];
-        let mut stream = TcpStream::connect(("127.0.0.1", http))?;
-        stream.set_read_timeout(Some(LIMIT))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text)?;
+        let kind = self.coordinators[number].kind;
+        let (_, text) = http::get(self.http_of(Node::Coordinator(number)), "/metrics")?;
         let metric = format!("semel_coordinator_shards{{coordinator=\"{}\",phase=\"active\"}} ", kind.name());
         let line = text.lines().find_map(|line| line.split_once(&metric)).context("the metric of shards")?;
         Ok(line.1.trim().parse()?)
@@ -468,7 +507,7 @@ impl Cluster {
 
     /// Starts a program of this name in the cluster, and waits until it is ready.
     fn spawn(&self, program: &str, name: &str, config: &Path) -> Result<Process> {
-        let mut command = Command::new(binary(program)?);
+        let mut command = self.programs.command(program)?;
         command.arg("--config").arg(config);
         let mut process = Process::spawn(program, command, &self.path(&format!("{name}.log")))?;
         self.announce(name, &process);
@@ -507,6 +546,23 @@ impl Cluster {
         SocketAddr::from(([127, 0, 0, 1], self.brokers[index].grpc.told))
     }
 
+    /// Where the others reach a controller.
+    #[must_use]
+    pub fn controller_address(&self, index: usize) -> SocketAddr {
+        SocketAddr::from(([127, 0, 0, 1], self.voters[index].told))
+    }
+
+    /// Where a process serves metrics and health.
+    #[must_use]
+    pub fn http_of(&self, node: Node) -> SocketAddr {
+        let port = match node {
+            Node::Controller(index) => self.voters_http[index],
+            Node::Broker(index) => self.brokers[index].http,
+            Node::Coordinator(number) => self.coordinators[number].http,
+        };
+        SocketAddr::from(([127, 0, 0, 1], port))
+    }
+
     /// How many brokers there are, dead ones too.
     #[must_use]
     pub fn brokers(&self) -> usize {
@@ -542,7 +598,7 @@ impl Cluster {
     /// # Errors
     /// It can't be started or does not end.
     pub fn semel_beside(&self, broker: usize, timeout_s: u32, arguments: &[&str]) -> Result<tools::Output> {
-        let mut command = Command::new(binary("semel")?);
+        let mut command = self.programs.command("semel")?;
         let server = format!("127.0.0.1:{}", self.brokers[broker].grpc.listen);
         command.args(arguments).arg("--server").arg(server);
         command.arg("--output").arg("json").arg("--timeout").arg(timeout_s.to_string());

@@ -41,11 +41,12 @@ impl SmallDisk {
     /// may not.
     ///
     /// # Errors
-    /// The folder can't be made.
+    /// The folder can't be made. With `CI=true`, ext4 can't be mounted: there no test is left out or made weaker.
     pub fn mount(path: &Path, mebibytes: u32) -> Result<Option<Self>> {
         fs::create_dir_all(path)?;
         match Self::in_file(path, mebibytes) {
             Ok(disk) => return Ok(Some(disk)),
+            Err(refused) if tools::is_ci() => return Err(refused.context("CI needs a disk in a loop file")),
             Err(refused) => println!("no disk that can be slow, only one in memory: {refused:#}"),
         }
         let size = format!("size={mebibytes}m");
@@ -98,7 +99,28 @@ impl SmallDisk {
         Ok(fs::remove_file(self.path.join(BALLAST))?)
     }
 
-    /// Whether it can be [slow](Self::slow_down).
+    /// The power goes: what ext4 has not written to its device by now is lost, and every further call fails.
+    ///
+    /// # Errors
+    /// It lies in memory.
+    pub fn cut_power(&self) -> Result<()> {
+        // EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH, which Rust reaches only by unsafe code.
+        let script = "import fcntl, os, struct, sys; fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))";
+        ensure!(self.image.is_some(), "a disk in memory has no power to cut");
+        run("python3", &["-S", "-c", script], &self.path)
+    }
+
+    /// Mounts it again after [`cut_power`](Self::cut_power), once its processes are gone.
+    ///
+    /// # Errors
+    /// It is still in use.
+    pub fn restore_power(&self) -> Result<()> {
+        let image = self.image.as_deref().and_then(Path::to_str).context("a disk in a file")?;
+        run("umount", &[], &self.path)?;
+        run("mount", &["-o", "loop", image], &self.path)
+    }
+
+    /// Whether it lies in a file, so that it can be [slow](Self::slow_down) and [lose power](Self::cut_power).
     #[must_use]
     pub fn can_be_slow(&self) -> bool {
         self.image.is_some()

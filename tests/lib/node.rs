@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Seek, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::programs::Programs;
 use crate::{clock, tools, wait};
 
 /// How long a stop by SIGTERM may take.
@@ -47,21 +49,26 @@ impl Kind {
     }
 }
 
-/// The path of a Semel binary: in `SEMEL_BIN_DIR`, or `target/release`.
+/// The path of one of the programs under test.
 ///
 /// # Errors
 /// The binary is not there.
 pub fn binary(name: &str) -> Result<PathBuf> {
-    let dir =
-        std::env::var_os("SEMEL_BIN_DIR").map_or_else(|| tools::root().join("target/release"), PathBuf::from);
-    let path = dir.join(name);
-    ensure!(path.is_file(), "{} is missing: build it with `cargo build --release`", path.display());
-    Ok(path)
+    Programs::default().path(name)
 }
 
 /// Below the ports that Linux gives to connections by itself (from 32,768 on): while a server is down, a client that tries to
 /// reach it would sooner or later be given the server's own port.
 const PORTS: std::ops::Range<u16> = 16_000..32_000;
+
+/// For nodes whose data is kept: it has their addresses, and whoever opens it later must not call another test's node there.
+const ARCHIVED_PORTS: std::ops::Range<u16> = 15_000..16_000;
+static IS_ARCHIVING: AtomicBool = AtomicBool::new(false);
+
+/// From now on [`free_port`] gives this process ports that no other test is ever given.
+pub fn use_archived_ports() {
+    IS_ARCHIVING.store(true, Ordering::Relaxed);
+}
 
 /// A port of 127.0.0.1 for a server that keeps its address over restarts. No other test of this machine is given it before
 /// thousands of others were.
@@ -69,14 +76,19 @@ const PORTS: std::ops::Range<u16> = 16_000..32_000;
 /// # Errors
 /// None is free, or the temporary folder can't be written.
 pub fn free_port() -> Result<u16> {
-    let path = std::env::temp_dir().join("semel-test-ports");
+    let range = if IS_ARCHIVING.load(Ordering::Relaxed) { ARCHIVED_PORTS } else { PORTS };
+    let path = std::env::temp_dir().join(format!("semel-test-ports-{}", range.start));
     let mut last = File::options().create(true).truncate(false).read(true).write(true).open(&path)?;
     last.lock().with_context(|| format!("locking {}", path.display()))?;
     let mut text = String::new();
     last.read_to_string(&mut text)?;
-    let from = text.trim().parse().ok().filter(|port| PORTS.contains(port)).unwrap_or(PORTS.start);
-    let mut ports = (from + 1..PORTS.end).chain(PORTS.start..=from);
-    let port = ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).context("a free port")?;
+    let from = text.trim().parse().ok().filter(|port| range.contains(port)).unwrap_or(range.start);
+    let mut ports = (from + 1..range.end).chain(range.start..=from);
+    // `semel demo` picks from the same range, and claims its ports in this way.
+    let claim = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).map(std::mem::forget).is_ok();
+    let port = ports
+        .find(|port| claim(port) && TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .context("a free port")?;
     last.set_len(0)?;
     last.rewind()?;
     write!(last, "{port}")?;
@@ -280,6 +292,7 @@ pub struct Dev {
     // Fields drop in this order: the process ends before its folder goes.
     process: Option<Process>,
     kind: Kind,
+    programs: Programs,
     settings: Vec<String>,
     addresses: Option<Addresses>,
     dir: TempDir,
@@ -299,15 +312,24 @@ impl Dev {
     /// # Errors
     /// It does not become ready.
     pub fn start_with(settings: &[&str]) -> Result<Self> {
-        let mut dev = Self {
+        let mut dev = Self::planned(Programs::default(), settings)?;
+        dev.launch()?;
+        Ok(dev)
+    }
+
+    /// A node that does not run yet, so that its data can be laid out before [`Dev::launch`].
+    ///
+    /// # Errors
+    /// Its folder can't be made.
+    pub fn planned(programs: Programs, settings: &[&str]) -> Result<Self> {
+        Ok(Self {
             kind: Kind::from_env(),
+            programs,
             dir: tempfile::Builder::new().prefix("semel-e2e-").tempdir()?,
             settings: settings.iter().map(|&s| s.to_owned()).collect(),
             addresses: None,
             process: None,
-        };
-        dev.launch()?;
-        Ok(dev)
+        })
     }
 
     /// A fresh node with broker settings, each as `name=value` by Kafka's name.
@@ -342,7 +364,7 @@ impl Dev {
                         http: loopback(free_port()?),
                     },
                 };
-                let mut command = Command::new(binary("semel")?);
+                let mut command = self.programs.command("semel")?;
                 command.arg("dev").arg("--data").arg(self.data());
                 command.arg("--kafka").arg(at.kafka.to_string()).arg("--grpc").arg(at.grpc.to_string());
                 command.arg("--http").arg(at.http.to_string()).args(&self.settings);
@@ -409,19 +431,19 @@ impl Dev {
     /// The Kafka address.
     ///
     /// # Panics
-    /// Never after a start: a node that has not been ready is not handed out.
+    /// It was never launched.
     #[must_use]
     pub fn kafka(&self) -> SocketAddr {
-        self.addresses.expect("a Dev exists only once it was ready").kafka
+        self.addresses.expect("a node that was launched").kafka
     }
 
     /// All addresses.
     ///
     /// # Panics
-    /// Never after a start.
+    /// It was never launched.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
-        self.addresses.expect("a Dev exists only once it was ready")
+        self.addresses.expect("a node that was launched")
     }
 
     /// The process.

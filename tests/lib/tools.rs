@@ -20,6 +20,12 @@ pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the work tree").to_owned()
 }
 
+/// Whether a test that lacks something must fail instead of being left out.
+#[must_use]
+pub fn is_ci() -> bool {
+    std::env::var_os("CI").is_some_and(|value| value == "true")
+}
+
 /// What a program said.
 #[derive(Debug, Clone)]
 pub struct Output {
@@ -60,6 +66,8 @@ pub fn run(mut command: Command, input: Option<&Path>, limit: Duration) -> Resul
     let dir = std::env::temp_dir();
     let id = format!("semel-run-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
     let paths = [dir.join(format!("{id}.out")), dir.join(format!("{id}.err"))];
+    // The harness' own: to a node that the program starts it would be an unknown setting.
+    command.env_remove("SEMEL_BIN_DIR");
     command.stdin(input.map_or_else(|| Ok(Stdio::null()), |p| File::open(p).map(Stdio::from))?);
     command.stdout(File::create(&paths[0])?).stderr(File::create(&paths[1])?);
     let mut child = command.spawn().with_context(|| format!("starting {name}"))?;

@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use crate::clock;
 
 const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Calls `condition` until it answers `Some`, at most for `limit`; an error of `condition` ends the wait.
 ///
@@ -21,12 +22,14 @@ pub fn until<T>(
 ) -> Result<T> {
     let start = clock::now();
     loop {
+        let asked = clock::now();
         if let Some(value) = condition()? {
             return Ok(value);
         }
         if start.elapsed() > limit {
             bail!("waited {limit:?} in vain: {what}");
         }
-        thread::sleep(PAUSE);
+        // A condition that is costly to look at must leave the processor to what it waits for.
+        thread::sleep(asked.elapsed().clamp(PAUSE, PAUSE_MAX));
     }
 }

@@ -33,6 +33,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("log", &["env"]),
     // The one place where a core and storage meet: what the simulator runs is what the broker runs.
     ("store", &["partition", "log", "env"]),
+    ("raft-store", &["control", "env"]),
     // Shells
     ("proto", &["metadata"]),
     ("tls", &[]),
@@ -60,7 +61,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "env",
         ],
     ),
-    ("controller", &["control", "metadata", "rsm", "service", "proto", "env"]),
+    ("controller", &["control", "raft-store", "metadata", "rsm", "service", "proto", "env"]),
     (
         "transaction-coordinator",
         &["txn", "coordinator-runtime", "kafka-wire", "metadata", "rsm", "service", "proto", "env"],
@@ -111,10 +112,12 @@ const ARROWS: &[(&str, &[&str])] = &[
             "env",
             "log",
             "store",
+            "raft-store",
             "shard",
             "kafka-wire",
         ],
     ),
+    ("fuzz", &["kafka-wire", "sasl", "env", "log"]),
     // The tests share nothing with what they test, but for the codec, which is held against an oracle of its own.
     ("tests", &["model", "kafka-wire"]),
 ];
@@ -255,10 +258,30 @@ fn cores_link_nothing_that_is_banned() -> Result<()> {
     Ok(())
 }
 
+/// `scripts/test unit -p` and `scripts/test e2e` rely on it; crates/semel/Cargo.toml says how.
+#[test]
+fn any_package_beside_semel_has_the_features_of_the_workspace() -> Result<()> {
+    let features = |packages: &[&str]| {
+        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+        let mut tree = Command::new(cargo);
+        tree.args(["tree", "--locked", "--offline", "--prefix=none", "--format={p} with {f}"]);
+        let output = tree.args(packages).current_dir(tools::root()).output()?;
+        ensure!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
+        let lines = String::from_utf8(output.stdout)?;
+        anyhow::Ok(
+            lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect::<BTreeSet<_>>(),
+        )
+    };
+    let (whole, part) = (features(&["--workspace"])?, features(&["--package=semel"])?);
+    let other: Vec<_> = part.difference(&whole).collect();
+    ensure!(other.is_empty(), "built with other features than in the workspace: {other:#?}");
+    Ok(())
+}
+
 /// The work tree's top level is part of the design: nothing else may settle there.
 #[test]
 fn the_top_level_holds_what_the_design_names() -> Result<()> {
-    let allowed = ["crates", "proto", "deploy", "helm", "scripts", "tests"];
+    let allowed = ["crates", "proto", "deploy", "docs", "helm", "scripts", "tests"];
     let files = [
         "Cargo.toml",
         "Cargo.lock",

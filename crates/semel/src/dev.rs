@@ -8,6 +8,7 @@ use clap::Args;
 use semel_broker::{Broker, FrontDoor, ListenerConfig, StartError, Surroundings};
 use semel_controller::{Controller, Environment, Stopped};
 use semel_coordinator_runtime::{Coordinator as _, process::reachable};
+use semel_env::{Disk as _, RealDisk};
 use semel_group_coordinator::GroupCoordinator;
 use semel_model::{BrokerId, ControllerId};
 use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls};
@@ -74,7 +75,8 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
 async fn serve(arguments: &Arguments) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
-    std::fs::create_dir_all(&arguments.data)
+    RealDisk
+        .create_dir_durably(&arguments.data)
         .with_context(|| format!("cannot make the data folder {}", arguments.data.display()))?;
     let http = net::bind(&arguments.http)
         .await

@@ -1,0 +1,160 @@
+//! Controllers that have lost metadata: brokers notice, keep their logs, and an operator can go on.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_tests::batch::{Batch, batches};
+use semel_tests::cluster::{Cluster, Kind, Node};
+use semel_tests::load::append;
+use semel_tests::node::{Process, binary};
+use semel_tests::typed::READ_COMMITTED;
+use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::{clock, http, tools, wait};
+
+const BROKER: Node = Node::Broker(0);
+
+fn write(cluster: &Cluster, topic: &str) -> Result<()> {
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic(topic, 1)?;
+    ensure!(
+        conn.produce(topic, 0, &Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).encode())?.code
+            == code::NONE
+    );
+    Ok(())
+}
+
+fn count(cluster: &Cluster, topic: &str) -> Result<usize> {
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic(topic, 1)?;
+    Ok(batches(&conn.read_all(topic, 0)?).count())
+}
+
+/// The endings of the directories that the first broker has of a topic.
+fn folders(cluster: &Cluster, topic: &str) -> Result<Vec<String>> {
+    let names = fs::read_dir(cluster.path("b1"))?
+        .flatten()
+        .map(|entry| entry.file_name().to_string_lossy().into_owned());
+    let own = names.filter(|name| name.starts_with(&format!("{topic}-")));
+    let mut endings: Vec<_> = own.filter_map(|name| Some(name.rsplit_once('-')?.1.to_owned())).collect();
+    endings.sort();
+    Ok(endings)
+}
+
+fn await_http(cluster: &Cluster, path: &str, text: &str) -> Result<()> {
+    wait::until(format!("{text:?} in {path}"), LIMIT, || {
+        Ok(http::get(cluster.http_of(BROKER), path).ok().filter(|(_, body)| body.contains(text)).map(drop))
+    })
+}
+
+/// The only controller goes on from this copy of its log.
+fn restore(cluster: &mut Cluster, log: &Path) -> Result<()> {
+    cluster.kill_controller(0)?;
+    fs::remove_dir_all(cluster.path("c1"))?;
+    fs::create_dir(cluster.path("c1"))?;
+    fs::copy(log, cluster.path("c1/raft.log"))?;
+    Ok(())
+}
+
+fn recover(cluster: &Cluster, id: usize, more: &[&str]) -> Result<tools::Output> {
+    let mut command = Command::new(binary("semel-controller")?);
+    command.args(["--recover", "--node-id", &id.to_string(), "--data"]).arg(cluster.path(&format!("c{id}")));
+    command.args(["--grpc", &cluster.controller_address(id - 1).to_string()]).args(more);
+    tools::run(command, None, LIMIT)
+}
+
+#[test]
+fn a_broker_refuses_older_metadata_and_keeps_what_that_lacks() -> Result<()> {
+    let mut cluster = Cluster::start(1)?;
+    let (old, new) = (cluster.path("old.log"), cluster.path("new.log"));
+    fs::copy(cluster.path("c1/raft.log"), &old)?;
+    cluster.create_topic("later", 1, 1)?;
+    write(&cluster, "later")?;
+    cluster.stop_broker(0)?;
+    fs::copy(cluster.path("c1/raft.log"), &new)?;
+
+    restore(&mut cluster, &old)?;
+    cluster.start_node(Node::Controller(0))?;
+    let mut command = Command::new(binary("semel-broker")?);
+    command.arg("--config").arg(cluster.path("b1.toml"));
+    let mut refusing = Process::spawn("broker", command, &cluster.path("refusing.log"))?;
+    await_http(&cluster, "/readyz", "does not follow them")?;
+    ensure!(refusing.stop()?.success() && refusing.tail().contains("ERROR"), "{}", refusing.tail());
+    ensure!(folders(&cluster, "later")? == ["0"]);
+
+    // The operator insists, and even uses the name again.
+    let checkpoint = cluster.path("b1/metadata-index-checkpoint");
+    fs::remove_file(&checkpoint)?;
+    cluster.start_broker(0)?;
+    await_http(&cluster, "/metrics", "semel_logs_set_aside 1")?;
+    cluster.create_topic("later", 1, 1)?;
+    ensure!(count(&cluster, "later")? == 0 && folders(&cluster, "later")? == ["0", "stray"]);
+    cluster.stop_broker(0)?;
+
+    // The newer metadata is found after all: each log is where the other was.
+    restore(&mut cluster, &new)?;
+    cluster.start_node(Node::Controller(0))?;
+    fs::remove_file(&checkpoint)?;
+    cluster.start_broker(0)?;
+    ensure!(count(&cluster, "later")? == 1 && folders(&cluster, "later")? == ["0", "stray"]);
+    cluster.stop()
+}
+
+#[test]
+fn a_topic_that_was_deleted_while_its_broker_was_away_is_deleted() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    for topic in ["gone", "again"] {
+        cluster.semel(30, &["topic", "create", topic, "--assign", "0=1"])?.ok()?;
+        write(&cluster, topic)?;
+    }
+    cluster.stop_broker(0)?;
+    cluster.semel(30, &["topic", "delete", "gone", "again"])?.ok()?;
+    cluster.semel(30, &["topic", "create", "again", "--assign", "0=2,1"])?.ok()?;
+    cluster.start_broker(0)?;
+    ensure!(folders(&cluster, "gone")? == ["delete"] && folders(&cluster, "again")? == ["0", "delete"]);
+    let log = fs::read_to_string(cluster.path("b2.log"))?;
+    let line = log
+        .lines()
+        .find(|line| line.contains("topic deleted") && line.contains("gone"))
+        .context(log.clone())?;
+    ensure!(line.contains("semel-cli") && line.contains("at 127.0.0.1:"), "{line}");
+    cluster.stop()
+}
+
+/// The survivor had missed a topic, and elections and leases that brokers and coordinators acted on.
+#[test]
+fn a_cluster_goes_on_from_one_controller() -> Result<()> {
+    let mut cluster = Cluster::start(3)?;
+    Kind::ALL.into_iter().try_for_each(|kind| cluster.add(kind).map(drop))?;
+    let plan = append::Plan { databases: 1, clients: 1, partitions: 1, isolation: READ_COMMITTED, seed: 1 };
+    cluster.create_topic("lists-0", 1, 1)?;
+    let load = append::Load::start(&cluster.addresses(), "lists", plan);
+    load.await_more(10, LIMIT)?;
+    let survivor = cluster.leader()?;
+    ensure!(recover(&cluster, survivor + 1, &["--accept-loss"])?.stderr.contains("in use"));
+    cluster.stop_node(Node::Controller(survivor))?;
+    cluster.create_topic("missed", 1, 1)?;
+    write(&cluster, "missed")?;
+    for node in [BROKER, Node::Coordinator(0), Node::Coordinator(1)] {
+        cluster.stop_node(node)?;
+        cluster.start_node(node)?;
+    }
+    load.await_more(10, LIMIT)?;
+    let given = Conn::open(cluster.kafka())?.init_producer_id()?;
+    (0..3).filter(|index| *index != survivor).try_for_each(|index| cluster.kill_controller(index))?;
+
+    let said = recover(&cluster, survivor + 1, &[])?.ok()?;
+    ensure!(said.contains("3 topics") && said.contains("--accept-loss"), "{said}");
+    recover(&cluster, survivor + 1, &["--accept-loss"])?.ok()?;
+    cluster.start_node(Node::Controller(survivor))?;
+    await_http(&cluster, "/metrics", "semel_logs_set_aside 1")?;
+    load.await_more(10, LIMIT * 2)?;
+    ensure!(folders(&cluster, "missed")? == ["stray"]);
+    cluster.stop_broker(0)?;
+    cluster.start_broker(0)?;
+    ensure!(Conn::open(cluster.kafka())?.init_producer_id()?.id > given.id + 1000);
+    load.await_more(10, LIMIT)?;
+    load.finish()?.check(&cluster.addresses())?;
+    cluster.stop()
+}

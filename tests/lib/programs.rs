@@ -1,0 +1,69 @@
+//! The Semel binaries that a test runs, and their environment.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::{clock, tools};
+
+/// One build of Semel's five programs.
+#[derive(Debug, Clone, Default)]
+pub struct Programs {
+    /// `None`: the build under test.
+    dir: Option<PathBuf>,
+    environment: Vec<(&'static str, OsString)>,
+}
+
+impl Programs {
+    /// The released commit's, as `scripts/tools released` builds them.
+    #[must_use]
+    pub fn released() -> Self {
+        Self { dir: Some(tools::root().join(".tools/released/bin")), environment: Vec::new() }
+    }
+
+    /// The same programs with a wall clock that reads `unix_ms` now and runs on from there.
+    ///
+    /// # Errors
+    /// libfaketime is not installed.
+    pub fn with_clock_at(mut self, unix_ms: i64) -> Result<Self> {
+        let library = tools::root().join(".tools/faketime/libfaketime.so");
+        ensure!(library.is_file(), "{} is missing: scripts/tools faketime", library.display());
+        self.environment.extend([
+            ("LD_PRELOAD", library.into()),
+            ("FAKETIME", format!("{:+}", (unix_ms - clock::unix_ms()) / 1000).into()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+            ("NO_FAKE_STAT", "1".into()),
+        ]);
+        Ok(self)
+    }
+
+    /// The path of one program. The build under test is in `SEMEL_BIN_DIR`, or else was made along with the running test.
+    ///
+    /// # Errors
+    /// The program is not there.
+    pub fn path(&self, name: &str) -> Result<PathBuf> {
+        let named = self.dir.clone().or_else(|| std::env::var_os("SEMEL_BIN_DIR").map(PathBuf::from));
+        let path = named.map_or_else(own_build, Ok)?.join(name);
+        ensure!(path.is_file(), "{} is missing: scripts/test builds it", path.display());
+        Ok(path)
+    }
+
+    /// A command that runs one program.
+    ///
+    /// # Errors
+    /// As [`Programs::path`].
+    pub fn command(&self, name: &str) -> Result<Command> {
+        let mut command = Command::new(self.path(name)?);
+        command.envs(self.environment.iter().cloned());
+        Ok(command)
+    }
+}
+
+/// Cargo puts programs into the profile's folder, and tests into `deps` below it.
+fn own_build() -> Result<PathBuf> {
+    let executable = std::env::current_exe()?;
+    let dir = executable.ancestors().skip(1).find(|dir| !dir.ends_with("deps"));
+    Ok(dir.context("the folder of the running program")?.to_owned())
+}

@@ -1,0 +1,126 @@
+//! Stored data opens, whole: archives that a release wrote, under today's programs.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_tests::programs::Programs;
+use semel_tests::site::{Shape, Site};
+use semel_tests::tools::{self, kcat};
+use semel_tests::{clock, node};
+
+use crate::tables::Tables;
+use crate::{LIMIT, contents, released, report};
+
+const ARCHIVES: [(&str, Shape); 4] = [
+    ("node-stopped", Shape::Node),
+    ("node-killed", Shape::Node),
+    ("cluster-stopped", Shape::Cluster),
+    ("cluster-killed", Shape::Cluster),
+];
+
+/// The first line of an archive's report; milliseconds since 1970 follow.
+const WRITTEN: &str = "written at ";
+
+#[test]
+fn a_node_that_was_stopped() -> Result<()> {
+    open(&released(""), ARCHIVES[0])
+}
+
+#[test]
+fn a_node_that_was_killed() -> Result<()> {
+    open(&released(""), ARCHIVES[1])
+}
+
+#[test]
+fn a_cluster_that_was_stopped_and_postgresql_tables() -> Result<()> {
+    open(&released(""), ARCHIVES[2])
+}
+
+#[test]
+fn a_cluster_that_was_killed_and_postgresql_tables() -> Result<()> {
+    open(&released(""), ARCHIVES[3])
+}
+
+/// With `RECORD_RELEASE=FOLDER` the archives are kept there.
+#[test]
+fn long_archives_of_today_open_too() -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let folder = std::env::var_os("RECORD_RELEASE").map_or_else(|| scratch.path().to_owned(), Into::into);
+    node::use_archived_ports();
+    for archive in ARCHIVES {
+        write(&folder, archive).and_then(|()| open(&folder, archive)).context(archive.0)?;
+    }
+    Ok(())
+}
+
+fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
+    let mut site = Site::planned(shape, Programs::default(), &[])?;
+    site.start()?;
+    contents::age(&site)?;
+    let tables = Tables::open(shape, &site.dir())?;
+    tables.fill(&site)?;
+    tables.close()?;
+    contents::fill(&site)?;
+    let report: String = report::of(&site)?.iter().flat_map(|line| [line, "\n"]).collect();
+    if name.ends_with("killed") { site.kill() } else { site.stop() }?;
+    fs::write(folder.join(format!("{name}.txt")), format!("{WRITTEN}{}\n{report}", clock::unix_ms()))?;
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
+    // The harness' own logs and configuration files are those at the top.
+    tar.args(["--no-wildcards-match-slash", "--anchored", "--exclude=./*.log", "--exclude=./*.toml"]);
+    tar.arg("--file").arg(folder.join(format!("{name}.tar.gz"))).arg("--directory").arg(site.dir()).arg(".");
+    tools::run(tar, None, LIMIT)?.ok().map(drop)
+}
+
+fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
+    let text = fs::read_to_string(folder.join(format!("{name}.txt")))?;
+    let (written, report) =
+        text.strip_prefix(WRITTEN).and_then(|rest| rest.split_once('\n')).context("a report")?;
+    // Transactions, producers and offsets expire: on whatever day this runs, the nodes were down for ten seconds.
+    let programs = Programs::default().with_clock_at(written.parse::<i64>()? + 10_000)?;
+    let unpacked = |settings: &[(&str, &str)]| {
+        let mut site = Site::planned(shape, programs.clone(), settings)?;
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--no-same-owner", "--file"]).arg(folder.join(format!("{name}.tar.gz")));
+        tar.arg("--directory").arg(site.dir());
+        tools::run(tar, None, LIMIT)?.ok()?;
+        site.start()?;
+        anyhow::Ok(site)
+    };
+
+    let mut site = unpacked(&[])?;
+    let expected: BTreeSet<_> = report.lines().map(str::to_owned).collect();
+    compare(&site, &expected).context("after the first start")?;
+    // What a migration leaves must open as well.
+    site.kill()?;
+    site.start()?;
+    compare(&site, &expected).context("after the second start")?;
+    contents::resume(&site)?;
+    Tables::open(shape, &site.dir())?.resume(&site)?;
+    site.stop()?;
+
+    let site = unpacked(&[("sasl.enabled.mechanisms", "SCRAM-SHA-512")])?;
+    let mut login = kcat(&["-L", "-m", "30", "-b", &site.kafka()[0].to_string()]);
+    login.args(["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=SCRAM-SHA-512"]);
+    login.args([
+        format!("-Xsasl.username={}", contents::USER.0),
+        format!("-Xsasl.password={}", contents::USER.1),
+    ]);
+    let listed = tools::run(login, None, LIMIT)?.ok().context("logging in with the stored password")?;
+    ensure!(listed.contains("topic \"orders\""), "{listed}");
+    Ok(())
+}
+
+fn compare(site: &Site, expected: &BTreeSet<String>) -> Result<()> {
+    let found = report::of(site)?;
+    let (lost, new): (Vec<_>, Vec<_>) =
+        (expected.difference(&found).collect(), found.difference(expected).collect());
+    ensure!(
+        lost.is_empty() && new.is_empty(),
+        "stored, and not found: {lost:#?}\nfound, and not stored: {new:#?}"
+    );
+    Ok(())
+}

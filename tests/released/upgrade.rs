@@ -1,0 +1,57 @@
+//! A cluster of the released programs becomes one of today's while it serves.
+
+use anyhow::{Context as _, Result};
+use semel_tests::cluster::{Cluster, Node};
+use semel_tests::load::{append, set};
+use semel_tests::programs::Programs;
+use semel_tests::typed::READ_COMMITTED;
+
+use crate::LIMIT;
+
+#[test]
+fn long_upgrade_with_controllers_first() -> Result<()> {
+    upgrade(|_| {})
+}
+
+/// Helm rolls every kind of process at the same time, so no order may matter.
+#[test]
+fn long_upgrade_with_controllers_last() -> Result<()> {
+    upgrade(<[Node]>::reverse)
+}
+
+fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
+    let mut cluster = Cluster::planned(Programs::released(), [3, 3, 2], &[])?;
+    let mut nodes = cluster.nodes();
+    cluster.start_nodes(&nodes)?;
+    let plan = append::Plan { databases: 2, clients: 2, partitions: 3, isolation: READ_COMMITTED, seed: 1 };
+    for topic in plan.topics("lists").iter().map(String::as_str).chain(["plain"]) {
+        cluster.create_topic(topic, plan.partitions, 3)?;
+    }
+    let writers = set::Load::start(&cluster.addresses(), "plain", plan.partitions);
+    let transactions = append::Load::start(&cluster.addresses(), "lists", plan);
+    transactions.await_more(20, LIMIT)?;
+    cluster.use_programs(Programs::default());
+    arrange(&mut nodes);
+    for node in nodes {
+        let name = cluster.name(node);
+        let mut replace = || {
+            cluster.stop_node(node)?;
+            cluster.start_node(node)?;
+            cluster.await_in_sync("plain", 3)?;
+            // Metadata that is written now must reach the processes of both builds.
+            cluster.create_topic(&format!("after-{name}"), 1, 3)?;
+            cluster.await_in_sync(&format!("after-{name}"), 3)?;
+            writers.await_more(50, LIMIT)?;
+            transactions.await_more(10, LIMIT)
+        };
+        replace().with_context(|| format!("upgrading {name}"))?;
+    }
+    let (written, transacted) = (writers.finish()?, transactions.finish()?);
+    println!(
+        "{} records; {:?}",
+        written.check(&cluster.addresses())?,
+        transacted.check(&cluster.addresses())?
+    );
+    (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))?;
+    cluster.stop()
+}
