@@ -44,6 +44,16 @@ fn a_cluster_that_was_killed_and_postgresql_tables() -> Result<()> {
     open(&released(""), ARCHIVES[3])
 }
 
+#[test]
+fn a_killed_node_of_format_version_2() -> Result<()> {
+    open(&released("../format-2"), ARCHIVES[1])
+}
+
+#[test]
+fn a_stopped_cluster_of_format_version_2_and_postgresql_tables() -> Result<()> {
+    open(&released("../format-2"), ARCHIVES[2])
+}
+
 /// With `RECORD_RELEASE=FOLDER` the archives are kept there.
 #[test]
 fn long_archives_of_today_open_too() -> Result<()> {
