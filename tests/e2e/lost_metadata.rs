@@ -122,6 +122,28 @@ fn a_topic_that_was_deleted_while_its_broker_was_away_is_deleted() -> Result<()>
     cluster.stop()
 }
 
+/// It is told of the leader alone, and no metadata changes meanwhile.
+#[test]
+fn a_wiped_controller_joins_and_votes_again() -> Result<()> {
+    let mut cluster = Cluster::start(3)?;
+    cluster.create_topic("before", 1, 1)?;
+    let leader = cluster.leader()?;
+    let wiped = (leader + 1) % 3;
+    cluster.kill_controller(wiped)?;
+    fs::remove_dir_all(cluster.path(&format!("c{}", wiped + 1)))?;
+    let log = cluster.path(&format!("c{}.log", wiped + 1));
+    fs::remove_file(&log)?;
+    cluster.start_controller_with(wiped, ["--join", &cluster.controller_address(leader).to_string()])?;
+    wait::until("its admission", LIMIT, || {
+        Ok(fs::read_to_string(&log)?.contains("admitted to the quorum").then_some(()))
+    })?;
+    // Now nobody is elected without it.
+    cluster.kill_controller(leader)?;
+    cluster.create_topic("after", 1, 1)?;
+    ensure!(cluster.json(&["topic", "list"])?.as_array().map(Vec::len) == Some(2));
+    Ok(())
+}
+
 /// The survivor had missed a topic, and elections and leases that brokers and coordinators acted on.
 #[test]
 fn a_cluster_goes_on_from_one_controller() -> Result<()> {

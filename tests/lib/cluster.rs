@@ -218,14 +218,21 @@ impl Cluster {
     /// # Errors
     /// The program can't be started.
     pub fn start_controller(&mut self, index: usize) -> Result<()> {
-        let id = index + 1;
         let voters = self.voters.iter().zip(1..).map(|(door, id)| format!("{id}=127.0.0.1:{}", door.told));
-        let voters = voters.collect::<Vec<_>>().join(",");
+        self.start_controller_with(index, ["--voters", &voters.collect::<Vec<_>>().join(",")])
+    }
+
+    /// [`Cluster::start_controller`] with a flag that tells it of the others.
+    ///
+    /// # Errors
+    /// The program can't be started.
+    pub fn start_controller_with(&mut self, index: usize, others: [&str; 2]) -> Result<()> {
+        let id = index + 1;
         let mut command = self.programs.command("semel-controller")?;
         command.arg("--node-id").arg(id.to_string()).arg("--data").arg(self.path(&format!("c{id}")));
         command.arg("--grpc").arg(format!("127.0.0.1:{}", self.voters[index].listen));
         command.arg("--http").arg(self.http_of(Node::Controller(index)).to_string());
-        command.arg("--voters").arg(voters);
+        command.args(others);
         let log = self.path(&format!("c{id}.log"));
         let process = Process::spawn(&format!("controller {id}"), command, &log)?;
         self.announce(&format!("c{id}"), &process);

@@ -102,9 +102,9 @@ impl Readmission {
             _ if self.knows_the_term(raft) => true,
             MessageType::MsgAppendResponse => message.reject,
             MessageType::MsgHeartbeatResponse => {
-                // It would confirm a read. One without a log has to answer, to be sent what names today's voters.
+                // Without what would confirm a read. The leader sends its log only to one that answers.
                 message.clear_context();
-                raft.raft_log.last_index() == 0
+                true
             }
             _ => true,
         }

@@ -146,7 +146,7 @@ impl Controller {
         spawn(event_loop, stopped_sender)?;
         tokio::spawn(report_health(health, view.clone(), stopped.clone()));
         if has_nothing && !config.join.is_empty() {
-            tokio::spawn(join(config.join, config.node_id, own_address, view.clone()));
+            tokio::spawn(join(config.join, config.node_id, own_address, view.clone(), inbox.clone()));
         }
         Ok(Self { inbox, own_id: config.node_id, cluster_id, view, stopped })
     }
@@ -257,12 +257,20 @@ async fn join(
     id: ControllerId,
     grpc_address: String,
     mut view: watch::Receiver<View>,
+    inbox: Inbox<Event>,
 ) {
     let controllers = ControllerClient::new(addresses);
     let voter = pb::change_voters_request::Voter { id: id.0, grpc_address };
     let request = pb::ChangeVotersRequest { change: Some(pb::change_voters_request::Change::Observe(voter)) };
     let mut last_error = None;
     loop {
+        // A voter that lost its disk must hear from the others before it acknowledges the log, which has their addresses.
+        let describe = controllers.ask(JOIN_WITHIN, |mut client| async move {
+            client.describe_quorum(pb::DescribeQuorumRequest {}).await
+        });
+        for voter in describe.await.into_iter().flat_map(|quorum| quorum.voters) {
+            let _ = inbox.offer(Event::Heard(ControllerId(voter.id), voter.grpc_address));
+        }
         let ask = controllers.call(JOIN_WITHIN, Repeat::Safe, |mut client| {
             let request = request.clone();
             async move { client.change_voters(request).await }

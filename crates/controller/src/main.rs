@@ -37,10 +37,16 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     let listen = settings.grpc_listen();
     let bound = listen.to_socket_addrs().ok().and_then(|mut all| all.next());
     let config = settings.controller(bound.with_context(|| format!("cannot resolve {listen}"))?)?;
-    anyhow::ensure!(config.data_dir.is_dir(), "there is no data directory {}", config.data_dir.display());
+    // `db` is the store of format version 1.
+    anyhow::ensure!(
+        ["raft.log", "db"].iter().any(|name| config.data_dir.join(name).is_file()),
+        "{} is not a directory with a raft.log in it",
+        config.data_dir.display()
+    );
     let image = semel_controller::recover(&config, accepts_loss).context("cannot recover")?;
     println!(
         "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\
+         Check these numbers: a copy that was cut short ends early, and that cannot be seen in it.\n\
          Lost is what changed after it: topics, partitions, settings, users and quotas. Brokers set logs aside that it lacks.\n\
          Replicas that it names as in sync may lack records since, and one that leads makes the others drop those.\n\
          The other controllers must never start on their old data again: empty their directories, and add them anew.",

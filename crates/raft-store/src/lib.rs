@@ -51,7 +51,7 @@ pub enum Error {
     /// Bytes that had been synced are wrong or missing.
     #[error(
         "{} is damaged at byte {position}; if a majority of the other controllers is intact, empty this one's data directory \
-         and start it again: they refill it",
+         and start it again with --join: they refill it; otherwise keep this file, and recover from another copy",
         path.display()
     )]
     Damaged {
