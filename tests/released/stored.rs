@@ -92,6 +92,8 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     // Transactions, producers and offsets expire: on whatever day this runs, the nodes were down for ten seconds.
     let programs = Programs::default().with_clock_at(written.parse::<i64>()? + 10_000)?;
     let unpacked = |settings: &[(&str, &str)]| {
+        // This process writes by the real clock, which is far ahead of theirs.
+        let settings = &[settings, &[("log.message.timestamp.after.max.ms", "9223372036854775807")]].concat();
         let mut site = Site::planned(shape, programs.clone(), settings)?;
         let mut tar = Command::new("tar");
         tar.args(["--extract", "--no-same-owner", "--file"]).arg(folder.join(format!("{name}.tar.gz")));

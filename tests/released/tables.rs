@@ -40,8 +40,7 @@ impl Tables {
             }
         };
         let runtime = Runtime::new()?;
-        sqlx::any::install_default_drivers();
-        Ok(Self { pool: runtime.block_on(AnyPool::connect(&url))?, url, postgres, runtime })
+        Ok(Self { pool: runtime.block_on(crate::pool::connect(&url))?, url, postgres, runtime })
     }
 
     /// Leaves the database in its folder.
