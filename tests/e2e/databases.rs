@@ -1,7 +1,6 @@
 //! Between the log and a database, SQLite and PostgreSQL: sinks, their dead letters, and outboxes, killed at every step.
 
 mod outbox;
-mod pool;
 mod sink;
 mod worker;
 
@@ -53,7 +52,8 @@ impl Stage {
         let (runtime, node) = (Runtime::new()?, Dev::set(&["group.initial.rebalance.delay.ms=0"])?);
         let file = format!("sqlite://{}/test.db?mode=rwc", node.scratch().display());
         let url = postgres.as_ref().map_or(file, Postgres::url);
-        let pool = runtime.block_on(pool::connect(&url))?;
+        sqlx::any::install_default_drivers();
+        let pool = runtime.block_on(AnyPool::connect(&url))?;
         runtime.block_on(semel_sql::create_tables(&pool))?;
         let client =
             runtime.block_on(Cluster::connect(&[node.addresses().grpc.to_string()], Config::default()))?;

@@ -5,8 +5,6 @@
 mod contents;
 mod examples;
 mod interface;
-#[path = "../e2e/databases/pool.rs"]
-mod pool;
 mod report;
 mod settings;
 mod stored;

@@ -40,7 +40,8 @@ impl Tables {
             }
         };
         let runtime = Runtime::new()?;
-        Ok(Self { pool: runtime.block_on(crate::pool::connect(&url))?, url, postgres, runtime })
+        sqlx::any::install_default_drivers();
+        Ok(Self { pool: runtime.block_on(AnyPool::connect(&url))?, url, postgres, runtime })
     }
 
     /// Leaves the database in its folder.

@@ -125,9 +125,12 @@ impl<S: tracing::Subscriber> Layer<S> for Trap {
                 && format!("{value:?}") == self.step
                 && self.left.fetch_sub(1, Ordering::Relaxed) == 1
             {
-                // Another thread may be the one to take the signal: this one must not run ahead meanwhile.
+                // By this thread's id, so that Linux has this thread take the signal. A process stops only once the thread that
+                // takes it gets a core, and until then this one would run ahead into its next transaction.
+                let thread = std::fs::read_link("/proc/thread-self").unwrap_or_default();
+                let thread = thread.file_name().unwrap_or_default().display();
                 let mut kill = Command::new("sh");
-                kill.args(["-c", &format!("kill -{} {}", self.signal.as_raw(), std::process::id())]);
+                kill.args(["-c", &format!("kill -{} {thread}", self.signal.as_raw())]);
                 assert!(kill.status().is_ok_and(|ended| ended.success()));
             }
         });
