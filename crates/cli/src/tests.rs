@@ -629,7 +629,10 @@ async fn a_failure_tells_how_far_it_came() {
 
 #[tokio::test]
 async fn nobody_there_is_said_with_what_to_do() {
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    // Bound and not listening: it refuses connections, and no other test is given the port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let nobody = socket.local_addr().unwrap().to_string();
     let ran = semel_with(std::slice::from_ref(&nobody), &["topic", "list"], b"").await;
     assert_eq!(ran.code, 1);
     expect![[r#"

@@ -145,7 +145,10 @@ async fn a_change_whose_answer_is_lost_is_not_made_twice() {
 #[tokio::test]
 async fn every_server_is_tried_and_named() {
     let fake = FakeCluster::start(1).await;
-    let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    // Bound and not listening: it refuses connections, and no other test is given the port.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let nobody = socket.local_addr().unwrap().to_string();
     let servers = [nobody.clone(), fake.addresses()[0].clone()];
     let cluster = Cluster::connect(&servers, quick()).await.unwrap();
     assert_eq!(cluster.brokers().len(), 1);

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     future::Future,
     io::BufReader,
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     path::PathBuf,
     process::{Child, Command, Stdio},
     sync::{
@@ -34,6 +34,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Cluster {
     dir: tempfile::TempDir,
     pub(crate) addresses: BTreeMap<u64, String>,
+    /// The same port numbers in UDP, which keep other tests off them also while no controller listens.
+    _claims: Vec<UdpSocket>,
     /// With how many the cluster begins; the others join.
     first_voters: u64,
     processes: BTreeMap<u64, Child>,
@@ -55,13 +57,19 @@ impl Cluster {
         // Below the ports that the system gives to connections by itself: one of those that try to reach a controller that
         // is down could be given its port. Each test is a process of its own.
         let start = 16_000 + std::process::id() % 15_000;
-        let free = (start..32_000).filter_map(|port| TcpListener::bind(format!("127.0.0.1:{port}")).ok());
-        let listeners: Vec<TcpListener> =
-            free.take(usize::try_from(first_voters + joiners).unwrap()).collect();
-        let addresses = (1..).zip(listeners.iter().map(|l| l.local_addr().unwrap().to_string())).collect();
+        let claim = |port| {
+            let address = format!("127.0.0.1:{port}");
+            UdpSocket::bind(&address).ok().filter(|_| TcpListener::bind(&address).is_ok())
+        };
+        let claims: Vec<UdpSocket> = (start..32_000)
+            .filter_map(claim)
+            .take(usize::try_from(first_voters + joiners).unwrap())
+            .collect();
+        let addresses = (1..).zip(claims.iter().map(|c| c.local_addr().unwrap().to_string())).collect();
         Self {
             dir: tempfile::tempdir().unwrap(),
             addresses,
+            _claims: claims,
             first_voters,
             processes: BTreeMap::new(),
             environment: environment.to_vec(),
