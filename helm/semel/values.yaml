@@ -20,6 +20,10 @@ numPartitions: 1
 # true once that serves. Then no controller can begin a second cluster, and upgrades are prepared as Helm's are.
 begun: null
 
+# Raise the cluster's metadata.version once every pod runs this release. After that no earlier release can join: set it to false for as
+# long as you may want to go back.
+raiseMetadataVersion: true
+
 controller:
   # 1, 3 or 5. They keep the metadata by Raft.
   replicas: 3

@@ -112,7 +112,11 @@ fn a_topic_that_was_deleted_while_its_broker_was_away_is_deleted() -> Result<()>
     cluster.semel(30, &["topic", "delete", "gone", "again"])?.ok()?;
     cluster.semel(30, &["topic", "create", "again", "--assign", "0=2,1"])?.ok()?;
     cluster.start_broker(0)?;
-    ensure!(folders(&cluster, "gone")? == ["delete"] && folders(&cluster, "again")? == ["0", "delete"]);
+    ensure!(folders(&cluster, "gone")? == ["trashed"] && folders(&cluster, "again")? == ["0", "trashed"]);
+    cluster.stop_broker(0)?;
+    cluster.semel(30, &["topic", "purge", "gone"])?.ok()?;
+    cluster.start_broker(0)?;
+    ensure!(folders(&cluster, "gone")? == ["delete"] && folders(&cluster, "again")? == ["0", "trashed"]);
     let log = fs::read_to_string(cluster.path("b2.log"))?;
     let line = log
         .lines()

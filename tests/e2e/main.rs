@@ -37,6 +37,8 @@ mod quotas;
 mod reassignment;
 mod records;
 mod replication;
+mod restore;
+mod rot;
 mod security;
 mod shard_leaders;
 mod shares;

@@ -1,10 +1,12 @@
 //! A cluster of the released programs becomes one of today's while it serves.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use semel_tests::cluster::{Cluster, Node};
 use semel_tests::load::{append, set};
+use semel_tests::node::Process;
 use semel_tests::programs::Programs;
 use semel_tests::typed::READ_COMMITTED;
+use semel_tests::wait;
 
 use crate::LIMIT;
 
@@ -35,6 +37,8 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     for node in nodes {
         let name = cluster.name(node);
         let mut replace = || {
+            let early = cluster.semel(30, &["cluster", "upgrade"])?;
+            ensure!(early.code == Some(1), "metadata.version rose too early: {}", early.stdout);
             cluster.stop_node(node)?;
             cluster.start_node(node)?;
             cluster.await_in_sync("plain", 3)?;
@@ -46,6 +50,13 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
         };
         replace().with_context(|| format!("upgrading {name}"))?;
     }
+    wait::until("every node's version to be known", LIMIT, || {
+        Ok(cluster.semel(30, &["cluster", "upgrade"])?.stdout.contains("raised from 25 to 26").then_some(()))
+    })?;
+    for verb in ["delete", "restore"] {
+        cluster.semel(30, &["topic", verb, "after-b1"])?.ok()?;
+    }
+    transactions.await_more(10, LIMIT)?;
     let (written, transacted) = (writers.finish()?, transactions.finish()?);
     println!(
         "{} records; {:?}",
@@ -53,5 +64,14 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
         transacted.check(&cluster.addresses())?
     );
     (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))?;
+
+    // There is no way back now.
+    cluster.stop_broker(2)?;
+    let mut command = Programs::released().command("semel-broker")?;
+    command.arg("--config").arg(cluster.path("b3.toml"));
+    let earlier = Process::spawn("broker", command, &cluster.path("earlier.log"))?;
+    wait::until("its refusal", LIMIT, || Ok(earlier.tail().contains("metadata.version 26").then_some(())))?;
+    drop(earlier);
+    cluster.start_broker(2)?;
     cluster.stop()
 }

@@ -53,6 +53,7 @@ pub(crate) fn steps<P: Clone>(
             Change::ClusterConfigs => reconfigure_all(hosted, &mut steps),
             Change::BrokerConfigs(_)
             | Change::TopicCreated(_)
+            | Change::TopicPurged { .. }
             | Change::ClusterCreated
             | Change::Broker(_)
             | Change::BrokerRemoved(_)

@@ -37,6 +37,7 @@ mod producer_ids;
 mod relocations;
 mod replication;
 mod rollout;
+mod scrubber;
 mod shares;
 mod startup;
 mod topic_settings;
@@ -83,6 +84,7 @@ use crate::{
         isr::IsrKeeper,
         throttle::{Side, Throttle},
     },
+    scrubber::Scrubber,
     startup::LogDirs,
 };
 
@@ -96,6 +98,7 @@ pub struct Broker {
     kafka: SocketAddr,
     housekeeping: Housekeeping,
     cleaner: Cleaner,
+    scrubber: Scrubber,
     wish: watch::Sender<Wish>,
     released: watch::Receiver<bool>,
     /// `None`: `controlled.shutdown.enable` is off.
@@ -293,6 +296,8 @@ impl Broker {
         let gateway = Gateway::new(gateway_config, KafkaBackend { node: node.clone() }, &registry)?;
         let housekeeping =
             Housekeeping::start(node.clone(), metrics.clone(), attention).map_err(StartError::Thread)?;
+        let scrubber =
+            Scrubber::start(node.clone(), metrics.clone(), entropy.next_u64()).map_err(StartError::Thread)?;
         let cleaner = Cleaner::start(node.clone(), metrics, entropy).map_err(StartError::Thread)?;
 
         door.open(node.clone());
@@ -311,6 +316,7 @@ impl Broker {
             kafka,
             housekeeping,
             cleaner,
+            scrubber,
             wish,
             released,
             stop_patience: effective
@@ -343,8 +349,9 @@ impl Broker {
             tracing::error!("the kafka listener had panicked");
         }
         let node = self.tasks.end().await;
-        let (housekeeping, cleaner) = (self.housekeeping, self.cleaner);
+        let (housekeeping, cleaner, scrubber) = (self.housekeeping, self.cleaner, self.scrubber);
         close(move || {
+            scrubber.stop();
             cleaner.stop();
             housekeeping.stop();
             for directory in node.partitions.directories() {
@@ -500,7 +507,12 @@ async fn report_readiness(
             rollout::readiness(&image, node.id, answers, has_caught_up)
         };
         has_caught_up |= state == Component::Ready;
-        ready.set(state);
+        ready.set(match (state, node.partitions.damaged_count()) {
+            (Component::Ready, damaged @ 1..) => {
+                Component::Impaired(format!("{damaged} of its logs are damaged"))
+            }
+            (state, _) => state,
+        });
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
             // Neither a failed directory nor a silent controller shows in the metadata.

@@ -18,6 +18,7 @@ use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex};
 use semel_proto::{
     internal::v1::{DescribeQuorumRequest, HeartbeatRequest, HeartbeatResponse, RegisterBrokerRequest},
     v1::{Error, ErrorCode},
+    version::own_build,
 };
 use semel_service::controllers::{
     Client, ControllerClient, Life, MetadataWatcher, Prover, RECONNECT_PAUSE, live,
@@ -167,6 +168,7 @@ pub(crate) async fn register(
             directory_ids: identity.directory_ids.clone(),
             previous_broker_epoch: previous.get().max(0),
             default_durability: identity.default_durability.clone(),
+            build: own_build(),
         };
         let call = controller.call_in_epoch(
             REGISTER_ATTEMPT,
@@ -348,6 +350,7 @@ impl Life for Heartbeats<'_> {
             metadata_index: self.applied.borrow_and_update().get(),
             want_fence: false,
             want_shutdown: *self.wish.borrow_and_update() == Wish::Shutdown,
+            build: own_build(),
         }
     }
 

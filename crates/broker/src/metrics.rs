@@ -20,12 +20,20 @@ pub(crate) struct PartitionMetrics {
     pub(crate) isr_shrinks: IntCounter,
     pub(crate) isr_expands: IntCounter,
     pub(crate) producers: ProducerBudget,
+    pub(crate) stepped_out: IntCounter,
+    pub(crate) scrubbed_bytes: IntCounter,
 }
 
 impl PartitionMetrics {
     pub(crate) fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
             producers: ProducerBudget::new(registry, producers_max),
+            stepped_out: registry.counter(
+                "damaged_replicas_given_up_total",
+                "Replicas here that left the in-sync replicas because their logs were damaged",
+            ),
+            scrubbed_bytes: registry
+                .counter("log_scrubbed_bytes_total", "Bytes that were checked for damage"),
             duplicates: registry.counter(
                 "duplicate_batches_total",
                 "Retries of acknowledged batches, answered with their first offset",
@@ -84,6 +92,7 @@ pub(crate) fn on_scrape(registry: &Registry, node: &Arc<Node>) {
         "logs_set_aside",
         "Logs that the metadata does not know, kept as *-stray in the log directories",
     );
+    let damaged = registry.gauge("logs_damaged", "Logs with batches that are known to be damaged");
     let total = registry.gauge_vec(
         "log_directory_total_bytes",
         "Size of the file system that a log directory is on",
@@ -138,6 +147,7 @@ pub(crate) fn on_scrape(registry: &Registry, node: &Arc<Node>) {
         let set_aside: usize =
             node.partitions.directories().iter().map(|directory| directory.dir.stray_count()).sum();
         strays.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
+        damaged.set(i64::try_from(node.partitions.damaged_count()).unwrap_or(i64::MAX));
         index.set(i64::try_from(node.metadata.image().index().get()).unwrap_or(i64::MAX));
     });
 }

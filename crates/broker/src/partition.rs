@@ -12,14 +12,22 @@ mod deleted;
 mod relocated;
 mod replicated;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
-use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp, TopicName, TopicPartition};
+use semel_model::{
+    BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
+};
 use semel_partition::{FollowerState, LeaderState, Replica, RoleKind, Verifications};
 use semel_record::ProducerSnapshotEntry;
 use semel_store::{Store, produced::Work};
@@ -32,7 +40,7 @@ pub(crate) use self::coordinated::{Coordinated, Ending, Written};
 pub(crate) use self::replicated::{Fed, LeaderOffsets, Whereabouts};
 
 use crate::{
-    directory::Directory,
+    directory::{Call, Directory},
     failure::{Failure, partition_failure, read_failure},
     flusher::Turn,
     metrics::PartitionMetrics,
@@ -67,6 +75,8 @@ pub(crate) struct Partition {
     /// sync beside it would come back with success.
     flushing: Mutex<()>,
     last_fed: Mutex<Option<replicated::LastFed>>,
+    /// Whether housekeeping was called for damage in this log.
+    is_damage_told: AtomicBool,
     metrics: Arc<PartitionMetrics>,
     state: Mutex<State>,
 }
@@ -169,6 +179,7 @@ impl Partition {
             flush_turn: Turn::default(),
             flushing: Mutex::new(()),
             last_fed: Mutex::default(),
+            is_damage_told: AtomicBool::new(false),
             metrics,
             state: Mutex::new(State {
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
@@ -232,11 +243,18 @@ impl Partition {
             aborted: Vec::new(),
         };
         // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
-        let slice = state
-            .store
-            .log
-            .read(spec.offset, spec.max_bytes, bound, spec.at_least_one)
-            .map_err(|error| self.read_failed(&error))?;
+        let slice =
+            state.store.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
+                let failure = self.read_failed(&error);
+                // Another replica is about to serve it: clients try again after this error, and give up after CORRUPT_MESSAGE.
+                let has_others = state.store.replica.isr().is_none_or(|isr| isr.len() > 1);
+                match failure.code {
+                    ErrorCode::CorruptMessage if has_others => {
+                        Failure { code: ErrorCode::KafkaStorageError, ..failure }
+                    }
+                    _ => failure,
+                }
+            })?;
         if !slice.is_empty() {
             if spec.isolation == Isolation::ReadCommitted {
                 read.aborted = state
@@ -259,10 +277,27 @@ impl Partition {
     }
 
     fn read_failed(&self, error: &ReadError) -> Failure {
-        if let ReadError::Storage(cause) = error {
-            self.directory().trouble(cause);
+        match error {
+            ReadError::Storage(cause) => self.directory().trouble(cause),
+            ReadError::Corrupt { .. } => self.found_damage(),
+            _ => {}
         }
         read_failure(error)
+    }
+
+    /// Has housekeeping look at this replica now, and not at its next round.
+    pub(crate) fn found_damage(&self) {
+        if !self.is_damage_told.swap(true, Ordering::Relaxed) {
+            self.directory().attention.call(Call::Heal);
+        }
+    }
+
+    /// The offsets of its log that are known to be damaged.
+    pub(crate) fn damaged(&self) -> Vec<OffsetRange> {
+        let log = &self.state.lock().store.log;
+        let mut ranges = log.corrupt_ranges();
+        ranges.retain(|range| range.end > log.log_start_offset());
+        ranges
     }
 
     pub(crate) fn watermarks(&self) -> Watermarks {

@@ -1,6 +1,7 @@
 //! All partitions of this broker: opened, given their roles, reconfigured and removed as the metadata says; looked up
 //! by every request without a lock.
 
+mod damaged;
 mod removal;
 
 use std::{
@@ -8,8 +9,9 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -19,7 +21,7 @@ use semel_env::{Clock, Disk as _, Entropy};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{Known, LogDirError, Opened, PartitionDir, PartitionLog, PartitionName};
 use semel_metadata::{
-    ClusterImage, Topic, changes_between,
+    Change, ClusterImage, Topic, changes_between,
     config::{StaticConfigs, resolve_topic},
 };
 use semel_model::{BrokerId, Millis, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
@@ -44,6 +46,9 @@ const RECOVERY_THREADS: usize = 4;
 /// Threads that close logs at a stop. Each log ends with syncs of its own, and one commit of the file system's journal serves
 /// all that wait for it.
 const CLOSING_THREADS: usize = 16;
+
+/// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
+const SMALL_LOG_BYTES: u64 = 16 << 20;
 
 /// The partitions that are open, in two orders. Cheap to clone: a change makes the next one.
 #[derive(Clone, Default)]
@@ -114,8 +119,16 @@ pub(crate) struct Partitions {
     incomplete: bool,
     /// Partitions older than this start that were not found: they may lie in the directory that is missing.
     missing: Mutex<BTreeSet<TopicPartition>>,
+    /// Partitions of topics that were restored, until their logs are open.
+    restored: Mutex<BTreeSet<TopicPartition>>,
+    /// Logs that went to the trash with records that were not synced, and their log directories.
+    unsynced_trash: Mutex<Vec<(TopicId, PathBuf)>>,
     /// Directories of partitions that are gone, to be removed once their readers had time to finish.
     doomed: Mutex<Vec<(semel_model::Timestamp, Arc<Directory>, PathBuf)>>,
+    /// When replicas were last given up for damage, on the monotonic clock.
+    stepped_out: Mutex<BTreeMap<TopicPartition, Duration>>,
+    /// How many logs had known damage when housekeeping last looked.
+    damaged: AtomicUsize,
 }
 
 /// What [`Partitions::new`] needs.
@@ -143,11 +156,12 @@ impl Partitions {
         for (directory, opened) in parts.directories {
             for at in opened.partitions {
                 let name = at.name.clone();
+                let noted_start = || directory.dir.noted_known(&name).log_start_offset;
                 let log = FoundLog {
                     directory: directory.clone(),
                     known: Known {
                         recovery_point: opened.recovery_points.get(&name).copied(),
-                        log_start_offset: opened.log_starts.get(&name).copied().unwrap_or(Offset::ZERO),
+                        log_start_offset: opened.log_starts.get(&name).copied().unwrap_or_else(noted_start),
                         clean: opened.clean,
                     },
                     high_watermark: opened.high_watermarks.get(&name).copied().unwrap_or(Offset::ZERO),
@@ -183,7 +197,11 @@ impl Partitions {
             is_up_to_date: AtomicBool::new(false),
             incomplete: parts.incomplete,
             missing: Mutex::default(),
+            restored: Mutex::default(),
+            unsynced_trash: Mutex::default(),
             doomed: Mutex::default(),
+            stepped_out: Mutex::default(),
+            damaged: AtomicUsize::new(0),
         }
     }
 
@@ -243,7 +261,8 @@ impl Partitions {
     pub(crate) fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
         let mut obeyed = self.obeyed.lock();
         self.registration.saw_metadata(after.index());
-        let steps = steps(self.me, &changes_between(before, after), after, &self.hosted.load().by_id);
+        let changes = changes_between(before, after);
+        let steps = steps(self.me, &changes, after, &self.hosted.load().by_id);
         // What goes, goes first: a topic that was deleted and made again needs its name.
         let mut dropped = BTreeSet::new();
         let mut to_host = Vec::new();
@@ -265,6 +284,12 @@ impl Partitions {
                 self.checkpoint(directory);
             }
         }
+        {
+            let mut restored = self.restored.lock();
+            restored.retain(|id| after.partition(*id).is_some());
+            restored.extend(to_host.iter().filter(|id| before.trashed(id.topic).is_some()));
+        }
+        self.unsynced_trash.lock().retain(|(topic, _)| after.trashed(*topic).is_some());
         self.host_all(&to_host, after);
         // Settings first: what a leader makes of other in-sync replicas depends on `min.insync.replicas`.
         for step in &steps {
@@ -280,7 +305,15 @@ impl Partitions {
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.
         let current = after.broker(self.me).is_some_and(|broker| broker.epoch == self.registration.epoch());
-        if current && !self.is_up_to_date.swap(true, Ordering::Relaxed) {
+        let is_first = current && !self.is_up_to_date.swap(true, Ordering::Relaxed);
+        let has_left_trash = |change: &Change| match change {
+            Change::TopicCreated(id) => before.trashed(*id).is_some(),
+            change => matches!(change, Change::TopicPurged { .. }),
+        };
+        if is_first || (self.is_up_to_date.load(Ordering::Relaxed) && changes.iter().any(has_left_trash)) {
+            self.sweep_trash(after);
+        }
+        if is_first {
             self.drop_strays(after);
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
                 self.take_role(waiting.id, after);
@@ -300,6 +333,10 @@ impl Partitions {
                 if !self.is_up_to_date.load(Ordering::Relaxed) {
                     return;
                 }
+                // The change that takes it out of the in-sync replicas gives it its role.
+                if state.isr.contains(&self.me) && self.given_up.failed.lock().is_untold(id, self.me, image) {
+                    return;
+                }
                 if let Err(error) = partition.drop_damage(self.me, state, self.clock.now()) {
                     tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
                 }
@@ -309,18 +346,22 @@ impl Partitions {
         }
     }
 
-    /// Takes the partitions of failed directories offline, gives up logs that failed by themselves, and opens what
+    /// Takes the partitions of failed directories offline, gives up logs that failed by themselves or are damaged, and opens what
     /// could not be opened before.
     pub(crate) fn heal(&self) {
         // An older one would give a log that is opened now a role that is over, and nobody would give it another.
         let obeyed = self.obeyed.lock();
         let image = &*obeyed;
         self.directories.iter().for_each(|directory| directory.dir.recount_strays());
+        self.count_damaged();
         for partition in self.all() {
             if partition.directory().dir.has_failed() {
                 partition.go_offline();
                 self.given_up.look();
             } else if partition.has_failed() && !partition.is_retired() {
+                tracing::warn!(partition = partition.name(), "log has failed and is opened again");
+                self.give_up(&partition);
+            } else if self.is_to_step_out(&partition, image) {
                 self.give_up(&partition);
             }
         }
@@ -334,10 +375,9 @@ impl Partitions {
         }
     }
 
-    /// A log that refuses everything is closed as a crash would, to be opened and recovered.
+    /// A log is closed as a crash would, to be opened and recovered.
     fn give_up(&self, partition: &Arc<Partition>) {
         let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
-        tracing::warn!(partition = %name, "log has failed and is opened again");
         let log = partition.tend(|replica, log| FoundLog {
             directory: Arc::clone(&partition.directory()),
             at: PartitionDir {
@@ -460,28 +500,31 @@ impl Partitions {
         let found = match found {
             // Deleted and created again while this broker was away.
             Some(old) if old.at.topic_id.is_some_and(|found| found != id.topic) => {
-                self.discard(&old.directory, &name, old.at.topic_id, image)?;
+                self.discard(&old.directory, &name, old.at.topic_id, Some(old.known), image)?;
                 self.found.lock().remove(&name);
                 self.forget_name(&old.directory, &name)?;
                 None
             }
             other => other,
         };
+        let mut is_back = self.restored.lock().contains(&id);
         let (directory, known, high_watermark, cleaned_to) = match found {
             // Not somewhere else: there it would begin empty.
             Some(found) if found.directory.dir.has_failed() => anyhow::bail!("its log directory has failed"),
             Some(found) => (found.directory, found.known, found.high_watermark, found.cleaned_to),
-            None if self.may_be_missing(id) => {
-                anyhow::bail!("it may lie in a log directory that could not be opened")
-            }
             None => {
-                self.take_back(&name, id.topic)?;
+                is_back |= self.take_back(&name, id.topic)?;
                 let directory = self.place(&name)?;
                 let exists =
                     directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok();
+                anyhow::ensure!(
+                    exists || !self.may_be_missing(id),
+                    "it may lie in a log directory that could not be opened"
+                );
                 // Nothing is in a new one, so nothing has to be recovered. One that is there was left by a failure.
                 let known = if exists {
-                    Known::default()
+                    let noted = directory.dir.noted_known(&name);
+                    Known { recovery_point: noted.recovery_point.filter(|_| is_back), ..noted }
                 } else {
                     self.forget_name(&directory, &name)?;
                     Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true }
@@ -491,9 +534,10 @@ impl Partitions {
         };
         let at = match directory.dir.create_partition(&name, id.topic) {
             Err(LogDirError::InconsistentTopicId { found, .. }) => {
-                self.discard(&directory, &name, Some(found), image)?;
+                self.discard(&directory, &name, Some(found), None, image)?;
                 self.forget_name(&directory, &name)?;
-                directory.dir.create_partition(&name, id.topic)?
+                // From the top: this topic's own log may be waiting for the name.
+                return self.open(id, topic, settings, image);
             }
             other => other?,
         };
@@ -528,7 +572,11 @@ impl Partitions {
         }
         log.set_awaits_checkpoint(true);
         let config = self.partition_config(&settings);
-        let store = Store::open(self.me, config, log, high_watermark, now)?;
+        let mut store = Store::open(self.me, config, log, high_watermark, now)?;
+        if is_back {
+            store.replica.doubt_open_transactions();
+            self.restored.lock().remove(&id);
+        }
         Ok(Partition::new(id, topic.clone(), directory, settings, self.metrics.clone(), store))
     }
 
@@ -561,6 +609,9 @@ impl Partitions {
     /// Whether a partition that was not found may lie in a directory that could not be opened. What this broker is
     /// told of before it has seen itself in the metadata is older than this start.
     fn may_be_missing(&self, id: TopicPartition) -> bool {
+        if self.restored.lock().contains(&id) {
+            return self.incomplete || self.directories.iter().any(|directory| directory.dir.has_failed());
+        }
         if !self.incomplete {
             return false;
         }
@@ -601,10 +652,20 @@ impl Partitions {
         let Some(partition) = hosted.remove(id) else { return };
         self.hosted.store(Arc::new(hosted));
         self.fetchers.leave(id);
+        let known = partition.tend(|_, log| {
+            let log_start_offset = log.log_start_offset();
+            (log.segments().next() != Some(log_start_offset) || log.size_in_bytes() >= SMALL_LOG_BYTES)
+                .then(|| Known { recovery_point: Some(log.flushed_end()), log_start_offset, clean: false })
+        });
+        if partition.tend(|_, log| log.flushed_end() < log.log_end_offset()) != Some(false) {
+            self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
+        }
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
         touched.insert(partition.directory().dir.path().to_owned());
-        if let Err(error) = self.discard(&partition.directory(), &name, Some(id.topic), image) {
+        if let Err(error) =
+            self.discard(&partition.directory(), &name, Some(id.topic), known.flatten(), image)
+        {
             tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
         }
     }
@@ -671,6 +732,8 @@ impl Partitions {
             close_some();
         });
         let mut dirty = dirty.into_inner();
+        // A clean stop tells the controllers that every log here is whole, also one that is restored later.
+        dirty.extend(self.unsynced_trash.lock().iter().map(|(_, directory)| directory.clone()));
         // What was not closed properly before this start and was not opened since is still to be recovered.
         let unrecovered = self.found.lock();
         dirty.extend(

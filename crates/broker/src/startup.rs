@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use bytes::Bytes;
 use semel_env::{Entropy, RealDisk};
 use semel_kafka_gateway::{Config as GatewayConfig, ListenerConfig, fetch_session::SessionConfig};
-use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened};
+use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
 use semel_metadata::config::{Effective, StaticConfigs};
 use semel_model::BrokerEpoch;
 
@@ -26,6 +26,9 @@ pub enum StartError {
     /// The configuration contradicts itself.
     #[error("broker configuration is not valid")]
     Config(#[from] ConfigError),
+    /// A log directory is still Apache Kafka's.
+    #[error("{} is a log directory of Apache Kafka: adopt it with `semel import`, or `semel import --logs-only`", .0.display())]
+    NotImported(PathBuf),
     /// The Kafka listener can't be bound.
     #[error("cannot listen for Kafka clients on {address}")]
     Listen {
@@ -85,6 +88,9 @@ impl LogDirs {
     /// wrote the file and no failure of a disk.
     pub(crate) fn open(config: &Config, entropy: &dyn Entropy) -> Result<Self, StartError> {
         let mut dirs = Self { opened: Vec::new(), unusable: Vec::new() };
+        if let Some(path) = config.log_dirs.iter().find(|path| path.join(KAFKA_METADATA).exists()) {
+            return Err(StartError::NotImported(path.clone()));
+        }
         for path in &config.log_dirs {
             let identity = Identity {
                 cluster_id: None,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use semel_client::{
     Cluster,
-    v1::{self, change_voters_request::Change},
+    v1::{self, change_voters_request::Change, describe_cluster_response::version::Node},
 };
 use semel_model::BrokerId;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use crate::{
     output::{Io, Table, count, many, size},
     scale::{self, MakeWayArgs, SettleArgs},
     topic::{Health, pair},
+    upgrade::{self, version_of},
     watch,
 };
 
@@ -25,7 +26,7 @@ use crate::{
 pub enum ClusterCommand {
     /// The whole at a glance
     Status,
-    /// Brokers, their addresses, and what they lead and hold
+    /// Brokers, their addresses and versions, and what they lead and hold
     Brokers,
     /// Controllers, who leads them, and how far the others are
     Quorum,
@@ -50,6 +51,12 @@ pub enum ClusterCommand {
         /// Also one that is older than the one in use
         #[arg(long, requires = "set")]
         allow_downgrade: bool,
+    },
+    /// When every node runs this release: raise metadata.version, after which no earlier release can join
+    Upgrade {
+        /// Only check whether every node supports it
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Move partitions until all brokers hold and lead as many
     Rebalance {
@@ -117,6 +124,7 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
         ClusterCommand::Features { set, allow_downgrade } => {
             features(&cluster().await?, set, allow_downgrade, json, io).await
         }
+        ClusterCommand::Upgrade { dry_run } => upgrade::run(&cluster().await?, dry_run, json, io).await,
         ClusterCommand::Rebalance { pace } => balance::rebalance(&cluster().await?, pace, json, io).await,
         ClusterCommand::Drain { broker, pace } => {
             balance::drain(&cluster().await?, broker, pace, json, io).await
@@ -185,7 +193,7 @@ fn feature(text: &str) -> Result<(String, i32), String> {
 
 async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
     let admin = cluster.admin();
-    let mut brokers = admin.describe_cluster().await?.brokers;
+    let v1::DescribeClusterResponse { mut brokers, versions, .. } = admin.describe_cluster().await?;
     brokers.sort_by_key(|broker| broker.id);
     let topics = admin.list_topics().await?;
     let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
@@ -196,10 +204,12 @@ async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failu
         }
     }
     let mut rows = Vec::new();
-    let mut table = Table::new(&[">ID", "KAFKA", "GRPC", "RACK", "STATE", ">LEADERS", ">REPLICAS", ">SIZE"]);
+    let mut table =
+        Table::new(&[">ID", "KAFKA", "GRPC", "RACK", "STATE", ">LEADERS", ">REPLICAS", ">SIZE", "VERSION"]);
     for broker in &brokers {
         let of = |counts: &BTreeMap<i32, i64>| counts.get(&broker.id).copied().unwrap_or(0);
         let bytes = if broker.fenced { None } else { bytes(cluster, broker.id).await };
+        let (version, version_json) = version_of(&versions, Node::BrokerId(broker.id));
         table.row([
             broker.id.to_string(),
             format!("{}:{}", broker.kafka_host, broker.kafka_port),
@@ -214,11 +224,13 @@ async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failu
             of(&leaders).to_string(),
             of(&replicas).to_string(),
             bytes.map_or_else(|| "-".to_owned(), size),
+            version,
         ]);
         let mut row = broker_json(broker);
         row["leaders"] = of(&leaders).into();
         row["replicas"] = of(&replicas).into();
         row["size_bytes"] = bytes.into();
+        row["version"] = version_json;
         rows.push(row);
     }
     if json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
@@ -295,6 +307,7 @@ pub(crate) fn broker_json(broker: &v1::describe_cluster_response::Broker) -> Val
 async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
     let described = cluster.admin().describe_cluster().await?;
     let mut controllers = described.controllers;
+    let version = |id| version_of(&described.versions, Node::ControllerId(id));
     controllers.sort_by_key(|controller| controller.id);
     let newest = controllers.iter().map(|one| one.match_index).max().unwrap_or(0);
     if json {
@@ -306,6 +319,7 @@ async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
                 "match_index": one.match_index,
                 "observer": one.observer,
                 "last_heard_ms": one.last_heard_ms,
+                "version": version(one.id).1,
             })
         };
         return io.json(&json!({
@@ -314,7 +328,7 @@ async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
             "controllers": controllers.iter().map(controller).collect::<Value>(),
         }));
     }
-    let mut table = Table::new(&[">ID", "GRPC", "ROLE", ">BEHIND"]);
+    let mut table = Table::new(&[">ID", "GRPC", "ROLE", ">BEHIND", "VERSION"]);
     for one in &controllers {
         let role = match (one.leader, one.observer) {
             (true, _) => "leader",
@@ -322,7 +336,13 @@ async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
             (false, false) => "follower",
         };
         let behind = newest - one.match_index;
-        table.row([one.id.to_string(), one.grpc_address.clone(), role.to_owned(), behind.to_string()]);
+        table.row([
+            one.id.to_string(),
+            one.grpc_address.clone(),
+            role.to_owned(),
+            behind.to_string(),
+            version(one.id).0,
+        ]);
     }
     io.print(&table.render())?;
     let index = i64::try_from(described.metadata_index).unwrap_or(i64::MAX);

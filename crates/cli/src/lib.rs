@@ -36,7 +36,9 @@ mod scale;
 mod throttle;
 mod time;
 mod topic;
+mod trash;
 mod txn;
+mod upgrade;
 mod user;
 mod watch;
 
@@ -63,6 +65,7 @@ pub use produce::ProduceArgs;
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 pub use topic::TopicCommand;
+pub use trash::RestoreArgs;
 pub use txn::TxnCommand;
 pub use user::UserCommand;
 
@@ -122,7 +125,7 @@ pub enum Output {
 /// The subcommands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Create, list, describe, change and delete topics
+    /// Create, list, describe, change, delete and restore topics
     #[command(subcommand)]
     Topic(TopicCommand),
     /// Append records: lines of standard input or files, whole files, or JSON

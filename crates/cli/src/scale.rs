@@ -66,6 +66,9 @@ pub struct SettleArgs {
     /// Leave partitions where they are, also if a broker has none
     #[arg(long)]
     no_rebalance: bool,
+    /// Then wait until every node runs this release, and raise metadata.version as `upgrade` does
+    #[arg(long)]
+    upgrade: bool,
     #[command(flatten)]
     pace: Pace,
 }
@@ -158,6 +161,9 @@ pub(crate) async fn settle(
     if is_uneven && !args.no_rebalance {
         balance::rebalance(&cluster, args.pace, json, io).await?;
     }
+    if args.upgrade {
+        crate::upgrade::raise(&cluster, args.pace.dry_run, &mut Wait::new(args.patience), io).await?;
+    }
     if json {
         return io.json(&json!({"brokers": args.size.brokers, "voters_added": added, "brokers_gone": gone}));
     }
@@ -187,18 +193,18 @@ async fn serving(count: i32, wait: &mut Wait, global: &Global, io: &mut Io) -> R
 }
 
 /// A wait that says what it is for, and has an end.
-struct Wait {
+pub(crate) struct Wait {
     deadline: Instant,
     told: String,
 }
 
 impl Wait {
-    fn new(patience_seconds: u64) -> Self {
+    pub(crate) fn new(patience_seconds: u64) -> Self {
         Self { deadline: Instant::now() + Duration::from_secs(patience_seconds), told: String::new() }
     }
 
     /// Until the next look. Errors: `failure` if it has taken too long.
-    async fn longer(
+    pub(crate) async fn longer(
         &mut self,
         lacks: &str,
         failure: impl FnOnce() -> Failure,

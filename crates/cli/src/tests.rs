@@ -282,7 +282,8 @@ async fn json_is_exact() {
                   "last_heard_ms": 1000,
                   "leader": true,
                   "match_index": 42,
-                  "observer": false
+                  "observer": false,
+                  "version": null
                 }
               ],
               "metadata_index": 42
@@ -342,12 +343,12 @@ async fn the_cluster_is_shown() {
             health       ok
             metadata     index 42
             $ semel cluster brokers
-            ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE
-             0  127.0.0.1:9092  BROKER0  -     serving        1         1  2.0 KiB
-             1  127.0.0.1:9093  BROKER1  -     serving        1         1      0 B
+            ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE  VERSION
+             0  127.0.0.1:9092  BROKER0  -     serving        1         1  2.0 KiB  -
+             1  127.0.0.1:9093  BROKER1  -     serving        1         1      0 B  -
             $ semel cluster quorum
-            ID  GRPC            ROLE    BEHIND
-             1  127.0.0.1:9191  leader       0
+            ID  GRPC            ROLE    BEHIND  VERSION
+             1  127.0.0.1:9191  leader       0  -
             epoch 3, metadata index 42
             $ semel cluster log-dirs -v
             BROKER  DIRECTORY  REPLICAS     SIZE     FREE     TOTAL  STATE

@@ -13,6 +13,7 @@ use crate::{
     position::Position,
     reassign::{self, ReassignArgs},
     time,
+    trash::{self, RestoreArgs},
 };
 
 /// What to do with topics.
@@ -44,6 +45,18 @@ pub enum TopicCommand {
         /// A topic that isn't there is no error
         #[arg(long)]
         if_exists: bool,
+    },
+    /// List deleted topics that can still be restored
+    Deleted,
+    /// Bring a deleted topic back, with its records, configuration and committed offsets
+    Restore(RestoreArgs),
+    /// Remove a deleted topic for good now, and free its disk space
+    Purge {
+        /// The topic; every deleted one of this name goes
+        topic: String,
+        /// Only the one with this id
+        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+        id: Option<String>,
     },
     /// Change a topic's configuration, or how many replicas it has
     Alter(AlterArgs),
@@ -226,10 +239,12 @@ impl TopicCommand {
                 [topic] => Some(topic),
                 _ => None,
             },
-            Self::List { .. } | Self::Reassignments | Self::Apply(_) => None,
+            Self::List { .. } | Self::Deleted | Self::Reassignments | Self::Apply(_) => None,
             Self::ElectLeaders { topics, .. } => topics.first().map(String::as_str),
             Self::Alter(AlterArgs { topic, .. })
             | Self::Reassign(ReassignArgs { topic, .. })
+            | Self::Restore(RestoreArgs { topic, .. })
+            | Self::Purge { topic, .. }
             | Self::AddPartitions { topic, .. }
             | Self::Configs { topic, .. }
             | Self::Offsets { topic, .. }
@@ -247,6 +262,9 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
         TopicCommand::List { internal } => print_topics(&cluster, internal, json, io).await,
         TopicCommand::Describe { topics } => describe(&cluster, &topics, json, io).await,
         TopicCommand::Delete { topics, if_exists } => delete(&cluster, &topics, if_exists, json, io).await,
+        TopicCommand::Deleted => trash::list(&cluster, json, io).await,
+        TopicCommand::Restore(args) => trash::restore(&cluster, args, json, io).await,
+        TopicCommand::Purge { topic, id } => trash::purge(&cluster, &topic, id.as_deref(), json, io).await,
         TopicCommand::Alter(args) => alter(&cluster, args, json, io).await,
         TopicCommand::ElectLeaders { topics, unclean } => {
             reassign::elect(&cluster, topics, unclean, json, io).await
@@ -478,7 +496,19 @@ async fn delete(
         }
         gone.push(json!({"name": name, "deleted": deleted}));
     }
-    if json { io.json(&Value::Array(gone)) } else { Ok(()) }
+    if json {
+        return io.json(&Value::Array(gone));
+    }
+    // Only advice: the topics are deleted whatever this says, and a broker of an earlier build does not know the question.
+    let restorable = cluster.admin().list_deleted_topics().await.unwrap_or_default();
+    for topic in names.iter().filter_map(|name| restorable.iter().find(|topic| topic.name == *name)) {
+        io.tell(&format!(
+            "`semel topic restore {}` brings it back until {}\n",
+            topic.name,
+            trash::until(topic)
+        ));
+    }
+    Ok(())
 }
 
 async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> Result<(), Failure> {

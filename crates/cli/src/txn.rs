@@ -181,26 +181,24 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
 }
 
 /// An open transaction in a log.
-struct Open {
+pub(crate) struct Open {
     topic: String,
-    partition: i32,
-    producer: v1::describe_producers_response::Producer,
-    from: i64,
+    pub(crate) partition: i32,
+    pub(crate) producer: v1::describe_producers_response::Producer,
+    pub(crate) from: i64,
 }
 
-async fn find_hanging(
+/// The transactions that are open in logs and at no coordinator, each with its transactional id if it has one. `oldest`: only
+/// those with no later record.
+pub(crate) async fn hanging(
     cluster: &Cluster,
     topic: Option<&str>,
-    open_for: u64,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
+    oldest: i64,
+) -> Result<Vec<(Open, Option<String>)>, Failure> {
     let topics = match topic {
         Some(topic) => vec![cluster.admin().describe_topic(topic).await?],
         None => cluster.admin().list_topics().await?,
     };
-    let now = cluster.now().get();
-    let oldest = now - i64::try_from(open_for).unwrap_or(i64::MAX / 1000).saturating_mul(1000);
     let mut open = Vec::new();
     for topic in &topics {
         for partition in &topic.partitions {
@@ -216,6 +214,9 @@ async fn find_hanging(
                 })
             }));
         }
+    }
+    if open.is_empty() {
+        return Ok(Vec::new());
     }
     // Only now: what the coordinators know must not be older than what the logs show.
     let known: BTreeMap<i64, String> = cluster
@@ -238,6 +239,19 @@ async fn find_hanging(
             hanging.push((one, id.cloned()));
         }
     }
+    Ok(hanging)
+}
+
+async fn find_hanging(
+    cluster: &Cluster,
+    topic: Option<&str>,
+    open_for: u64,
+    json: bool,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    let now = cluster.now().get();
+    let oldest = now - i64::try_from(open_for).unwrap_or(i64::MAX / 1000).saturating_mul(1000);
+    let hanging = hanging(cluster, topic, oldest).await?;
     if json {
         let row = |(one, id): &(Open, Option<String>)| {
             json!({

@@ -150,6 +150,57 @@ impl Admin {
         result
     }
 
+    /// The deleted topics that can still be restored, the last one to be deleted first.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// let orders = admin.list_deleted_topics().await?.into_iter().find(|topic| topic.name == "orders");
+    /// # Ok(()) }
+    /// ```
+    pub async fn list_deleted_topics(&self) -> Result<Vec<v1::list_deleted_topics_response::Topic>, Error> {
+        self.ask_any("list the deleted topics", Safety::Read, |mut client| async move {
+            client.list_deleted_topics(v1::ListDeletedTopicsRequest {}).await
+        })
+        .await
+        .map(|response| response.topics)
+    }
+
+    /// Brings a deleted topic back. A transaction that ended while it was deleted hangs in it: see [`Cluster::abort_hanging`].
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin, topic_id: String) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use semel_client::v1;
+    /// admin.restore_topic("orders", v1::RestoreTopicRequest { topic_id, ..Default::default() }).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn restore_topic(&self, name: &str, request: v1::RestoreTopicRequest) -> Result<(), Error> {
+        let request = &request;
+        let result = self
+            .ask_any(&format!("restore topic {name}"), Safety::Once, |mut client| async move {
+                client.restore_topic(request.clone()).await
+            })
+            .await;
+        self.cluster.forget_topic(name);
+        result.map(|_| ())
+    }
+
+    /// Removes a deleted topic for good, which frees its disk space.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// for topic in admin.list_deleted_topics().await? {
+    ///     admin.purge_topic(&topic.topic_id).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn purge_topic(&self, topic_id: &str) -> Result<(), Error> {
+        self.ask_any(&format!("purge the topic with id {topic_id}"), Safety::Once, |mut client| async move {
+            client.purge_topic(v1::PurgeTopicRequest { topic_id: topic_id.to_owned() }).await
+        })
+        .await
+        .map(|_| ())
+    }
+
     /// Raises a topic's number of partitions to `request.count`.
     ///
     /// ```no_run

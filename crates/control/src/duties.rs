@@ -5,10 +5,10 @@ use std::time::Duration;
 use crate::{
     config::Config,
     machine::Request,
-    ops::{elect_leaders::BalanceLeaders, grow_internal_topics::GrowInternalTopics},
+    ops::{elect_leaders::BalanceLeaders, grow_internal_topics::GrowInternalTopics, trash::EmptyTrash},
 };
 
-/// How often it is looked at whether the coordinators' topics may grow.
+/// How often it is looked at whether the coordinators' topics may grow, and whether deleted topics have had their time.
 const GROWTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The duties of one leadership. Times are of the leader's monotonic clock.
@@ -43,7 +43,7 @@ impl Duties {
         }
         if now >= self.grow_at {
             self.grow_at = now.saturating_add(GROWTH_CHECK_INTERVAL);
-            due.push(Request::GrowInternalTopics(GrowInternalTopics));
+            due.extend([Request::GrowInternalTopics(GrowInternalTopics), Request::EmptyTrash(EmptyTrash)]);
         }
         due
     }
@@ -58,7 +58,7 @@ mod tests {
         let count = |duties: &mut Duties, now| {
             let due = duties.due(Duration::from_secs(now));
             let balances = due.iter().filter(|request| matches!(request, Request::BalanceLeaders(_))).count();
-            (balances, due.len() - balances)
+            (balances, due.iter().filter(|request| matches!(request, Request::GrowInternalTopics(_))).count())
         };
         let mut duties = Duties::new(&Config::default());
         duties.restart(Duration::from_secs(1000));

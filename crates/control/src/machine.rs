@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_metadata::{Broker, ClusterImage, Record};
-use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex};
+use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis};
 use semel_rsm::{Ctx, Draft, Outcome, StateMachine};
 
 use crate::{
@@ -25,8 +25,10 @@ use crate::{
         heartbeat::{Fence, Heartbeat, HeartbeatAnswer},
         producer_ids::{AllocateProducerIds, ProducerIds},
         register_broker::{RegisterBroker, Registered},
+        trash::{EmptyTrash, LeftTrash, PurgeTopic, RestoreTopic},
         unregister_broker::{UnregisterBroker, UnregisteredBroker},
         update_features::{UpdateFeatures, UpdatedFeatures},
+        versions::NoteVersion,
     },
 };
 
@@ -62,7 +64,7 @@ pub enum Request {
     Fence(Fence),
     /// New topics.
     CreateTopics(CreateTopics),
-    /// Topics to delete.
+    /// Topics to delete for good.
     DeleteTopics(DeleteTopics),
     /// More partitions for topics.
     CreatePartitions(CreatePartitions),
@@ -94,6 +96,16 @@ pub enum Request {
     ChangeController(ChangeController),
     /// Where controllers are reached.
     KnowControllers(KnowControllers),
+    /// Topics to delete, and for how long they can be restored.
+    TrashTopics(DeleteTopics, Millis),
+    /// A deleted topic to bring back.
+    RestoreTopic(RestoreTopic),
+    /// A deleted topic to remove now.
+    PurgeTopic(PurgeTopic),
+    /// Deleted topics whose time is over are removed.
+    EmptyTrash(EmptyTrash),
+    /// Which build a node runs.
+    NoteVersion(NoteVersion),
 }
 
 /// What the controller answers, variant for variant.
@@ -107,7 +119,7 @@ pub enum Reply {
     Heartbeat(HeartbeatAnswer),
     /// To [`Request::CreateTopics`].
     CreatedTopics(CreatedTopics),
-    /// To [`Request::DeleteTopics`].
+    /// To [`Request::DeleteTopics`] and [`Request::TrashTopics`].
     DeletedTopics(DeletedTopics),
     /// To [`Request::CreatePartitions`].
     CreatedPartitions(CreatedPartitions),
@@ -125,6 +137,8 @@ pub enum Reply {
     UpdatedFeatures(UpdatedFeatures),
     /// To [`Request::CoordinatorBeat`].
     Coordinator(CoordinatorAnswer),
+    /// To [`Request::RestoreTopic`] and [`Request::PurgeTopic`].
+    LeftTrash(LeftTrash),
 }
 
 impl StateMachine for Control {
@@ -143,7 +157,12 @@ impl StateMachine for Control {
             Request::Heartbeat(request) => self.heartbeat(ctx, &request),
             Request::Fence(request) => Ok(self.fence(ctx, &request)),
             Request::CreateTopics(request) => self.create_topics(ctx, &request),
-            Request::DeleteTopics(request) => self.delete_topics(ctx, &request),
+            Request::DeleteTopics(request) => Ok(self.delete_topics(ctx, &request, Millis(0))),
+            Request::TrashTopics(request, window) => Ok(self.delete_topics(ctx, &request, window)),
+            Request::RestoreTopic(request) => self.restore_topic(ctx, request),
+            Request::PurgeTopic(request) => self.purge_topic(ctx, request),
+            Request::EmptyTrash(EmptyTrash) => Ok(self.empty_trash(ctx)),
+            Request::NoteVersion(request) => Ok(self.note_version(ctx, request)),
             Request::CreatePartitions(request) => self.create_partitions(ctx, &request),
             Request::AlterConfigs(request) => self.alter_configs(ctx, &request),
             Request::AllocateProducerIds(request) => self.allocate_producer_ids(ctx, &request),

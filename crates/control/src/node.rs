@@ -4,6 +4,7 @@
 //! then [`Node::advance`], which stores what must be stored and answers what must be done.
 
 mod refill;
+mod versions;
 mod voters;
 
 use std::{
@@ -14,7 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use raft::{Config as RaftConfig, RawNode, SnapshotStatus, StateRole, eraftpb as pb};
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Delta, Message, Record};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Delta, Message, NodeVersion, Record};
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, MetadataIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits, Phase, Step};
 
@@ -268,6 +269,8 @@ pub struct Node<S: LogStore, C: Codec, T> {
     /// The change of the voters that is under way.
     change: Option<voters::Pending<T>>,
     heard: voters::Heard,
+    /// What controllers have said that they run.
+    builds: BTreeMap<ControllerId, NodeVersion>,
     /// The term under which the driver is active.
     active_term: Option<u64>,
     applied: u64,
@@ -341,6 +344,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             reads: Reads::new(),
             change: None,
             heard: voters::Heard::default(),
+            builds: BTreeMap::new(),
             active_term: None,
             applied,
             readmission,
@@ -356,6 +360,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.note_heard(moment);
         if self.driver.phase() == Phase::Active {
             self.end_sessions(moment)?;
+            self.note_controllers_versions(moment)?;
             for request in self.duties.due(moment.monotonic) {
                 self.decide(moment, request, Token::Own)?;
             }

@@ -7,12 +7,13 @@ use raft::eraftpb as pb;
 use semel_metadata::{ClusterImage, CoordinatorKind, Record, ShardLease};
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
-    PartitionEpoch, ProducerEpoch, ProducerId,
+    PartitionEpoch, ProducerEpoch, ProducerId, Timestamp,
 };
 
 use crate::{Codec, NodeError, log_store::LogStore, node::delta_of, raft_log::RaftLog};
 
-const EPOCH_LEAP: i32 = 100_000;
+/// How far an epoch goes ahead of the last one that is known.
+pub const EPOCH_LEAP: i32 = 100_000;
 const INDEX_LEAP: u64 = 1 << 32;
 const PRODUCER_ID_LEAP: i64 = 1 << 40;
 
@@ -23,6 +24,18 @@ pub struct Recovery<S> {
 }
 
 impl<S: LogStore> Recovery<S> {
+    /// Metadata that was put together from elsewhere, for a store that is empty. Nothing of it is stored before
+    /// [`commit`](Self::commit).
+    ///
+    /// Errors: the store has a log, or failed.
+    pub fn of_image(store: S, image: ClusterImage) -> Result<Self, NodeError> {
+        let (log, snapshot) = RaftLog::open(store, &[])?;
+        if log.last() > 0 || snapshot.is_some() {
+            return Err(NodeError::Config("this log has a cluster in it already".to_owned()));
+        }
+        Ok(Self { log, image })
+    }
+
     /// Reads the log to its end, and changes nothing. Entries that are not known to be committed count: they may have been.
     ///
     /// Errors: the log is empty, or does not open.
@@ -56,7 +69,7 @@ impl<S: LogStore> Recovery<S> {
         id: ControllerId,
         grpc_address: &str,
     ) -> Result<(), NodeError> {
-        let index = MetadataIndex(self.log.last() + INDEX_LEAP);
+        let index = MetadataIndex(self.log.last().max(self.image.index().0) + INDEX_LEAP);
         let term = self.log.current_term() + u64::from(EPOCH_LEAP.unsigned_abs());
         let epoch = i32::try_from(term).map_err(|_| NodeError::Corrupt("no controller epoch is left"))?;
         for record in leap(&self.image, id, grpc_address) {
@@ -83,11 +96,17 @@ fn leap(image: &ClusterImage, id: ControllerId, grpc_address: &str) -> Vec<Recor
         epoch: BrokerEpoch::NONE,
         next_producer_id,
     });
-    for (of, partition) in image.topics().flat_map(|topic| topic.iter()) {
+    let topics = image.topics().chain(image.trash().map(|trashed| &trashed.topic));
+    for (of, partition) in topics.flat_map(|topic| topic.iter()) {
         let mut state = partition.to_state(of);
         state.leader_epoch = LeaderEpoch(state.leader_epoch.0.saturating_add(EPOCH_LEAP));
         state.partition_epoch = PartitionEpoch(state.partition_epoch.0.saturating_add(EPOCH_LEAP));
         records.push(Record::PartitionState(state));
+    }
+    // One in the trash may have been restored and written to since: it stays until somebody has looked.
+    for trashed in image.trash() {
+        let (id, deleted_at) = (trashed.topic.id, trashed.deleted_at);
+        records.push(Record::TopicTrashed { id, deleted_at, until: Timestamp(i64::MAX) });
     }
     for lease in CoordinatorKind::ALL.into_iter().flat_map(|kind| image.leases(kind)) {
         records.push(Record::ShardLease(ShardLease {

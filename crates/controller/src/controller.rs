@@ -269,7 +269,7 @@ async fn join(
             client.describe_quorum(pb::DescribeQuorumRequest {}).await
         });
         for voter in describe.await.into_iter().flat_map(|quorum| quorum.voters) {
-            let _ = inbox.offer(Event::Heard(ControllerId(voter.id), voter.grpc_address));
+            let _ = inbox.offer(Event::Heard(ControllerId(voter.id), voter.grpc_address, None));
         }
         let ask = controllers.call(JOIN_WITHIN, Repeat::Safe, |mut client| {
             let request = request.clone();

@@ -20,12 +20,14 @@ use semel_control::{
         heartbeat::Heartbeat,
         producer_ids::AllocateProducerIds,
         register_broker::RegisterBroker,
+        trash::{PurgeTopic, RestoreTopic},
         update_features::{FeatureUpdate, UpdateFeatures},
     },
 };
+use semel_metadata::NodeVersion;
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
-    PartitionEpoch, PartitionIndex, Timestamp, TopicPartition,
+    Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicPartition,
 };
 use semel_proto::{
     internal::v1 as pb,
@@ -34,6 +36,7 @@ use semel_proto::{
         topic_id_bytes,
     },
     v1::{self, ErrorCode},
+    version,
 };
 use tonic::Status;
 
@@ -153,8 +156,15 @@ pub(crate) fn registered(reply: Reply, epoch: ControllerEpoch) -> Result<pb::Reg
     })
 }
 
+/// A sign of life.
+pub(crate) struct Beat {
+    pub(crate) member: Member,
+    pub(crate) version: NodeVersion,
+    pub(crate) request: Request,
+}
+
 #[allow(clippy::needless_pass_by_value, clippy::unnecessary_wraps)] // the shape of every sign of life
-pub(crate) fn heartbeat(request: pb::HeartbeatRequest) -> Result<(Member, Request), Status> {
+pub(crate) fn heartbeat(request: pb::HeartbeatRequest) -> Result<Beat, Status> {
     let heartbeat = Heartbeat {
         broker: BrokerId(request.broker_id),
         epoch: BrokerEpoch(request.broker_epoch),
@@ -162,7 +172,9 @@ pub(crate) fn heartbeat(request: pb::HeartbeatRequest) -> Result<(Member, Reques
         want_fence: request.want_fence,
         want_shutdown: request.want_shutdown,
     };
-    Ok((Member::Broker(heartbeat.broker, heartbeat.epoch), Request::Heartbeat(heartbeat)))
+    let (member, version) =
+        (Member::Broker(heartbeat.broker, heartbeat.epoch), version::told(request.build.as_ref()));
+    Ok(Beat { member, version, request: Request::Heartbeat(heartbeat) })
 }
 
 pub(crate) fn heartbeat_answer(
@@ -179,7 +191,7 @@ pub(crate) fn heartbeat_answer(
     })
 }
 
-pub(crate) fn coordinator_beat(request: pb::CoordinatorSessionRequest) -> Result<(Member, Request), Status> {
+pub(crate) fn coordinator_beat(request: pb::CoordinatorSessionRequest) -> Result<Beat, Status> {
     let shards = |shards: Vec<pb::coordinator_session_request::Shard>| {
         let shard = |said: pb::coordinator_session_request::Shard| LeasedShard {
             shard: PartitionIndex(said.shard),
@@ -195,7 +207,8 @@ pub(crate) fn coordinator_beat(request: pb::CoordinatorSessionRequest) -> Result
         want_shutdown: request.want_shutdown,
         replaces: Vec::new(),
     };
-    Ok((Member::Coordinator(beat.id), Request::CoordinatorBeat(beat)))
+    let (member, version) = (Member::Coordinator(beat.id), version::told(request.build.as_ref()));
+    Ok(Beat { member, version, request: Request::CoordinatorBeat(beat) })
 }
 
 pub(crate) fn coordinator_answer(
@@ -261,7 +274,25 @@ pub(crate) fn delete_topics(request: pb::DeleteTopicsRequest) -> Result<Request,
         Some(By::TopicId(id)) => topic_id(&id).map(TopicRef::Id),
         None => Err(MalformedMetadata::Missing { message: "DeleteTopicsRequest.Topic", field: "by" }),
     });
-    Ok(Request::DeleteTopics(DeleteTopics { topics: topics.collect::<Result<_, _>>()? }))
+    let topics = DeleteTopics { topics: topics.collect::<Result<_, _>>()? };
+    Ok(Request::TrashTopics(topics, Millis(request.restore_window_ms)))
+}
+
+pub(crate) fn restore_topic(request: &pb::RestoreTopicRequest) -> Result<Request, MalformedMetadata> {
+    Ok(Request::RestoreTopic(RestoreTopic {
+        id: topic_id(&request.topic_id)?,
+        replace: request.replace.then_some(Millis(request.restore_window_ms)),
+    }))
+}
+
+pub(crate) fn purge_topic(request: &pb::PurgeTopicRequest) -> Result<Request, MalformedMetadata> {
+    Ok(Request::PurgeTopic(PurgeTopic { id: topic_id(&request.topic_id)? }))
+}
+
+/// The metadata index that has it.
+pub(crate) fn left_trash(reply: &Reply) -> Result<u64, Status> {
+    let Reply::LeftTrash(left) = reply else { return Err(mismatched(reply)) };
+    Ok(left.index.0)
 }
 
 pub(crate) fn deleted_topics(reply: Reply, _: ControllerEpoch) -> Result<pb::DeleteTopicsResponse, Status> {

@@ -11,7 +11,7 @@ use semel_control::{
     node::{Leadership, Member, Moment, Replica, Status, VoterChange},
 };
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, Message, Record};
+use semel_metadata::{ClusterImage, Message, NodeVersion, Record};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
 use tokio::sync::{oneshot, watch};
@@ -51,10 +51,15 @@ pub(crate) struct Refused {
 
 pub(crate) type Caller = oneshot::Sender<Result<Answered, Refused>>;
 
+/// Where a controller stands, the others as it knows them, and what it has applied.
+pub(crate) type Described = (Status, Vec<Replica>, ClusterImage);
+
 /// Everything that can happen to a controller.
 pub(crate) enum Event {
     /// A request of a node.
     Call(Request, Caller),
+    /// The registration or sign of life of a node that runs this build.
+    CallFrom(NodeVersion, Request, Caller),
     /// The stream of a node that shows its life begins.
     StreamOpened(Member),
     /// It is over.
@@ -64,11 +69,11 @@ pub(crate) enum Event {
     /// A node wants every change after an index.
     Watch(MetadataIndex, WatchSender),
     /// Somebody wants to know where this controller stands, and the others as it knows them.
-    Describe(oneshot::Sender<(Status, Vec<Replica>)>),
+    Describe(oneshot::Sender<Described>),
     /// A controller is to join, to vote or to go.
     ChangeVoters(VoterChange, Caller),
-    /// A controller says where it is reached.
-    Heard(ControllerId, String),
+    /// A controller says where it is reached, and which build it runs.
+    Heard(ControllerId, String, Option<NodeVersion>),
     /// A controller of another cluster, which has this id, takes this one for one of its own.
     Claimed(String),
     /// A peer cannot be reached.
@@ -136,6 +141,7 @@ impl EventLoop {
     }
 
     fn turns(&mut self) -> Result<(), NodeError> {
+        self.node.controller_runs(self.own_id, NodeVersion::own());
         self.finish_turn()?;
         let mut next_tick = self.clock.monotonic() + self.tick;
         let mut next_census = Duration::ZERO;
@@ -182,6 +188,10 @@ impl EventLoop {
                 let moment = self.moment();
                 self.node.request(&moment, request, caller)?;
             }
+            Event::CallFrom(version, request, caller) => {
+                let moment = self.moment();
+                self.node.request_from(&moment, version, request, caller)?;
+            }
             Event::StreamOpened(member) => {
                 let moment = self.moment();
                 self.node.stream_opened(&moment, member);
@@ -197,14 +207,20 @@ impl EventLoop {
             }
             Event::Watch(after, sender) => self.watch(after, sender)?,
             Event::Describe(answer) => {
+                let (status, replicas) = self.node.quorum();
                 // The asker may have gone.
-                let _ = answer.send(self.node.quorum());
+                let _ = answer.send((status, replicas, self.node.image().clone()));
             }
             Event::ChangeVoters(change, caller) => {
                 let moment = self.moment();
                 self.node.change_voters(&moment, change, caller)?;
             }
-            Event::Heard(id, address) => self.peers.learn(id, &address),
+            Event::Heard(id, address, version) => {
+                self.peers.learn(id, &address);
+                if let Some(version) = version {
+                    self.node.controller_runs(id, version);
+                }
+            }
             Event::Claimed(cluster_id) => self.node.claimed_by(&cluster_id)?,
             Event::Unreachable(id) => self.node.unreachable(id),
             Event::SnapshotSent(id, delivered) => self.node.snapshot_sent(id, delivered),

@@ -28,7 +28,7 @@ mod watchers;
 
 pub use config::{Config, ConfigError};
 pub use controller::{Controller, Environment, StartError, Stopped};
-pub use recover::recover;
+pub use recover::{found, recover};
 pub use rpc::{ControllerRpc, RaftRpc};
 pub use store::StoreError;
 

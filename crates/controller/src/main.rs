@@ -37,12 +37,6 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     let listen = settings.grpc_listen();
     let bound = listen.to_socket_addrs().ok().and_then(|mut all| all.next());
     let config = settings.controller(bound.with_context(|| format!("cannot resolve {listen}"))?)?;
-    // `db` is the store of format version 1.
-    anyhow::ensure!(
-        ["raft.log", "db"].iter().any(|name| config.data_dir.join(name).is_file()),
-        "{} is not a directory with a raft.log in it",
-        config.data_dir.display()
-    );
     let image = semel_controller::recover(&config, accepts_loss).context("cannot recover")?;
     println!(
         "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\

@@ -11,7 +11,10 @@ use std::{
 
 use semel_control::node::Outgoing;
 use semel_model::ControllerId;
-use semel_proto::internal::v1::{ExchangeRequest, raft_service_client::RaftServiceClient};
+use semel_proto::{
+    internal::v1::{ExchangeRequest, raft_service_client::RaftServiceClient},
+    version::own_build,
+};
 use semel_service::grpc::{self, ChannelConfig};
 use tokio::{
     runtime::Handle,
@@ -186,6 +189,7 @@ impl Peer {
                 from: self.sender.own_id.0,
                 // Once for each stream is enough.
                 from_address: if sent == 0 { self.sender.own_address.clone() } else { String::new() },
+                build: if sent == 0 { own_build() } else { None },
             };
             let result = tokio::select! {
                 result = &mut call => {

@@ -1,13 +1,14 @@
-//! `semel-controller --recover`: a data directory becomes that of a quorum of one.
+//! A data directory becomes that of a quorum of one: by `semel-controller --recover`, or by `semel import`.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use semel_control::recovery::Recovery;
 use semel_env::RealClock;
 use semel_metadata::ClusterImage;
+use semel_model::ControllerId;
 use semel_service::metrics::Registry;
 
-use crate::{Config, StartError, event_loop::ProtoCodec, metrics::Metrics, store::Store};
+use crate::{Config, StartError, StoreError, event_loop::ProtoCodec, metrics::Metrics, store::Store};
 
 /// Reads the log in `config.data_dir`, and if `is_confirmed` makes this controller the only voter of its cluster. Returns the
 /// metadata that it goes on with. See [`semel_control::recovery`].
@@ -15,13 +16,31 @@ use crate::{Config, StartError, event_loop::ProtoCodec, metrics::Metrics, store:
 /// Errors: a controller runs on the directory; it has no log, or a damaged one.
 pub fn recover(config: &Config, is_confirmed: bool) -> Result<ClusterImage, StartError> {
     config.validate()?;
-    let sync_seconds = Metrics::new(&Registry::new()).sync_seconds;
-    let store =
-        Store::open(&config.data_dir, config.store_cache_bytes, Arc::new(RealClock::new()), sync_seconds)?;
+    if !Store::is_in(&config.data_dir) {
+        return Err(StoreError::Missing(config.data_dir.clone()).into());
+    }
+    let store = open(&config.data_dir, config.store_cache_bytes)?;
     let recovery = Recovery::read(store, &ProtoCodec)?;
     let image = recovery.image().clone();
     if is_confirmed {
         recovery.commit(&ProtoCodec, config.node_id, &config.voters[&config.node_id])?;
     }
     Ok(image)
+}
+
+/// Makes `data_dir` that of controller `id`, the only voter of a cluster with this metadata. Its epochs, index and producer ids leap
+/// ahead as in a recovery. The controller tells its address when it first leads.
+///
+/// Errors: the directory has a log already, or cannot be written.
+pub fn found(data_dir: &Path, id: ControllerId, image: ClusterImage) -> Result<(), StartError> {
+    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.commit(&ProtoCodec, id, "")?)
+}
+
+fn open(data_dir: &Path, cache_bytes: u64) -> Result<Store, StoreError> {
+    Store::open(
+        data_dir,
+        cache_bytes,
+        Arc::new(RealClock::new()),
+        Metrics::new(&Registry::new()).sync_seconds,
+    )
 }

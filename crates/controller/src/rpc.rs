@@ -7,7 +7,7 @@ use std::sync::{
 
 use semel_control::{
     Error, Reply, Request,
-    node::{Member, Replica, Status as NodeStatus, VoterChange},
+    node::{Member, VoterChange},
     ops::unregister_broker::UnregisterBroker,
 };
 use semel_model::{BrokerId, ControllerEpoch, ControllerId, MetadataIndex};
@@ -16,6 +16,7 @@ use semel_proto::{
         self as pb, controller_service_server::ControllerService, raft_service_server::RaftService,
     },
     v1::{self, ErrorCode},
+    version,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,8 +25,8 @@ use tonic::{Request as Rpc, Response, Status, Streaming};
 use crate::{
     LEADER_TRAILER, config,
     controller::Stopped,
-    convert::{self, malformed},
-    event_loop::{Answered, Caller, Event, Refused},
+    convert::{self, Beat, malformed},
+    event_loop::{Answered, Caller, Described, Event, Refused},
     inbox::{Inbox, NotTaken},
     watchers,
 };
@@ -83,7 +84,7 @@ impl ControllerRpc {
         })
     }
 
-    async fn describe(&self) -> Result<(NodeStatus, Vec<Replica>), Status> {
+    async fn describe(&self) -> Result<Described, Status> {
         let (asker, answer) = oneshot::channel();
         self.put(Event::Describe(asker))?;
         answer.await.map_err(|_| stopped())
@@ -114,8 +115,10 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Rpc<pb::RegisterBrokerRequest>,
     ) -> Result<Response<pb::RegisterBrokerResponse>, Status> {
+        let version = version::told(request.get_ref().build.as_ref());
         let request = convert::register_broker(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::registered).await
+        let answered = self.ask_with(|caller| Event::CallFrom(version, request, caller)).await?;
+        convert::registered(answered.reply, answered.controller_epoch).map(Response::new)
     }
 
     async fn heartbeat(
@@ -160,6 +163,24 @@ impl ControllerService for ControllerRpc {
     ) -> Result<Response<pb::DeleteTopicsResponse>, Status> {
         let request = convert::delete_topics(request.into_inner()).map_err(malformed)?;
         self.call(request, convert::deleted_topics).await
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Rpc<pb::RestoreTopicRequest>,
+    ) -> Result<Response<pb::RestoreTopicResponse>, Status> {
+        let request = convert::restore_topic(request.get_ref()).map_err(malformed)?;
+        let answer = |reply, _| Ok(pb::RestoreTopicResponse { metadata_index: convert::left_trash(&reply)? });
+        self.call(request, answer).await
+    }
+
+    async fn purge_topic(
+        &self,
+        request: Rpc<pb::PurgeTopicRequest>,
+    ) -> Result<Response<pb::PurgeTopicResponse>, Status> {
+        let request = convert::purge_topic(request.get_ref()).map_err(malformed)?;
+        let answer = |reply, _| Ok(pb::PurgeTopicResponse { metadata_index: convert::left_trash(&reply)? });
+        self.call(request, answer).await
     }
 
     async fn create_partitions(
@@ -246,7 +267,7 @@ impl ControllerService for ControllerRpc {
         &self,
         _: Rpc<pb::DescribeQuorumRequest>,
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
-        let (status, replicas) = self.describe().await?;
+        let (status, replicas, image) = self.describe().await?;
         let (voters, observers) = replicas.iter().partition::<Vec<_>, _>(|replica| replica.is_voter);
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: status.leadership.leader.map_or(0, |id| id.0),
@@ -258,6 +279,7 @@ impl ControllerService for ControllerRpc {
             controller_id: self.own_id.0,
             cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
             observers: observers.into_iter().map(convert::replica).collect(),
+            versions: version::describe(&image),
         }))
     }
 }
@@ -267,7 +289,7 @@ async fn signs_of_life<Q, A>(
     rpc: ControllerRpc,
     mut requests: Streaming<Q>,
     sender: mpsc::Sender<Result<A, Status>>,
-    read: fn(Q) -> Result<(Member, Request), Status>,
+    read: fn(Q) -> Result<Beat, Status>,
     write: fn(Reply, ControllerEpoch, MetadataIndex) -> Result<A, Status>,
 ) {
     let mut open: Option<OpenStream> = None;
@@ -278,7 +300,7 @@ async fn signs_of_life<Q, A>(
         };
         // A broken connection is the news this stream is for; dropping `open` tells it.
         let Ok(Some(request)) = request else { return };
-        let (member, request) = match read(request) {
+        let Beat { member, version, request } = match read(request) {
             Ok(request) => request,
             Err(status) => {
                 // Nobody to tell: the stream ends either way.
@@ -292,7 +314,7 @@ async fn signs_of_life<Q, A>(
             open = Some(OpenStream::new(&rpc.inbox, member));
         }
         let answer = tokio::select! {
-            answer = rpc.ask(request) => answer,
+            answer = rpc.ask_with(|caller| Event::CallFrom(version, request, caller)) => answer,
             () = sender.closed() => return,
         };
         let answer = answer.and_then(|Answered { reply, controller_epoch, committed }| {
@@ -335,7 +357,7 @@ impl RaftService for RaftRpc {
         request: Rpc<Streaming<pb::ExchangeRequest>>,
     ) -> Result<Response<pb::ExchangeResponse>, Status> {
         let mut messages = request.into_inner();
-        let mut is_first = true;
+        let (mut is_first, mut introduction) = (true, None);
         let mut has_stopped = self.stopped.clone();
         loop {
             let message = tokio::select! {
@@ -365,9 +387,13 @@ impl RaftService for RaftRpc {
             }
             if std::mem::take(&mut is_first) && message.from != 0 && config::is_address(&message.from_address)
             {
-                // Told again with the next stream.
-                let _ = self.inbox.offer(Event::Heard(ControllerId(message.from), message.from_address));
+                let version = version::told(message.build.as_ref());
+                introduction = Some((ControllerId(message.from), message.from_address, version));
             }
+            // Tried with each message, until the inbox has room.
+            introduction.take_if(|(id, address, version)| {
+                self.inbox.offer(Event::Heard(*id, address.clone(), Some(version.clone()))).is_ok()
+            });
             // Raft stands a lost message; a dead controller must end the stream, or its peers talk to a ghost.
             if self.inbox.offer(Event::Raft(message.message)) == Err(NotTaken::Closed) {
                 return Err(stopped());

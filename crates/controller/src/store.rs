@@ -44,6 +44,9 @@ pub enum StoreError {
     /// Another process has the directory.
     #[error("data directory {0} is in use by another process")]
     Locked(PathBuf),
+    /// There is nothing to recover from.
+    #[error("{0} is not a directory with a raft.log in it")]
+    Missing(PathBuf),
     /// The Raft log failed.
     #[error(transparent)]
     Log(#[from] semel_raft_store::Error),
@@ -85,6 +88,11 @@ pub(crate) struct Store {
 }
 
 impl Store {
+    /// Whether a directory has a store, of either format version.
+    pub(crate) fn is_in(dir: &Path) -> bool {
+        [semel_raft_store::FILE_NAME, format_v1::DATABASE].iter().any(|name| dir.join(name).is_file())
+    }
+
     /// Makes the directory if it is missing, and migrates it if it is of format version 1.
     pub(crate) fn open(
         dir: &Path,

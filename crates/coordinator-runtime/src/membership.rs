@@ -10,6 +10,8 @@ use semel_proto::{
         coordinator_session_request::Shard as Said,
     },
     metadata::coordinator_id_bytes,
+    v1::ErrorCode,
+    version::own_build,
 };
 use semel_service::{
     controllers::{Client, ControllerClient, Life, Proofs, Prover, RECONNECT_PAUSE, live},
@@ -90,6 +92,7 @@ impl Life for Membership {
             grpc_address: self.grpc_address.clone(),
             warm,
             want_shutdown: self.leaves,
+            build: own_build(),
             ..Default::default()
         }
     }
@@ -126,7 +129,9 @@ pub(crate) async fn keep_up(mut membership: Membership) {
     while let Err(error) = live(&controllers, INTERVAL, &mut membership).await {
         tracing::debug!(%error, "session with the controller ended");
         membership.prover.lost();
-        if membership.heard.is_some_and(|heard| heard.elapsed() >= SILENCE) {
+        if error.error_code() == ErrorCode::InvalidRegistration {
+            membership.ready.not_ready(error.message);
+        } else if membership.heard.is_some_and(|heard| heard.elapsed() >= SILENCE) {
             membership.ready.not_ready("no controller answers");
         }
         tokio::time::sleep(RECONNECT_PAUSE).await;

@@ -48,6 +48,7 @@ impl Role for GroupRole {
         let concerns_groups = changes.iter().any(|change| match change {
             Change::TopicCreated(_)
             | Change::TopicRemoved { .. }
+            | Change::TopicPurged { .. }
             | Change::Partition(_)
             | Change::GroupConfigs => true,
             Change::ClusterCreated

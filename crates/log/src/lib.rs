@@ -19,6 +19,7 @@
 //!     partition.metadata       the topic's id                                        log_dir
 //!     semel-corrupt-ranges     offsets that are damaged; only if there are any       partition
 //!     semel-truncated          how far below old recovery points it was cut on purpose   truncate
+//!     semel-set-aside          its start and recovery point when it was last set aside   aside
 //!     semel-compaction-swap    only while compaction swaps segments                  cleaner
 //! ```
 //!
@@ -38,6 +39,7 @@
 
 mod aborted;
 mod append;
+mod aside;
 mod checkpoint;
 mod cleaner;
 mod config;
@@ -57,11 +59,13 @@ mod retention;
 mod scan;
 mod scrub;
 mod snapshot;
+pub mod survey;
 mod truncate;
 mod txn_index;
 mod warm;
 
 pub use append::Appended;
+pub use aside::TrashedLog;
 pub use checkpoint::Offsets;
 pub use cleaner::{CleanError, CleanPlan, CleanRequest, CleanStats, Cleaned};
 pub use config::{CleanupPolicy, Config, ConfigError};

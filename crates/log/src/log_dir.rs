@@ -7,29 +7,27 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use semel_env::{DirEntry, Disk, Space};
+use semel_env::{Disk, Space};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId};
 use thiserror::Error;
 
 use crate::{
+    aside::count_strays,
     checkpoint::{self, Offsets},
     error::{Doing, StorageError},
     names::{LOG, PARTITION_METADATA, PartitionName, TEMPORARY, parse_segment_file},
 };
 
 const LOCK: &str = ".lock";
-const META: &str = "meta.properties";
-const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+pub(crate) const META: &str = "meta.properties";
+pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
-const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
+pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED: &str = "cleaner-offset-checkpoint";
 /// Semel's own. Kafka passes over files that it does not know.
 pub const METADATA_CHECKPOINT: &str = "metadata-index-checkpoint";
-const DELETE: &str = "-delete";
-const STRAY: &str = "-stray";
-/// How often the log of one partition is set aside before an operator must look.
-const STRAYS_MAX: u32 = 100;
+pub(crate) const DELETE: &str = "-delete";
 /// The longest name of a file or directory.
 pub(crate) const NAME_BYTES_MAX: usize = 255;
 
@@ -79,14 +77,14 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    fn render(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         format!(
             "#\ncluster.id={}\ndirectory.id={}\nnode.id={}\nversion=1\n",
             self.cluster_id, self.directory_id, self.node_id
         )
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut values = BTreeMap::new();
         for line in
             text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', '!']))
@@ -202,7 +200,7 @@ pub struct LogDir<D: Disk> {
     _lock: D::Lock,
     failed: AtomicBool,
     pub(crate) partitions: AtomicUsize,
-    strays: AtomicUsize,
+    pub(crate) strays: AtomicUsize,
 }
 
 impl<D: Disk> LogDir<D> {
@@ -393,77 +391,6 @@ impl<D: Disk> LogDir<D> {
         Ok(PartitionDir { name: name.clone(), path, topic_id: Some(topic_id) })
     }
 
-    /// Renames a partition's directory to `<name>.<topic id>.<number>-stray`, on stable storage when this returns. Nothing
-    /// deletes it there. Returns that path.
-    pub fn set_partition_aside(
-        &self,
-        name: &PartitionName,
-        topic_id: TopicId,
-    ) -> Result<PathBuf, StorageError> {
-        let from = self.path.join(name.to_string());
-        for to in self.stray_paths(name, topic_id) {
-            match self.disk.read_dir(&to) {
-                Err(cause) if cause.kind() == io::ErrorKind::NotFound => {
-                    self.disk.rename(&from, &to).doing("rename", &from)?;
-                    self.partitions.fetch_sub(1, Ordering::Relaxed);
-                    self.strays.fetch_add(1, Ordering::Relaxed);
-                    return self.disk.sync_dir(&self.path).doing("sync", &self.path).map(|()| to);
-                }
-                Err(cause) => return Err(StorageError::new("list", &to, cause)),
-                Ok(_) => {}
-            }
-        }
-        Err(StorageError::invalid(
-            "set aside",
-            &from,
-            "too many logs of this partition were set aside before",
-        ))
-    }
-
-    /// Undoes [`set_partition_aside`](Self::set_partition_aside) for a log of this topic, if there is one and its name is free.
-    /// Returns whether it did.
-    pub fn take_partition_back(&self, name: &PartitionName, topic_id: TopicId) -> Result<bool, StorageError> {
-        let to = self.path.join(name.to_string());
-        if self.stray_count() == 0 || self.disk.read_dir(&to).is_ok() {
-            return Ok(false);
-        }
-        for from in self.stray_paths(name, topic_id).rev() {
-            if read_topic_id(&self.disk, &from)? == Some(topic_id) {
-                self.disk.rename(&from, &to).doing("rename", &from)?;
-                self.partitions.fetch_add(1, Ordering::Relaxed);
-                return self.disk.sync_dir(&self.path).doing("sync", &self.path).map(|()| true);
-            }
-        }
-        Ok(false)
-    }
-
-    fn stray_paths(
-        &self,
-        name: &PartitionName,
-        topic_id: TopicId,
-    ) -> impl DoubleEndedIterator<Item = PathBuf> {
-        let id = u128::from_be_bytes(topic_id.to_bytes());
-        (0..STRAYS_MAX).map(move |attempt| {
-            let suffix = format!("-{}.{id:032x}.{attempt}{STRAY}", name.partition);
-            self.path.join(with_room(name.topic.as_str(), &suffix))
-        })
-    }
-
-    /// How many logs are set aside here. Those that went since count until [`recount_strays`](Self::recount_strays).
-    #[must_use]
-    pub fn stray_count(&self) -> usize {
-        self.strays.load(Ordering::Relaxed)
-    }
-
-    /// Notices logs that were taken back or deleted by hand. Reads the directory only if any was set aside.
-    pub fn recount_strays(&self) {
-        if self.stray_count() > 0
-            && let Ok(entries) = self.disk.read_dir(&self.path)
-        {
-            self.strays.store(count_strays(&entries), Ordering::Relaxed);
-        }
-    }
-
     /// Takes a partition out: its directory is renamed to `<name>.<unique>-delete`, on stable storage when this
     /// returns. The path it now has, for [`remove_doomed`](Self::remove_doomed) once its readers had time to finish.
     ///
@@ -519,8 +446,7 @@ impl<D: Disk> LogDir<D> {
     /// What [`write_metadata_index`](Self::write_metadata_index) wrote; `None` if the file is missing or cannot be read.
     #[must_use]
     pub fn metadata_index(&self) -> Option<MetadataIndex> {
-        let text = checkpoint::read_text(&self.disk, &self.path.join(METADATA_CHECKPOINT)).ok()??;
-        checkpoint::parse(&text, |line| line.parse().ok().map(MetadataIndex)).ok()?.pop()
+        read_metadata_index(&self.disk, &self.path)
     }
 
     /// Marks the directory as properly ended: after every log in it was closed and the checkpoints were written.
@@ -540,12 +466,13 @@ pub fn pick<'a, T, D: Disk + 'a>(
     dirs.into_iter().filter(|dir| !dir_of(dir).has_failed()).min_by_key(|dir| dir_of(dir).partition_count())
 }
 
-fn count_strays(entries: &[DirEntry]) -> usize {
-    entries.iter().filter(|entry| entry.is_dir && entry.name.ends_with(STRAY)).count()
+pub(crate) fn read_metadata_index<D: Disk>(disk: &D, dir: &Path) -> Option<MetadataIndex> {
+    let text = checkpoint::read_text(disk, &dir.join(METADATA_CHECKPOINT)).ok()??;
+    checkpoint::parse(&text, |line| line.parse().ok().map(MetadataIndex)).ok()?.pop()
 }
 
 /// A directory's name, of which the topic's part is cut short if need be. Topic names are ASCII.
-fn with_room(topic: &str, suffix: &str) -> String {
+pub(crate) fn with_room(topic: &str, suffix: &str) -> String {
     let topic = &topic[..topic.len().min(NAME_BYTES_MAX.saturating_sub(suffix.len()))];
     format!("{topic}{suffix}")
 }

@@ -25,6 +25,8 @@ pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const CORRUPT_RANGES: &str = "semel-corrupt-ranges";
 /// Semel's own, there only between a truncation and the log's being flushed that far again: see `truncate`.
 pub(crate) const TRUNCATED: &str = "semel-truncated";
+/// Semel's own, of a log that was set aside or deleted: what the checkpoints said of it.
+pub(crate) const SET_ASIDE: &str = "semel-set-aside";
 /// Semel's own, there only while compaction swaps segments: which ones are replaced.
 pub(crate) const SWAP: &str = "semel-compaction-swap";
 

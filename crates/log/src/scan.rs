@@ -13,6 +13,8 @@ use crate::index::{self, OffsetEntry, TimeEntry, relative};
 const CHUNK: usize = 4096;
 /// Read at once while checking checksums.
 pub(crate) const CRC_CHUNK: usize = 128 << 10;
+/// How many bytes behind damage are searched for whole batches, at the most.
+const SEARCH_BYTES_MAX: u32 = 16 << 20;
 /// Where the bytes under a batch's checksum begin.
 const CRC_START: u64 = 21;
 
@@ -60,10 +62,10 @@ impl<'a, F: DiskFile> Headers<'a, F> {
         Self { floor, ..self }
     }
 
-    /// Goes on behind damage: with the batch that follows the bad one, or else with the next one of `entries` (of this
-    /// segment, in order) that is what its entry says. Its base offset; `None` if neither is a whole valid batch.
+    /// Goes on behind damage: with the batch that follows the bad one, or else with the first whole one before the next of
+    /// `entries` (of this segment, in order) that is what its entry says, or before the end. Its base offset; `None` if there is none.
     ///
-    /// Reads one batch's bytes for each that it tries, and always moves on.
+    /// Always moves on.
     pub(crate) fn resume(&mut self, damage: Damage, entries: &[OffsetEntry]) -> io::Result<Option<Offset>> {
         let head = self.head_at(damage.position)?;
         // Offsets that go back: an earlier batch may be the one that lies, so nothing behind it is trusted.
@@ -88,11 +90,43 @@ impl<'a, F: DiskFile> Headers<'a, F> {
                 && wanted
                     .is_none_or(|wanted| relative(damage.base_offset, header.last_offset()) == Some(wanted));
             if fits && crc_matches(self.file, position, &header, &mut buffer)? {
-                (self.position, self.floor) = (position, header.base_offset);
-                return Ok(Some(header.base_offset));
+                let found = (position, header.base_offset);
+                (self.position, self.floor) = self.first_leading_to(damage, found)?.unwrap_or(found);
+                return Ok(Some(self.floor));
             }
         }
-        Ok(None)
+        let found = self.first_leading_to(damage, (self.end, damage.limit))?;
+        Ok(found.map(|found| {
+            (self.position, self.floor) = found;
+            self.floor
+        }))
+    }
+
+    /// The first position behind damage from which whole batches lead exactly to `goal`, a position and the offset there; with its
+    /// base offset. That they must lead there keeps a batch inside a record's value from being taken for one of the log.
+    fn first_leading_to(&self, damage: Damage, goal: (u32, Offset)) -> io::Result<Option<(u32, Offset)>> {
+        let from = damage
+            .position
+            .saturating_add(BatchHeader::SIZE as u32)
+            .max(goal.0.saturating_sub(SEARCH_BYTES_MAX));
+        let bytes = match self.file.read_vec_at(goal.0.saturating_sub(from) as usize, u64::from(from)) {
+            Ok(bytes) => bytes,
+            Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            Err(cause) => return Err(cause),
+        };
+        let (mut end, mut first) = (bytes.len(), None);
+        for at in (0..bytes.len()).rev() {
+            let Ok(header) = BatchHeader::parse(&bytes[at..]) else { continue };
+            let next_base = first.map_or(goal.1, |(_, base)| base);
+            if at + header.size_in_bytes() == end
+                && header.base_offset > damage.next_offset
+                && header.next_offset() <= next_base
+                && crc32c::crc32c(&bytes[at + CRC_START as usize..end]) == header.crc
+            {
+                (end, first) = (at, Some((from + at as u32, header.base_offset)));
+            }
+        }
+        Ok(first)
     }
 
     /// What stands at a position, if that is a header.

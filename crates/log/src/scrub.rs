@@ -32,6 +32,11 @@ impl<D: Disk> Scrub<D> {
     /// one, or to the segment's end if none is found. Run it again, from the log, for what else there may be.
     /// `go_on` is asked before each batch; once it says no, the run ends as if the rest were whole.
     pub fn run(&self, go_on: &mut dyn FnMut() -> bool) -> io::Result<Option<OffsetRange>> {
+        self.run_paced(&mut |_| go_on())
+    }
+
+    /// As [`run`](Self::run), and `go_on` is told the size in bytes of the batch that is read next.
+    pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
         let mut headers = Headers::new(&*self.file, 0, self.size);
         let mut buffer = Vec::new();
         let mut start = self.base_offset;
@@ -39,7 +44,7 @@ impl<D: Disk> Scrub<D> {
             let position = match headers.next() {
                 Ok(None) => return Ok(None),
                 Ok(Some((position, header))) => {
-                    if !go_on() {
+                    if !go_on(header.size_in_bytes()) {
                         return Ok(None);
                     }
                     if header.base_offset >= start

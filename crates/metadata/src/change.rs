@@ -17,14 +17,21 @@ pub enum Change {
     Broker(BrokerId),
     /// A broker was unregistered.
     BrokerRemoved(BrokerId),
-    /// A topic is gone, with its partitions and configuration.
+    /// A topic is gone, with its partitions and configuration: for good, or to the [trash](crate::trash).
     TopicRemoved {
         /// Its identity.
         id: TopicId,
         /// The name it had.
         name: TopicName,
     },
-    /// A topic is new. Each of its partitions is told as well.
+    /// A topic that was in the trash is gone for good.
+    TopicPurged {
+        /// Its identity.
+        id: TopicId,
+        /// The name it had.
+        name: TopicName,
+    },
+    /// A topic is new, or restored. Each of its partitions is told as well.
     TopicCreated(TopicId),
     /// A partition is new or its state changed.
     Partition(TopicPartition),
@@ -71,6 +78,13 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
                     later.push(Change::TopicConfigs(*id));
                 }
             }
+        }
+    }
+    for item in old.trash.topics.diff(&new.trash.topics) {
+        if let DiffItem::Remove(id, trashed) = item
+            && new.topic(*id).is_none()
+        {
+            changes.push(Change::TopicPurged { id: *id, name: trashed.topic.name.clone() });
         }
     }
     for item in old.brokers.diff(&new.brokers) {

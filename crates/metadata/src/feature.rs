@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-/// The level that stands for Kafka's release, to tools that show it: Semel's own records do not depend on it.
+use crate::version;
+
+/// Which metadata records may be written: see [`crate::version`].
 pub const METADATA_VERSION: &str = "metadata.version";
 /// Whether replicas that left a too small ISR may lead (KIP-966).
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
@@ -28,8 +30,7 @@ pub struct Feature {
 pub const FEATURES: &[Feature] = &[
     Feature { name: ELIGIBLE_LEADER_REPLICAS, levels: 0..=1 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
-    // Kafka's 4.0-IV3.
-    Feature { name: METADATA_VERSION, levels: 25..=25 },
+    Feature { name: METADATA_VERSION, levels: version::FIRST..=version::LATEST },
     Feature { name: SHARE_VERSION, levels: 0..=1 },
     Feature { name: STREAMS_VERSION, levels: 0..=1 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },

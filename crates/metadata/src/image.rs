@@ -12,13 +12,12 @@ use crate::{
     config::quota::Entity,
     coordinator::Coordination,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
+    trash::{Trash, TrashedTopic},
+    version::{NodeId, NodeVersion},
 };
 
 /// Configuration entries that were set, by Kafka's name.
 pub type Configs = OrdMap<Arc<str>, Arc<str>>;
-
-/// A broker that was away for more deletions than this sets the older ones' logs aside instead of deleting them.
-const DELETED_TOPICS_MAX: usize = 10_000;
 
 /// For resources that have no entries.
 static NO_CONFIGS: LazyLock<Configs> = LazyLock::new(Configs::new);
@@ -34,8 +33,7 @@ pub struct ClusterImage {
     pub(crate) brokers: OrdMap<BrokerId, Arc<Broker>>,
     pub(crate) topics: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) names: OrdMap<TopicName, TopicId>,
-    /// The ids of the last [`DELETED_TOPICS_MAX`] topics that were deleted, as a set and oldest first.
-    pub(crate) deleted: (OrdSet<TopicId>, Vector<TopicId>),
+    pub(crate) trash: Trash,
     pub(crate) broker_configs: OrdMap<BrokerId, Configs>,
     pub(crate) cluster_configs: Configs,
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
@@ -48,6 +46,8 @@ pub struct ClusterImage {
     pub(crate) features: OrdMap<Arc<str>, i16>,
     /// Replicas that their brokers can't serve.
     pub(crate) offline: OrdSet<(TopicPartition, BrokerId)>,
+    /// Of members that have told theirs.
+    pub(crate) versions: OrdMap<NodeId, NodeVersion>,
 }
 
 /// A controller that has the metadata log.
@@ -148,6 +148,18 @@ impl Topic {
             .zip(&self.partitions)
             .map(move |(at, partition)| (TopicPartition { topic, partition: PartitionIndex(at) }, partition))
     }
+
+    /// The records that create it as it is.
+    pub fn records(&self) -> impl Iterator<Item = Record> {
+        let created = Record::TopicCreated { name: self.name.clone(), id: self.id };
+        let partitions = self.iter().map(|(id, state)| Record::PartitionState(state.to_state(id)));
+        let configs = self.configs.iter().map(|(key, value)| Record::ConfigChange {
+            resource: ConfigResource::Topic(self.name.clone()),
+            key: Arc::clone(key),
+            value: Some(Arc::clone(value)),
+        });
+        [created].into_iter().chain(partitions).chain(configs)
+    }
 }
 
 impl Partition {
@@ -192,7 +204,7 @@ impl ClusterImage {
             brokers: OrdMap::new(),
             topics: OrdMap::new(),
             names: OrdMap::new(),
-            deleted: (OrdSet::new(), Vector::new()),
+            trash: Trash::default(),
             broker_configs: OrdMap::new(),
             cluster_configs: Configs::new(),
             group_configs: OrdMap::new(),
@@ -203,6 +215,7 @@ impl ClusterImage {
             controllers: OrdMap::new(),
             features: OrdMap::new(),
             offline: OrdSet::new(),
+            versions: OrdMap::new(),
         }
     }
 
@@ -323,12 +336,6 @@ impl ClusterImage {
         self.topics.get(&id).map(|topic| &**topic)
     }
 
-    /// Whether a topic is known to have been deleted. That it is missing does not say so: metadata can be lost.
-    #[must_use]
-    pub fn was_deleted(&self, id: TopicId) -> bool {
-        self.deleted.0.contains(&id) && !self.topics.contains_key(&id)
-    }
-
     /// One partition.
     #[must_use]
     pub fn partition(&self, of: TopicPartition) -> Option<&Partition> {
@@ -426,7 +433,7 @@ impl ClusterImage {
     /// Applies one record committed at `index`.
     ///
     /// Total: a record that refers to what is not there (a partition of a topic that was removed, a broker's
-    /// earlier life, a gap in the partitions) changes nothing but the index, and what [was deleted](Self::was_deleted).
+    /// earlier registration, a gap in the partitions) changes nothing but the index, and what [was deleted](Self::was_deleted).
     pub fn apply(&mut self, index: MetadataIndex, record: &Record) {
         self.index = self.index.max(index);
         match record {
@@ -449,15 +456,24 @@ impl ClusterImage {
             Record::UnregisterBroker { broker, epoch } => {
                 if self.brokers.get(broker).is_some_and(|known| known.epoch == *epoch) {
                     self.brokers.remove(broker);
+                    self.versions.remove(&NodeId::Broker(*broker));
                 }
             }
             Record::TopicCreated { name, id } => self.create_topic(name, *id),
             Record::TopicRemoved { id } => {
-                self.remember_deleted(*id);
-                if let Some(topic) = self.topics.remove(id) {
-                    self.names.remove(&topic.name);
-                    self.forget_offline(|partition, _| partition.topic == *id);
-                    self.coordination.remove_topic(topic.name.as_str());
+                self.take_topic(*id);
+                self.trash.remove(*id);
+            }
+            Record::TopicTrashed { id, deleted_at, until } => {
+                let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);
+                if let Some(topic) = topic.or_else(|| Some(self.trashed(*id)?.topic.clone())) {
+                    let trashed = TrashedTopic { topic, deleted_at: *deleted_at, until: *until };
+                    self.trash.topics.insert(*id, Arc::new(trashed));
+                }
+            }
+            Record::NodeVersion { node, version } => {
+                if self.has_node(*node) {
+                    self.versions.insert(*node, version.clone());
                 }
             }
             Record::PartitionState(state) => self.set_partition(state),
@@ -468,7 +484,10 @@ impl ClusterImage {
             Record::CoordinatorJoined { id, kind, grpc_address, stopping } => {
                 self.coordination.join(index, *id, *kind, grpc_address, *stopping);
             }
-            Record::CoordinatorLeft { id } => self.coordination.leave(*id),
+            Record::CoordinatorLeft { id } => {
+                self.coordination.leave(*id);
+                self.versions.remove(&NodeId::Coordinator(*id));
+            }
             Record::ShardLease(lease) => {
                 let topic = self.topic_by_name(lease.shard.kind.topic());
                 if topic.is_some_and(|topic| topic.partition(lease.shard.index).is_some()) {
@@ -480,7 +499,10 @@ impl ClusterImage {
                     Controller { id: *id, grpc_address: Arc::clone(grpc_address), is_voter: *is_voter };
                 self.controllers.insert(*id, controller);
             }
-            Record::ControllerLeft { id } => drop(self.controllers.remove(id)),
+            Record::ControllerLeft { id } => {
+                self.controllers.remove(id);
+                self.versions.remove(&NodeId::Controller(*id));
+            }
             Record::FeatureLevel { name, level } => {
                 if *level > 0 {
                     self.features.insert(Arc::clone(name), *level);
@@ -525,14 +547,13 @@ impl ClusterImage {
             }
         }
         // Of topics that are not there, so that a node which keeps no such list passes over them.
-        records.extend(self.deleted.1.iter().map(|id| (at, Record::TopicRemoved { id: *id })));
-        for topic in self.topics() {
-            records.push((at, Record::TopicCreated { name: topic.name.clone(), id: topic.id }));
-            for (partition, state) in topic.iter() {
-                records.push((at, Record::PartitionState(state.to_state(partition))));
-            }
-            push_configs(&mut records, at, &ConfigResource::Topic(topic.name.clone()), &topic.configs);
+        records.extend(self.trash.removal_order.iter().map(|id| (at, Record::TopicRemoved { id: *id })));
+        // Before the others, which may have their names.
+        for TrashedTopic { topic, deleted_at, until } in self.trash() {
+            let trashed = Record::TopicTrashed { id: topic.id, deleted_at: *deleted_at, until: *until };
+            records.extend(topic.records().chain([trashed]).map(|record| (at, record)));
         }
+        records.extend(self.topics().flat_map(Topic::records).map(|record| (at, record)));
         for (broker, configs) in &self.broker_configs {
             push_configs(&mut records, at, &ConfigResource::Broker(*broker), configs);
         }
@@ -566,6 +587,11 @@ impl ClusterImage {
         records.extend(self.offline.iter().map(|(partition, broker)| {
             (at, Record::ReplicaOffline { partition: *partition, broker: *broker, offline: true })
         }));
+        records.extend(
+            self.versions
+                .iter()
+                .map(|(node, version)| (at, Record::NodeVersion { node: *node, version: version.clone() })),
+        );
         records
     }
 
@@ -583,6 +609,7 @@ impl ClusterImage {
             shutting_down: false,
         };
         self.brokers.insert(registration.broker, Arc::new(broker));
+        self.versions.remove(&NodeId::Broker(registration.broker));
     }
 
     /// Forgets that replicas are offline. There are few, as a rule none.
@@ -593,16 +620,12 @@ impl ClusterImage {
         }
     }
 
-    fn remember_deleted(&mut self, id: TopicId) {
-        let (set, order) = &mut self.deleted;
-        if set.insert(id).is_none() {
-            order.push_back(id);
-        }
-        if order.len() > DELETED_TOPICS_MAX
-            && let Some(oldest) = order.pop_front()
-        {
-            set.remove(&oldest);
-        }
+    fn take_topic(&mut self, id: TopicId) -> Option<Arc<Topic>> {
+        let topic = self.topics.remove(&id)?;
+        self.names.remove(&topic.name);
+        self.forget_offline(|partition, _| partition.topic == id);
+        self.coordination.remove_topic(topic.name.as_str());
+        Some(topic)
     }
 
     fn create_topic(&mut self, name: &TopicName, id: TopicId) {
@@ -613,10 +636,12 @@ impl ClusterImage {
         let topic = Topic { name: name.clone(), id, partitions: Vector::new(), configs: Configs::new() };
         self.topics.insert(id, Arc::new(topic));
         self.names.insert(name.clone(), id);
+        self.trash.topics.remove(&id);
     }
 
     fn set_partition(&mut self, state: &PartitionState) {
-        let Some(topic) = self.topics.get(&state.partition.topic) else { return };
+        let id = state.partition.topic;
+        let Some(topic) = self.topic(id).or_else(|| Some(&self.trashed(id)?.topic)) else { return };
         let Ok(at) = usize::try_from(state.partition.partition.0) else { return };
         if at > topic.partitions.len() {
             return;
@@ -641,8 +666,8 @@ impl ClusterImage {
                 |of: TopicPartition, broker| of == state.partition && !state.replicas.contains(&broker);
             self.forget_offline(is_gone);
         }
-        let Some(topic) = self.topics.get_mut(&state.partition.topic) else { return };
-        let topic = Arc::make_mut(topic);
+        let trashed = self.trash.topics.get_mut(&id).map(|trashed| &mut Arc::make_mut(trashed).topic);
+        let Some(topic) = self.topics.get_mut(&id).map(Arc::make_mut).or(trashed) else { return };
         if at == topic.partitions.len() {
             topic.partitions.push_back(partition);
         } else {

@@ -22,9 +22,13 @@ pub mod feature;
 pub mod image;
 pub mod record;
 pub mod session;
+pub mod trash;
+pub mod version;
 
 pub use change::{Change, changes_between};
 pub use coordinator::{Coordinator, CoordinatorId, CoordinatorKind, Shard, ShardLease, java_hash, shard_of};
 pub use image::{Broker, ClusterImage, Configs, Controller, Partition, Topic};
 pub use record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker};
 pub use session::{Message, Session, SessionError};
+pub use trash::TrashedTopic;
+pub use version::{NodeId, NodeVersion};

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, MetadataIndex, PartitionEpoch,
-    PartitionIndex, ProducerId, TopicId, TopicName, TopicPartition,
+    PartitionIndex, ProducerId, Timestamp, TopicId, TopicName, TopicPartition,
 };
 
-use crate::coordinator::{CoordinatorId, CoordinatorKind, ShardLease};
+use crate::{
+    coordinator::{CoordinatorId, CoordinatorKind, ShardLease},
+    version::{NodeId, NodeVersion},
+};
 
 /// One change of the cluster's metadata. Its stored form is `semel.internal.v1.MetadataRecord`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,19 +40,19 @@ pub enum Record {
         /// Which of its lives.
         epoch: BrokerEpoch,
     },
-    /// A topic without partitions; they follow as [`Record::PartitionState`].
+    /// A topic without partitions; they follow as [`Record::PartitionState`]. One of this id leaves the trash.
     TopicCreated {
         /// Its name.
         name: TopicName,
         /// Its identity.
         id: TopicId,
     },
-    /// A topic, its partitions and its configuration are gone.
+    /// A topic, its partitions and its configuration are gone for good, also from the trash.
     TopicRemoved {
         /// Which topic.
         id: TopicId,
     },
-    /// The whole state of one partition after a change.
+    /// The whole state of one partition after a change, also of a topic in the trash.
     PartitionState(PartitionState),
     /// One entry of a configuration.
     ConfigChange {
@@ -116,6 +119,22 @@ pub enum Record {
         broker: BrokerId,
         /// Whether it can't.
         offline: bool,
+    },
+    /// Which build a node runs. Ignored unless it is a member; builds that do not know this record pass over it.
+    NodeVersion {
+        /// Which node.
+        node: NodeId,
+        /// Its build.
+        version: NodeVersion,
+    },
+    /// A topic is deleted and can be restored, or stays in the trash for another time. From [`version::TRASH`](crate::version::TRASH) on.
+    TopicTrashed {
+        /// Which topic.
+        id: TopicId,
+        /// When.
+        deleted_at: Timestamp,
+        /// When it is to be removed for good.
+        until: Timestamp,
     },
 }
 

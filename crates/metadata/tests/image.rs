@@ -64,6 +64,11 @@ fn record() -> impl Strategy<Value = Record> {
         }),
         3 => (0..3_u8, 0..4_u8).prop_map(|(n, id)| Record::TopicCreated { name: name(n), id: topic_id(id) }),
         1 => (0..4_u8).prop_map(|id| Record::TopicRemoved { id: topic_id(id) }),
+        1 => (0..4_u8, 0..9_i64).prop_map(|(id, at)| Record::TopicTrashed {
+            id: topic_id(id),
+            deleted_at: semel_model::Timestamp(at),
+            until: semel_model::Timestamp(at + 1),
+        }),
         6 => (0..4_u8, -1..5_i32, prop::option::of(broker), 0..9_i32).prop_map(|(id, at, leader, epoch)| {
             Record::PartitionState(PartitionState {
                 partition: TopicPartition { topic: topic_id(id), partition: PartitionIndex(at) },
@@ -132,6 +137,9 @@ fn look_up(image: &ClusterImage, change: &Change) -> String {
         Change::Broker(id) | Change::BrokerRemoved(id) => format!("{:?}", image.broker(*id)),
         Change::TopicRemoved { id, .. } | Change::TopicCreated(id) => {
             format!("{:?}", image.topic(*id).map(|topic| &topic.name))
+        }
+        Change::TopicPurged { id, .. } => {
+            format!("{:?}", (image.trashed(*id).is_some(), image.was_deleted(*id)))
         }
         Change::Partition(partition) => format!("{:?}", image.partition(*partition)),
         Change::TopicConfigs(id) => format!("{:?}", image.topic(*id).map(|topic| &topic.configs)),

@@ -173,6 +173,10 @@ impl Replica {
             {
                 context.verification = TransactionVerification::NotNeeded;
             }
+            let mut doubted = self.transactions.open().take_while(|(first, _)| *first < self.doubted_before);
+            if doubted.any(|(_, producer_id)| producer_id == header.producer_id) {
+                return Err(Error::InvalidTxnState { producer_id: header.producer_id });
+            }
             if let Some(known) = self.producers.check_data(header, &context)? {
                 return Ok(Verdict::Duplicate {
                     base_offset: known.first_offset(),

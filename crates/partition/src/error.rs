@@ -78,8 +78,8 @@ pub enum Error {
         /// The latest seen.
         current: ProducerEpoch,
     },
-    /// A plain batch amid the producer's transaction.
-    #[error("producer {producer_id} sent a non-transactional batch while its transaction is open")]
+    /// A plain batch amid the producer's transaction, or any batch amid one that was open when its topic was deleted.
+    #[error("the batch of producer {producer_id} cannot join its open transaction, which must end first")]
     InvalidTxnState {
         /// Of the batch.
         producer_id: ProducerId,

@@ -25,6 +25,12 @@ impl FailedLogs {
         state.leader == Some(me) && self.0.contains(&id)
     }
 
+    /// Whether the controllers may still count this log's replica as in sync, not having heard of its failure.
+    #[must_use]
+    pub fn is_untold(&self, id: TopicPartition, me: BrokerId, image: &ClusterImage) -> bool {
+        self.0.contains(&id) && !image.is_offline(id, me)
+    }
+
     /// Those that are still to be given up, by an image whose roles the broker has taken. Forgets the rest.
     pub fn untold(&mut self, me: BrokerId, image: &ClusterImage) -> BTreeSet<TopicPartition> {
         let is_mine = |id| image.partition(id).is_some_and(|state| state.replicas.contains(&me));

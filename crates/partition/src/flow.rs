@@ -67,6 +67,25 @@ pub fn refill_from(damaged: &[OffsetRange], end: Offset, in_sync: usize) -> Opti
     damaged.iter().filter(may_go).map(|range| range.start).min()
 }
 
+/// Whether a running replica with `damaged` offsets has itself taken out of the in-sync replicas, of which there are `others`.
+///
+/// A leader does as soon as another can serve its readers. A follower does only if it can be [refilled](refill_from), and writes go on
+/// meanwhile.
+#[must_use]
+pub fn steps_out(
+    damaged: &[OffsetRange],
+    end: Offset,
+    leads: bool,
+    others: usize,
+    min_insync_replicas: usize,
+) -> bool {
+    if leads {
+        !damaged.is_empty() && others > 0
+    } else {
+        others >= min_insync_replicas && refill_from(damaged, end, others).is_some()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -127,6 +146,15 @@ mod tests {
         for (end, in_sync, from) in [(10, 0, None), (10, 1, Some(8)), (11, 1, None), (11, 2, Some(3))] {
             assert_eq!(refill_from(&damaged, Offset(end), in_sync), from.map(Offset), "{end} {in_sync}");
         }
+    }
+
+    #[test]
+    fn a_damaged_replica_steps_out_where_that_helps() {
+        let damaged = [OffsetRange { start: Offset(3), end: Offset(4) }];
+        let steps_out = |leads, others, minimum| steps_out(&damaged, Offset(9), leads, others, minimum);
+        assert!(steps_out(true, 1, 2) && !steps_out(true, 0, 1));
+        assert!(steps_out(false, 2, 2) && !steps_out(false, 1, 1) && !steps_out(false, 2, 3));
+        assert!(!super::steps_out(&[], Offset(9), true, 2, 1));
     }
 
     /// Two logs that share a trunk and go on for themselves. Each leadership has one writer, so after the trunk no

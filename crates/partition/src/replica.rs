@@ -81,6 +81,8 @@ pub struct Replica {
     // What the log's batches determine.
     pub(crate) producers: ProducerTable,
     pub(crate) transactions: Transactions,
+    /// See [`Replica::doubt_open_transactions`].
+    pub(crate) doubted_before: Offset,
 }
 
 impl Replica {
@@ -109,6 +111,7 @@ impl Replica {
             high_watermark: log.high_watermark.clamp(log.log_start_offset, log_end_offset),
             producers: ProducerTable::default(),
             transactions: Transactions::default(),
+            doubted_before: Offset::ZERO,
         };
         replica.reload(snapshot, now);
         replica
@@ -137,6 +140,12 @@ impl Replica {
         }
     }
 
+    /// The transactions that are open now may have ended without a marker, as while their topic was deleted. They take no more
+    /// batches: a producer's next transaction would commit the records of an aborted one.
+    pub fn doubt_open_transactions(&mut self) {
+        self.doubted_before = self.log_end_offset;
+    }
+
     /// Other settings from now on; `Some` if the high watermark moved with them.
     pub fn reconfigure(&mut self, config: Config) -> Option<Offset> {
         self.config = config;
@@ -162,6 +171,7 @@ impl Replica {
             );
         }
         self.log_end_offset = end;
+        self.doubted_before = self.doubted_before.min(end);
         // A log that was started over elsewhere begins where it ends.
         self.log_start_offset = self.log_start_offset.min(end);
         self.flushed_end = self.flushed_end.min(end);

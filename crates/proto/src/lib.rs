@@ -9,6 +9,7 @@
 pub mod error;
 pub mod metadata;
 pub mod pieces;
+pub mod version;
 
 #[allow(
     missing_docs,

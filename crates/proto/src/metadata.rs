@@ -14,11 +14,11 @@ use semel_metadata::{
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
-    PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TopicNameError,
+    PartitionEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName, TopicNameError,
     TopicPartition,
 };
 
-use crate::internal::v1 as pb;
+use crate::{internal::v1 as pb, version};
 
 /// Why bytes or a message are no metadata.
 #[derive(Debug, thiserror::Error)]
@@ -177,6 +177,12 @@ impl From<&Record> for pb::MetadataRecord {
             Record::TopicRemoved { id } => {
                 P::TopicRemoved(pb::TopicRemoved { topic_id: topic_id_bytes(*id) })
             }
+            Record::TopicTrashed { id, deleted_at, until } => P::TopicTrashed(pb::TopicTrashed {
+                topic_id: topic_id_bytes(*id),
+                deleted_at_ms: deleted_at.0,
+                until_ms: until.0,
+            }),
+            Record::NodeVersion { node, version } => return version::to_record(*node, version),
             Record::PartitionState(state) => P::PartitionState(pb::PartitionState {
                 topic_id: topic_id_bytes(state.partition.topic),
                 partition: state.partition.partition.0,
@@ -243,7 +249,7 @@ impl From<&Record> for pb::MetadataRecord {
                 offline: *offline,
             }),
         };
-        Self { record: Some(record) }
+        Self { record: Some(record), node_version: None }
     }
 }
 
@@ -252,6 +258,9 @@ impl TryFrom<pb::MetadataRecord> for Record {
 
     fn try_from(record: pb::MetadataRecord) -> Result<Self, MalformedMetadata> {
         use pb::metadata_record::Record as P;
+        if let Some(told) = record.node_version {
+            return version::from_record(told).map(|(node, version)| Self::NodeVersion { node, version });
+        }
         // Prost drops fields it does not know, so a newer kind of record arrives as none.
         Ok(match record.record.ok_or(MalformedMetadata::UnknownRecord)? {
             P::ClusterCreated(created) => Self::ClusterCreated { cluster_id: created.cluster_id.into() },
@@ -279,6 +288,11 @@ impl TryFrom<pb::MetadataRecord> for Record {
                 id: topic_id(&topic.topic_id)?,
             },
             P::TopicRemoved(topic) => Self::TopicRemoved { id: topic_id(&topic.topic_id)? },
+            P::TopicTrashed(topic) => Self::TopicTrashed {
+                id: topic_id(&topic.topic_id)?,
+                deleted_at: Timestamp(topic.deleted_at_ms),
+                until: Timestamp(topic.until_ms),
+            },
             P::PartitionState(state) => Self::PartitionState(PartitionState {
                 partition: TopicPartition {
                     topic: topic_id(&state.topic_id)?,
@@ -594,7 +608,23 @@ mod tests {
                 broker: BrokerId(2),
                 offline: true,
             },
+            Record::NodeVersion {
+                node: semel_metadata::NodeId::Broker(BrokerId(2)),
+                version: semel_metadata::NodeVersion { release: "0.1.0".into(), levels: 25..=26 },
+            },
+            Record::TopicTrashed { id: topic, deleted_at: Timestamp(1000), until: Timestamp(61_000) },
         ]
+    }
+
+    #[test]
+    fn a_build_that_knows_no_versions_passes_over_them() {
+        let mut image = ClusterImage::new();
+        samples().iter().for_each(|record| image.apply(MetadataIndex(1), record));
+        let before = image.clone();
+        let told = samples().into_iter().find(|record| matches!(record, Record::NodeVersion { .. })).unwrap();
+        let as_it_reads = pb::MetadataRecord { node_version: None, ..(&told).into() };
+        image.apply(MetadataIndex(1), &as_it_reads.try_into().unwrap());
+        assert_eq!(image, before);
     }
 
     #[test]
@@ -637,7 +667,7 @@ mod tests {
     #[test]
     fn malformed_metadata_is_named() {
         let say = |record: Option<pb::metadata_record::Record>| {
-            Record::try_from(pb::MetadataRecord { record }).unwrap_err().to_string()
+            Record::try_from(pb::MetadataRecord { record, node_version: None }).unwrap_err().to_string()
         };
         use pb::metadata_record::Record as P;
         assert_eq!(say(None), "metadata record of an unknown kind: written by a newer version");

@@ -119,6 +119,16 @@ impl Credential {
         Self { mechanism, iterations, salt: salt.to_vec(), stored_key, server_key }.checked()
     }
 
+    /// Of keys that another server has kept.
+    pub fn of_keys(
+        mechanism: Mechanism,
+        [salt, stored_key, server_key]: [&[u8]; 3],
+        iterations: u32,
+    ) -> Result<Self, Unacceptable> {
+        let [salt, stored_key, server_key] = [salt, stored_key, server_key].map(<[u8]>::to_vec);
+        Self { mechanism, iterations, salt, stored_key, server_key }.checked()
+    }
+
     /// Reads what [`stored`](Self::stored) wrote.
     pub fn parse(mechanism: Mechanism, text: &str) -> Result<Self, Unacceptable> {
         let field =

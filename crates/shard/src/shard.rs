@@ -316,6 +316,12 @@ impl<R: Role, T> Shard<R, T> {
 
     /// The cluster has changed.
     pub fn cluster(&mut self, at: Moment, image: &ClusterImage) {
+        // An answer from before a topic was restored hides its offsets: whoever got it would begin anew.
+        if !self.unproven.answers.is_empty()
+            && self.told.trash().any(|old| image.topic(old.topic.id).is_some())
+        {
+            self.refuse_unproven();
+        }
         let lease = image.lease(self.id);
         let mine = lease.filter(|lease| lease.owner == Some(self.me));
         if let Some(lease) = mine {

@@ -148,6 +148,10 @@ spec:
             - --brokers={{ .Values.broker.replicas }}
             - --controllers={{ .Values.controller.replicas }}
             - --controller-address={{ include "semel.controllerAddress" (dict "root" . "id" "{id}") }}
+            {{- /* With --reuse-values an earlier release's values have no such key. */}}
+            {{- if ne (toString .Values.raiseMetadataVersion) "false" }}
+            - --upgrade
+            {{- end }}
             {{- if not .Values.broker.rebalance }}
             - --no-rebalance
             {{- end }}

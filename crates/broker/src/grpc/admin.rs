@@ -69,6 +69,7 @@ fn remembered_quorum(image: &ClusterImage) -> internal::DescribeQuorumResponse {
         controller_epoch: image.controller_epoch().0,
         voters: controllers(true),
         observers: controllers(false),
+        versions: semel_proto::version::describe(image),
         ..Default::default()
     }
 }
@@ -112,6 +113,14 @@ fn only<T>(mut results: Vec<T>) -> Result<T, Failure> {
     }
 }
 
+/// Who asks, for the log.
+fn asker<T>(request: &Request<T>) -> String {
+    let agent =
+        request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+    let peer = request.remote_addr().map_or_else(|| "an unknown address".to_owned(), |peer| peer.to_string());
+    format!("gRPC client {agent} at {peer}")
+}
+
 #[tonic::async_trait]
 impl AdminService for Admin {
     async fn create_topics(
@@ -129,21 +138,39 @@ impl AdminService for Admin {
         request: Request<v1::DeleteTopicsRequest>,
     ) -> Result<Response<v1::DeleteTopicsResponse>, Status> {
         use internal::delete_topics_request::{Topic, topic::By};
-        let agent =
-            request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
-        let peer =
-            request.remote_addr().map_or_else(|| "an unknown address".to_owned(), |peer| peer.to_string());
-        let by = format!("gRPC client {agent} at {peer}");
+        let by = asker(&request);
         let topics =
             request.into_inner().names.into_iter().map(|name| Topic { by: Some(By::Name(name)) }).collect();
-        let response =
-            self.door.node()?.delete_topics(internal::DeleteTopicsRequest { topics }, WITHIN, &by).await?;
+        let response = self.door.node()?.delete_topics(topics, WITHIN, &by).await?;
         let results = response
             .results
             .into_iter()
             .map(|result| v1::delete_topics_response::Result { name: result.name, error: result.error })
             .collect();
         Ok(Response::new(v1::DeleteTopicsResponse { results }))
+    }
+
+    async fn list_deleted_topics(
+        &self,
+        _: Request<v1::ListDeletedTopicsRequest>,
+    ) -> Result<Response<v1::ListDeletedTopicsResponse>, Status> {
+        Ok(Response::new(v1::ListDeletedTopicsResponse { topics: self.door.node()?.deleted_topics() }))
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        self.door.node()?.restore_topic(request.get_ref(), WITHIN, &asker(&request)).await?;
+        Ok(Response::new(v1::RestoreTopicResponse {}))
+    }
+
+    async fn purge_topic(
+        &self,
+        request: Request<v1::PurgeTopicRequest>,
+    ) -> Result<Response<v1::PurgeTopicResponse>, Status> {
+        self.door.node()?.purge_topic(&request.get_ref().topic_id, WITHIN, &asker(&request)).await?;
+        Ok(Response::new(v1::PurgeTopicResponse {}))
     }
 
     async fn create_partitions(
@@ -252,6 +279,7 @@ impl AdminService for Admin {
             metadata_index: image.index().get(),
             topics: i32::try_from(image.topic_count()).unwrap_or(i32::MAX),
             partitions: i32::try_from(image.partition_count()).unwrap_or(i32::MAX),
+            versions: quorum.versions,
         }))
     }
 

@@ -52,6 +52,7 @@ fn difference(old: &ClusterImage, new: &ClusterImage) -> Option<v1::WatchCluster
                 topics.insert(partition.topic);
             }
             Change::ClusterCreated
+            | Change::TopicPurged { .. }
             | Change::TopicConfigs(_)
             | Change::BrokerConfigs(_)
             | Change::ClusterConfigs

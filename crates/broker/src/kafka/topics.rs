@@ -213,14 +213,7 @@ pub(crate) async fn delete_topics(
         request.topic_names.iter().map(|name| Topic { by: Some(By::Name(name.to_string())) }).collect()
     };
     let by_id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(TopicId::ZERO, TopicId::from_bytes);
-    let responses = match node
-        .delete_topics(
-            internal::DeleteTopicsRequest { topics: topics.clone() },
-            within(request.timeout_ms),
-            asked_by,
-        )
-        .await
-    {
+    let responses = match node.delete_topics(topics.clone(), within(request.timeout_ms), asked_by).await {
         Ok(response) => response
             .results
             .into_iter()

@@ -6,4 +6,5 @@ pub(crate) mod confirm;
 pub(crate) mod offsets;
 pub(crate) mod replicas;
 pub(crate) mod topics;
+mod trash;
 pub(crate) mod visible;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::MetadataIndex;
 use semel_proto::{internal::v1 as internal, metadata::topic_id, v1};
@@ -57,16 +56,13 @@ impl Node {
 
     pub(crate) async fn delete_topics(
         &self,
-        mut request: internal::DeleteTopicsRequest,
+        topics: Vec<internal::delete_topics_request::Topic>,
         within: Duration,
         asked_by: &str,
     ) -> Result<internal::DeleteTopicsResponse, Failure> {
-        if !self.may_delete_topics {
-            return Err(Failure::new(
-                ErrorCode::TopicDeletionDisabled,
-                "topics can't be deleted: delete.topic.enable is false",
-            ));
-        }
+        self.check_may_delete()?;
+        let mut request =
+            internal::DeleteTopicsRequest { topics, restore_window_ms: self.restore_window_ms() };
         let mut refused = Vec::new();
         let image = self.metadata.image();
         request.topics.retain(|topic| {

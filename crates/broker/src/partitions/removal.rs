@@ -1,9 +1,9 @@
-//! Logs that this broker no longer serves. One is deleted only if the metadata says that its topic was deleted, or that its
+//! Logs that this broker no longer serves. One is deleted only if the metadata says that its topic was deleted for good, or that its
 //! partition is on other brokers. One that the metadata merely lacks is set aside: controllers can lose metadata too.
 
 use std::{path::PathBuf, sync::Arc};
 
-use semel_log::PartitionName;
+use semel_log::{Known, PartitionName, StorageError};
 use semel_metadata::ClusterImage;
 use semel_model::{Millis, TopicId, TopicPartition};
 
@@ -11,12 +11,14 @@ use super::Partitions;
 use crate::{directory::Directory, failure::chain};
 
 impl Partitions {
-    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`.
+    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`; `known` is needed again if the log
+    /// comes back.
     pub(super) fn discard(
         &self,
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
+        known: Option<Known>,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
         let is_elsewhere =
@@ -26,22 +28,48 @@ impl Partitions {
             self.remove_later(directory.clone(), path);
             return Ok(());
         }
+        // A full disk is a reason to delete a topic.
+        if let Err(error) = directory.dir.note_known(name, known) {
+            tracing::warn!(partition = %name, error = chain(&error), "if this log comes back, deleted records may come with it");
+        }
+        if let Some(topic) = topic.filter(|topic| image.trashed(*topic).is_some()) {
+            return Ok(directory.dir.trash_partition(name, topic)?);
+        }
         let topic_id = topic.unwrap_or(TopicId::ZERO);
         let path = directory.dir.set_partition_aside(name, topic_id)?;
-        tracing::error!(
-            partition = %name, %topic_id, path = %path.display(),
-            "the metadata has neither this log nor its deletion, so it is set aside and kept; it is used again if the \
-             controllers get its topic back, and may be deleted by hand otherwise"
-        );
+        tell_of_stray(TopicPartition { topic: topic_id, partition: name.partition }, &path);
         Ok(())
     }
 
-    /// Gives a log that was set aside its name again, unless there is one of that name.
-    pub(super) fn take_back(&self, name: &PartitionName, topic: TopicId) -> Result<(), anyhow::Error> {
+    /// Gives a log that was set aside or deleted its name again, unless there is one of that name. Returns whether it did.
+    pub(super) fn take_back(&self, name: &PartitionName, topic: TopicId) -> Result<bool, anyhow::Error> {
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
             if directory.dir.take_partition_back(name, topic)? {
-                tracing::info!(partition = %name, "the metadata has a log again that was set aside");
-                return self.forget_name(directory, name);
+                tracing::info!(partition = %name, "the metadata has a log again that was set aside or deleted");
+                return self.forget_name(directory, name).map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Deals with the logs of topics that have left the trash without coming back here.
+    pub(super) fn sweep_trash(&self, image: &ClusterImage) {
+        for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
+            if let Err(error) = self.sweep_trash_in(directory, image) {
+                directory.trouble(&error);
+            }
+        }
+    }
+
+    fn sweep_trash_in(&self, directory: &Arc<Directory>, image: &ClusterImage) -> Result<(), StorageError> {
+        for log in directory.dir.trashed_logs()? {
+            let (id, state) = (log.partition, image.partition(log.partition));
+            if image.was_deleted(id.topic) || state.is_some_and(|state| !state.replicas.contains(&self.me)) {
+                // Its readers have had their time.
+                let path = directory.dir.doom_trashed(&log)?;
+                self.doomed.lock().push((self.clock.now(), directory.clone(), path));
+            } else if state.is_none() && image.trashed(id.topic).is_none() {
+                tell_of_stray(id, &directory.dir.set_trashed_aside(&log)?);
             }
         }
         Ok(())
@@ -57,7 +85,9 @@ impl Partitions {
             };
             if topic.is_some_and(|topic| topic.partition(name.partition).is_some()) {
                 tracing::warn!(partition = %name, path = %log.at.path.display(), "log is not in use, left alone");
-            } else if let Err(error) = self.discard(&log.directory, &name, log.at.topic_id, image) {
+            } else if let Err(error) =
+                self.discard(&log.directory, &name, log.at.topic_id, Some(log.known), image)
+            {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
         }
@@ -82,4 +112,12 @@ impl Partitions {
             }
         }
     }
+}
+
+fn tell_of_stray(id: TopicPartition, path: &std::path::Path) {
+    tracing::error!(
+        topic_id = %id.topic, path = %path.display(),
+        "the metadata has neither this log nor its deletion, so it is set aside and kept; it is used again if the \
+         controllers get its topic back, and may be deleted by hand otherwise"
+    );
 }

@@ -181,6 +181,20 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn restore_topic(
+        &self,
+        _: Request<pb::RestoreTopicRequest>,
+    ) -> Result<Response<pb::RestoreTopicResponse>, Status> {
+        unused()
+    }
+
+    async fn purge_topic(
+        &self,
+        _: Request<pb::PurgeTopicRequest>,
+    ) -> Result<Response<pb::PurgeTopicResponse>, Status> {
+        unused()
+    }
+
     async fn register_broker(
         &self,
         _: Request<pb::RegisterBrokerRequest>,

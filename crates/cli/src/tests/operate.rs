@@ -156,10 +156,10 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
         ],
         expect![[r#"
             $ semel cluster brokers
-            ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE
-             0  127.0.0.1:9092  BROKER0  -     serving        2         3  2.0 KiB
-             1  127.0.0.1:9093  BROKER1  -     serving        1         3  2.0 KiB
-             2  127.0.0.1:9094  BROKER2  -     serving        0         0      0 B
+            ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE  VERSION
+             0  127.0.0.1:9092  BROKER0  -     serving        2         3  2.0 KiB  -
+             1  127.0.0.1:9093  BROKER1  -     serving        1         3  2.0 KiB  -
+             2  127.0.0.1:9094  BROKER2  -     serving        0         0      0 B  -
             $ semel cluster rebalance --dry-run
             PARTITION  FROM  TO   COPIED
             t-1        1,0   2,0     0 B
@@ -279,7 +279,8 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
                 "rack": null,
                 "replicas": 0,
                 "shutting_down": false,
-                "size_bytes": 0
+                "size_bytes": 0,
+                "version": null
               },
               {
                 "broker_epoch": 11,
@@ -292,7 +293,8 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
                 "rack": null,
                 "replicas": 3,
                 "shutting_down": false,
-                "size_bytes": null
+                "size_bytes": null,
+                "version": null
               },
               {
                 "broker_epoch": 12,
@@ -305,7 +307,8 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
                 "rack": null,
                 "replicas": 3,
                 "shutting_down": false,
-                "size_bytes": 2000
+                "size_bytes": 2000,
+                "version": null
               }
             ]
         "#]],

@@ -58,6 +58,11 @@ fn unknown(name: &str) -> v1::Error {
     v1::Error::new(ErrorCode::UnknownTopicOrPartition, format!("topic {name} does not exist"))
 }
 
+fn not_in_trash(id: &str) -> Status {
+    v1::Error::new(ErrorCode::UnknownTopicId, format!("no deleted topic with id {id} can be restored"))
+        .into_status()
+}
+
 #[tonic::async_trait]
 impl AdminService for Node {
     async fn create_topics(
@@ -101,6 +106,28 @@ impl AdminService for Node {
             });
             Ok(v1::DeleteTopicsResponse { results: results.collect() })
         })
+    }
+
+    /// The fake deletes for good.
+    async fn list_deleted_topics(
+        &self,
+        _: Request<v1::ListDeletedTopicsRequest>,
+    ) -> Result<Response<v1::ListDeletedTopicsResponse>, Status> {
+        self.up().map(|()| Response::new(v1::ListDeletedTopicsResponse::default()))
+    }
+
+    async fn restore_topic(
+        &self,
+        request: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        Err(not_in_trash(&request.get_ref().topic_id))
+    }
+
+    async fn purge_topic(
+        &self,
+        request: Request<v1::PurgeTopicRequest>,
+    ) -> Result<Response<v1::PurgeTopicResponse>, Status> {
+        Err(not_in_trash(&request.get_ref().topic_id))
     }
 
     async fn create_partitions(
@@ -237,6 +264,7 @@ impl AdminService for Node {
             metadata_index: if world.brokers[self.id as usize].believes.is_some() { 41 } else { 42 },
             topics: world.topics.len() as i32,
             partitions: partitions as i32,
+            versions: Vec::new(),
         }))
     }
 

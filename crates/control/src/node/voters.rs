@@ -362,7 +362,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     /// Whether it was heard of within the longest election timeout.
-    fn is_alive(&self, id: u64) -> bool {
+    pub(super) fn is_alive(&self, id: u64) -> bool {
         let heard = self.heard.replicas.get(&id).filter(|heard| heard.at.is_some());
         id == self.config.id.0 || heard.is_some_and(|heard| self.heard.now - heard.tick <= self.patience())
     }

@@ -3,6 +3,7 @@
 use semel_metadata::{
     ClusterImage, Record,
     feature::{FEATURES, METADATA_VERSION},
+    version,
 };
 use semel_rsm::{Ctx, Outcome};
 
@@ -35,7 +36,9 @@ impl Control {
         }
         if !is_created(changes.image()) {
             for feature in FEATURES {
-                let level = *feature.levels.end();
+                // One that is older than features may still have nodes that are.
+                let is_old = feature.name == METADATA_VERSION && self.image.cluster_id().is_some();
+                let level = if is_old { version::FIRST } else { *feature.levels.end() };
                 changes.push(Record::FeatureLevel { name: feature.name.into(), level });
             }
         }

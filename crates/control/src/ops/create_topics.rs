@@ -116,14 +116,7 @@ impl Control {
         topic: &NewTopic,
     ) -> Result<CreatedTopic, Error> {
         let name = TopicName::new(&topic.name)?;
-        if changes.image().topic_by_name(name.as_str()).is_some() {
-            return Err(Error::TopicAlreadyExists(topic.name.clone()));
-        }
-        if let Some(other) = colliding(changes, &name) {
-            return Err(Error::InvalidTopicException(format!(
-                "topic '{name}' collides with topic '{other}'"
-            )));
-        }
+        check_name_is_free(changes, &name)?;
         check_configs(&topic.configs)?;
         let placed = if topic.assignments.is_empty() {
             let count = topic.partitions.unwrap_or(self.config.num_partitions);
@@ -259,6 +252,19 @@ fn check_configs(configs: &[(String, String)]) -> Result<(), Error> {
         configs.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
     })?;
     Ok(())
+}
+
+/// Errors: [`Error::TopicAlreadyExists`], [`Error::InvalidTopicException`].
+pub(crate) fn check_name_is_free(changes: &Changes<'_>, name: &TopicName) -> Result<(), Error> {
+    if changes.image().topic_by_name(name.as_str()).is_some() {
+        return Err(Error::TopicAlreadyExists(name.to_string()));
+    }
+    match colliding(changes, name) {
+        Some(other) => {
+            Err(Error::InvalidTopicException(format!("topic '{name}' collides with topic '{other}'")))
+        }
+        None => Ok(()),
+    }
 }
 
 /// A topic whose name differs only in dots and underscores: their metrics would be the same (Kafka's rule).

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use semel_metadata::Record;
-use semel_model::{MetadataIndex, TopicId};
+use semel_model::{MetadataIndex, Millis, TopicId};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
     error::Error,
     machine::{Changes, Control, Reply},
+    ops::trash,
 };
 
 /// Topics to delete: each succeeds or fails on its own, and those that succeed are deleted together.
@@ -48,7 +48,8 @@ pub struct DeletedTopic {
 }
 
 impl Control {
-    pub(crate) fn delete_topics(&self, ctx: &Ctx, request: &DeleteTopics) -> Result<Outcome<Self>, Error> {
+    /// They can be restored for `window`.
+    pub(crate) fn delete_topics(&self, ctx: &Ctx, request: &DeleteTopics, window: Millis) -> Outcome<Self> {
         let mut changes = Changes::on(self, ctx);
         let mut deleted = BTreeSet::new();
         let mut results = Vec::with_capacity(request.topics.len());
@@ -68,7 +69,7 @@ impl Control {
                     ))),
                 },
                 (Some(found), _) => {
-                    changes.push(Record::TopicRemoved { id: found.id });
+                    trash::delete(&mut changes, found.id, ctx.now, window);
                     DeletedTopic { name: Some(found.name.to_string()), id: found.id, error: None }
                 }
                 (None, TopicRef::Name(name)) => DeletedTopic {
@@ -83,7 +84,8 @@ impl Control {
                 },
             });
         }
+        self.bound_trash(&mut changes);
         let index = changes.index();
-        Ok(changes.finish(false, Reply::DeletedTopics(DeletedTopics { results, index })))
+        changes.finish(false, Reply::DeletedTopics(DeletedTopics { results, index }))
     }
 }

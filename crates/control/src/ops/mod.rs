@@ -15,8 +15,10 @@ pub mod grow_internal_topics;
 pub mod heartbeat;
 pub mod producer_ids;
 pub mod register_broker;
+pub mod trash;
 pub mod unregister_broker;
 pub mod update_features;
+pub mod versions;
 
 use std::collections::BTreeSet;
 

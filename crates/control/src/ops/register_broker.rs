@@ -16,7 +16,7 @@ use crate::{
     election::{Draft, reelect, reelect_replicas_of, setting},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::repeated,
+    ops::{repeated, trash},
 };
 
 /// A registration.
@@ -60,7 +60,8 @@ impl Control {
             .to_owned();
         if let Some(theirs) = request.cluster_id.as_ref().filter(|theirs| **theirs != cluster_id) {
             return Err(Error::InconsistentClusterId(format!(
-                "broker {id} has directories of cluster {theirs}, this is cluster {cluster_id}"
+                "broker {id} has directories of cluster {theirs}, this is cluster {cluster_id}; if every controller of that one is \
+                 lost, see `semel import --help`"
             )));
         }
         check(&request.broker)?;
@@ -92,6 +93,10 @@ impl Control {
                 let holds = partition.isr.contains(&id) || partition.elr.contains(&id);
                 let is_lost = || kept == Kept::Nothing || !is_synced(image, topic, default);
                 (holds && is_lost()).then(|| Draft { lost: Some(id), ..Draft::of(partition.clone()) })
+            });
+            let is_new = kept == Kept::Nothing;
+            trash::forget_replicas(&mut changes, id, is_new, |topic| {
+                is_new || !is_synced(&self.image, topic, default)
             });
         }
         let broker_epoch = BrokerEpoch(i64::try_from(ctx.position).unwrap_or(i64::MAX));

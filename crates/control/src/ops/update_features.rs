@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use semel_metadata::{
     Record,
-    feature::{ELIGIBLE_LEADER_REPLICAS, feature},
+    feature::{ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, feature},
 };
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
@@ -13,7 +13,7 @@ use crate::{
     election::reelect_all,
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::all_repeated,
+    ops::{all_repeated, versions::check_level},
 };
 
 /// Features to change: all of them, or none.
@@ -94,6 +94,9 @@ impl Control {
                 update.level
             ));
         };
+        if name == METADATA_VERSION {
+            check_level(&self.image, level)?;
+        }
         let now = self.image.feature(name);
         if level < now && !update.allow_downgrade {
             return refuse(format!(

@@ -25,6 +25,7 @@ use semel_rsm::{Answer, Ctx, StateMachine};
 pub(crate) struct Bench {
     pub(crate) control: Control,
     pub(crate) index: u64,
+    pub(crate) now: Timestamp,
 }
 
 impl Bench {
@@ -33,7 +34,7 @@ impl Bench {
     }
 
     pub(crate) fn with_config(config: Config) -> Self {
-        let mut bench = Self { control: Control::new(Arc::new(config)), index: 0 };
+        let mut bench = Self { control: Control::new(Arc::new(config)), index: 0, now: Timestamp(0) };
         bench.control.apply(&Entry {
             index: MetadataIndex(0),
             controller_epoch: ControllerEpoch(1),
@@ -54,8 +55,7 @@ impl Bench {
     }
 
     pub(crate) fn ask(&mut self, request: Request) -> Result<Reply, Error> {
-        let ctx =
-            Ctx { now: Timestamp(0), position: self.index + 1, entropy: u128::from(self.index) * 7 + 1 };
+        let ctx = Ctx { now: self.now, position: self.index + 1, entropy: u128::from(self.index) * 7 + 1 };
         let outcome = self.control.handle(&ctx, request)?;
         if !outcome.records.is_empty() {
             self.index += 1;
@@ -65,7 +65,8 @@ impl Bench {
             let before = self.image().clone();
             self.control.apply(entry);
             if let Some(Record::PartitionState(state)) = &entry.record {
-                let after = self.image().partition(state.partition).unwrap();
+                // One of a deleted topic has other rules.
+                let Some(after) = self.image().partition(state.partition) else { continue };
                 check_step(before.partition(state.partition), after);
             }
         }

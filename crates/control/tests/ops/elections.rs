@@ -252,7 +252,7 @@ fn an_empty_disk_leads_only_what_nobody_else_has() {
         partitions: Vec::new(),
         returned: vec![bench.first("t")],
     };
-    let mut found = Bench { control: bench.control.clone(), index: bench.index };
+    let mut found = Bench { now: bench.now, control: bench.control.clone(), index: bench.index };
     found.ask(Request::GiveUpReplicas(request)).unwrap();
     assert_eq!(states(&found), "1 2 [1] of [1, 2, 3]; 1 4 [1]");
     // It has not, and somebody decides.

@@ -5,6 +5,8 @@ mod duties;
 mod elections;
 mod model;
 mod reassignments;
+mod trash;
+mod versions;
 
 use expect_test::expect;
 use semel_control::{

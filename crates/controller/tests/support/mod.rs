@@ -20,6 +20,7 @@ use semel_proto::{
     internal::v1::{self as pb, controller_service_client::ControllerServiceClient},
     metadata::{coordinator_id_bytes, watch_message},
     v1::{self, ErrorCode},
+    version::own_build,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -295,6 +296,7 @@ impl Finder {
             kafka_port: 9092,
             grpc_address: "127.0.0.1:9190".to_owned(),
             directory_ids: directories.iter().map(|id| vec![*id; 16].into()).collect(),
+            build: own_build(),
             ..Default::default()
         };
         let register = |mut client: Client| {
@@ -361,6 +363,7 @@ impl FakeCoordinator {
             grpc_address: format!("127.0.0.1:{}", self.id.0[0]),
             warm: shards(&|lease| lease.successor == Some(self.id)),
             want_shutdown,
+            build: own_build(),
             ..Default::default()
         };
         self.sender.send(request).await.map_err(|_| Status::unavailable("closed"))?;
@@ -388,6 +391,7 @@ impl HeartbeatStream {
             metadata_index: u64::MAX >> 1,
             want_fence: false,
             want_shutdown: false,
+            build: own_build(),
         }
     }
 
@@ -483,7 +487,9 @@ pub(crate) async fn image_at(
     let deadline = cluster.clock.monotonic() + PATIENCE;
     loop {
         let mut session = Session::new();
-        if let Ok(true) = follow(&cluster.addresses[&id], &mut session, &done).await {
+        // The image from before the first message lacks everything, which would pass for any "is gone".
+        let is_there = |image: &ClusterImage| image.index().0 > 0 && done(image);
+        if let Ok(true) = follow(&cluster.addresses[&id], &mut session, is_there).await {
             return session.image().clone();
         }
         assert!(cluster.clock.monotonic() < deadline, "controller {id} does not get there");

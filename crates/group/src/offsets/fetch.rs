@@ -62,7 +62,9 @@ impl Group {
             }
             None => {
                 let mut topics: Vec<(Arc<str>, Vec<FetchedOffset>)> = Vec::new();
-                for (key, offset) in self.offsets.of_group(&request.group_id) {
+                for (key, offset) in
+                    self.offsets.of_group(&request.group_id).filter(|(_, offset)| !self.is_hidden(offset))
+                {
                     let fetched = self.fetched(key, Some(offset), request.require_stable);
                     match topics.last_mut() {
                         Some((topic, offsets)) if *topic == key.topic => offsets.push(fetched),
@@ -84,7 +86,7 @@ impl Group {
         let offset = if require_stable && self.offsets.is_undecided(key) {
             Err(Error::UnstableOffsetCommit)
         } else {
-            Ok(offset.cloned())
+            Ok(offset.filter(|offset| !self.is_hidden(offset)).cloned())
         };
         FetchedOffset { partition: key.partition, offset }
     }

@@ -1,4 +1,4 @@
-//! Offsets go with their topic: a later one of the same name starts without.
+//! Offsets go with their topic: a later one of the same name starts without. While a deleted topic can be restored they are hidden.
 
 use std::sync::Arc;
 
@@ -48,9 +48,18 @@ impl Group {
         let mut records = Vec::new();
         let mut is_done = true;
         for change in changes_between(&self.image, &image) {
-            if let Change::TopicRemoved { id, name } = change {
-                let is_of_it = |offset: &CommittedOffset| offset.topic_id.is_zero() || offset.topic_id == id;
-                is_done &= self.forget_topic(name.as_str(), is_of_it, &mut records);
+            let (id, name, had_name) = match change {
+                Change::TopicRemoved { id, name } => (id, name, true),
+                Change::TopicPurged { id, name } => (id, name, false),
+                _ => continue,
+            };
+            let is_for_good = image.trashed(id).is_none();
+            // One without a topic id could not be told from those of the next topic of this name.
+            let is_gone = |offset: &CommittedOffset| {
+                (had_name && offset.topic_id.is_zero()) || (is_for_good && offset.topic_id == id)
+            };
+            is_done &= self.forget_topic(name.as_str(), is_gone, &mut records);
+            if is_for_good {
                 // What does not fit stays until its group goes, and is never read: no topic gets that id again.
                 records.extend(self.progress_gone_with(id).take(RECORDS_MAX.saturating_sub(records.len())));
             }
@@ -74,6 +83,7 @@ impl Group {
                 offset.topic_id.is_zero() && ctx.now.since(offset.commit_timestamp) < Millis(2 * GRACE.0)
             };
             let is_lost = |offset: &CommittedOffset| match id {
+                _ if self.is_hidden(offset) => false,
                 Some(id) => !offset.topic_id.is_zero() && offset.topic_id != id,
                 None => !is_new(offset),
             };
@@ -81,6 +91,11 @@ impl Group {
         }
         let outcome = Outcome::write(records, Reply::Done);
         if is_done { outcome } else { outcome.timing(TimerOp::Set(Timer::Topics, NEXT_TURN)) }
+    }
+
+    /// Whether an offset is of a deleted topic that can be restored.
+    pub(crate) fn is_hidden(&self, offset: &CommittedOffset) -> bool {
+        self.image.trashed(offset.topic_id).is_some()
     }
 
     /// Forgets those of a topic's offsets; false if there are more than one batch can say.

@@ -74,7 +74,8 @@ impl Group {
                 done(vec![Change::Progress(of, Some(kept))])
             }
             Request::List => {
-                let all = self.progress_of(group_id).map(|(of, kept)| (of, kept.clone()));
+                let all = self.progress_of(group_id).filter(|(of, _)| self.image.trashed(of.topic).is_none());
+                let all = all.map(|(of, kept)| (of, kept.clone()));
                 Ok(Outcome::read(GroupReply::Share(Reply::Progress(all.collect()))))
             }
             Request::Reset(starts) => {

@@ -703,12 +703,26 @@ pub const BROKER_CONFIGS: &[ConfigDef] = &[
         Bound::Any,
         "Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.",
     ),
+    dynamic(
+        "semel.log.scrub.interval.ms",
+        Kind::Long,
+        "604800000",
+        Bound::MinusOneOr(1, MAX),
+        "How often a broker reads all its closed segments to find damage; -1: never.",
+    ),
     read_only(
         "semel.producer.state.max.entries",
         Kind::Int,
         "1000000",
         Bound::Range(1, 5_000_000),
         "How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused until others expire.",
+    ),
+    dynamic(
+        "semel.topic.restore.window.ms",
+        Kind::Long,
+        "60000",
+        Bound::Range(0, MAX),
+        "How long a deleted topic can be restored, and so takes up disk; 0: not at all.",
     ),
     read_only(
         "semel.transaction.guard",

@@ -1,0 +1,113 @@
+//! The search for damage where nobody reads: one thread that checks every closed segment against its checksums, slowly.
+//!
+//! Batches leave for consumers unread, so without it rot in a leader's records would show only to them.
+
+use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
+
+use semel_metadata::config::resolve_broker;
+use semel_model::Offset;
+
+use crate::{
+    directory::{Attention, Call},
+    failure::chain,
+    metrics::PartitionMetrics,
+    node::Node,
+    partition::Partition,
+};
+
+/// So many bytes are read, then the thread rests: 16 MiB a second at the most.
+const BURST_BYTES: usize = 2 << 20;
+const REST: Duration = Duration::from_millis(125);
+/// The first pass begins after this at the latest, so that a broker which is restarted often has any.
+const FIRST_PASS: Duration = Duration::from_secs(3600);
+/// How often it is looked whether a pass is due; the setting may change.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The thread.
+pub(crate) struct Scrubber {
+    attention: Arc<Attention>,
+    thread: JoinHandle<()>,
+}
+
+impl Scrubber {
+    /// `seed` says at which partition passes begin.
+    pub(crate) fn start(node: Arc<Node>, metrics: Arc<PartitionMetrics>, seed: u64) -> io::Result<Self> {
+        let attention = Arc::new(Attention::default());
+        let mut pace = Pace { attention: attention.clone(), metrics, unrested: 0, is_stopped: false };
+        let thread = std::thread::Builder::new().name("scrubber".to_owned()).spawn(move || {
+            let (mut began, mut longest) = (node.clock.monotonic(), FIRST_PASS);
+            while !pace.is_stopped && !pace.attention.wait(LOOK).stop {
+                let now = node.clock.monotonic();
+                if interval(&node).is_some_and(|interval| now - began >= interval.min(longest)) {
+                    (began, longest) = (now, Duration::MAX);
+                    pass(&node, seed, &mut pace);
+                }
+            }
+        })?;
+        Ok(Self { attention, thread })
+    }
+
+    pub(crate) fn stop(self) {
+        self.attention.call(Call::Stop);
+        if self.thread.join().is_err() {
+            tracing::error!("the scrubber thread had panicked");
+        }
+    }
+}
+
+struct Pace {
+    attention: Arc<Attention>,
+    metrics: Arc<PartitionMetrics>,
+    unrested: usize,
+    is_stopped: bool,
+}
+
+impl Pace {
+    /// Whether so many more bytes are to be read; waits until they may.
+    fn allows(&mut self, bytes: usize) -> bool {
+        self.metrics.scrubbed_bytes.inc_by(bytes as u64);
+        self.unrested += bytes;
+        while self.unrested >= BURST_BYTES && !self.is_stopped {
+            self.unrested -= BURST_BYTES;
+            self.is_stopped = self.attention.wait(REST).stop;
+        }
+        !self.is_stopped
+    }
+}
+
+/// `None`: never.
+fn interval(node: &Node) -> Option<Duration> {
+    let millis =
+        resolve_broker(&node.metadata.image(), node.id, &node.statics).long("semel.log.scrub.interval.ms")?;
+    u64::try_from(millis).ok().map(Duration::from_millis)
+}
+
+fn pass(node: &Node, seed: u64, pace: &mut Pace) {
+    // Held weakly: a pass may take days, and a partition that has gone must let go of its files.
+    let mut partitions: Vec<_> = node.partitions.all().iter().map(Arc::downgrade).collect();
+    let first = usize::try_from(seed % partitions.len().max(1) as u64).unwrap_or(0);
+    partitions.rotate_left(first);
+    for partition in partitions.iter().filter_map(std::sync::Weak::upgrade) {
+        for base in partition.tend(|_, log| log.segments().collect::<Vec<_>>()).unwrap_or_default() {
+            if let Err(error) = scrub(node, &partition, base, pace) {
+                tracing::error!(partition = partition.name(), segment = %base, error = chain(&error), "cannot read segment");
+            }
+        }
+    }
+}
+
+fn scrub(node: &Node, partition: &Partition, base: Offset, pace: &mut Pace) -> io::Result<()> {
+    // Each round but the last notes other damage.
+    while !pace.is_stopped
+        && let Some(scrub) =
+            partition.tend(|_, log| log.scrub(base)).transpose().map_err(io::Error::other)?.flatten()
+        && interval(node).is_some()
+    {
+        let damaged = scrub.run_paced(&mut |bytes| pace.allows(bytes))?;
+        if partition.tend(|_, log| log.scrubbed(&scrub, damaged)) != Some(true) {
+            break;
+        }
+        partition.found_damage();
+    }
+    Ok(())
+}

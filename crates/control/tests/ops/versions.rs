@@ -1,0 +1,69 @@
+//! `metadata.version` rises only when every node supports the level, and nothing of it is written before.
+
+use semel_control::{
+    Reply, Request,
+    machine::Entry,
+    ops::{
+        update_features::{FeatureUpdate, UpdateFeatures},
+        versions::NoteVersion,
+    },
+};
+use semel_metadata::{
+    NodeId, NodeVersion, Record,
+    feature::METADATA_VERSION,
+    version::{FIRST, LATEST},
+};
+use semel_model::{BrokerId, ControllerEpoch, MetadataIndex};
+use semel_rsm::StateMachine as _;
+
+use crate::{
+    bench::{Bench, say},
+    trash::delete,
+};
+
+fn set_level(bench: &mut Bench, level: i16) -> String {
+    let features =
+        vec![FeatureUpdate { name: METADATA_VERSION.to_owned(), level: level.into(), allow_downgrade: true }];
+    match bench.ask(Request::UpdateFeatures(UpdateFeatures { features, validate_only: false })) {
+        Ok(Reply::UpdatedFeatures(updated)) => {
+            updated.results[0].1.as_ref().map_or_else(say, |()| "ok".to_owned())
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn upgrade(bench: &mut Bench, broker: i32) {
+    let note = NoteVersion { node: NodeId::Broker(BrokerId(broker)), version: NodeVersion::own() };
+    bench.ask(Request::NoteVersion(note)).unwrap();
+}
+
+#[test]
+fn the_level_waits_for_every_node_and_never_falls() {
+    let mut bench = Bench::with_brokers(2);
+    let record = Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level: FIRST });
+    bench.control.apply(&Entry {
+        index: MetadataIndex(bench.index),
+        controller_epoch: ControllerEpoch(1),
+        record,
+    });
+    bench.topic_on("t", &[1]);
+    delete(&mut bench, "t");
+    assert_eq!(bench.image().trash().count(), 0);
+
+    upgrade(&mut bench, 1);
+    // One that is down would come back as it was.
+    bench.fence(2);
+    let refusal = set_level(&mut bench, LATEST);
+    assert!(refusal.contains("broker 2") && !refusal.contains("broker 1"), "{refusal}");
+    upgrade(&mut bench, 2);
+    // Its next life may be of any build.
+    bench.ask(Request::RegisterBroker(Bench::registration(2, 9))).unwrap();
+    assert!(set_level(&mut bench, LATEST).contains("broker 2"));
+    upgrade(&mut bench, 2);
+    assert_eq!(set_level(&mut bench, LATEST), "ok");
+
+    bench.topic_on("t", &[1]);
+    delete(&mut bench, "t");
+    assert_eq!(bench.image().trash().count(), 1);
+    assert!(set_level(&mut bench, FIRST).contains("never falls"));
+}

@@ -1,0 +1,256 @@
+//! A log directory that no broker has open, Semel's or Apache Kafka's: what is in it, read without changing anything, and the few
+//! changes that make one of Kafka's a directory of Semel's.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::{Path, PathBuf},
+};
+
+use semel_env::{Disk, DiskFile, Open};
+use semel_model::{CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, Offset, ProducerId};
+use semel_record::{BatchError, BatchHeader, ControlRecord};
+
+use crate::{
+    MetaProperties, Offsets, PartitionDir, PartitionName, StorageError, checkpoint,
+    epochs::LeaderEpochs,
+    error::Doing,
+    log_dir::{CLEAN_SHUTDOWN, HIGH_WATERMARKS, META, RECOVERY_POINTS, read_metadata_index, read_topic_id},
+    names::{INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_segment_file, segment_file},
+    producers::read_control,
+    scan::{Headers, Stop},
+    snapshot,
+};
+
+/// Where Kafka keeps its own metadata, under a name like a partition's.
+pub const KAFKA_METADATA: &str = "__cluster_metadata-0";
+
+/// What a log directory holds.
+#[derive(Clone, Debug)]
+pub struct Survey {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Whose it is.
+    pub meta: MetaProperties,
+    /// Whether Kafka made it, and it was not [adopted](Self::adopt).
+    pub is_kafkas: bool,
+    /// Whether a broker has used it; else only one of Kafka's controllers has.
+    pub is_brokers: bool,
+    /// Whether that broker stopped in order.
+    pub is_clean: bool,
+    /// The newest of Semel's metadata that its broker has seen.
+    pub metadata_index: Option<MetadataIndex>,
+    /// By partition; empty if the checkpoint cannot be read.
+    pub high_watermarks: Offsets,
+    /// The partitions that it holds.
+    pub partitions: Vec<PartitionDir>,
+    /// The names of its other directories.
+    pub others: Vec<String>,
+}
+
+impl Survey {
+    /// Errors: it is no log directory, or cannot be read.
+    pub fn of<D: Disk>(disk: &D, path: &Path) -> Result<Self, StorageError> {
+        let entries = disk.read_dir(path).doing("list", path)?;
+        let meta_path = path.join(META);
+        let text = checkpoint::read_text(disk, &meta_path)?.ok_or_else(|| {
+            StorageError::invalid(
+                "use",
+                path,
+                "it has no meta.properties, so it is no log directory; that of `semel dev` is DATA/log",
+            )
+        })?;
+        let has = |name: &str| entries.iter().any(|entry| entry.name == name);
+        let mut survey = Self {
+            path: path.to_owned(),
+            meta: MetaProperties::parse(&text)
+                .map_err(|why| StorageError::invalid("read", &meta_path, why))?,
+            // Java writes the date into the file.
+            is_kafkas: has(KAFKA_METADATA)
+                || text.lines().any(|line| line.len() > 1 && line.starts_with('#')),
+            is_brokers: has(RECOVERY_POINTS),
+            is_clean: has(CLEAN_SHUTDOWN),
+            metadata_index: read_metadata_index(disk, path),
+            high_watermarks: checkpoint::read_offsets(disk, &path.join(HIGH_WATERMARKS)).unwrap_or_default(),
+            partitions: Vec::new(),
+            others: Vec::new(),
+        };
+        for entry in entries.iter().filter(|entry| entry.is_dir) {
+            match PartitionName::parse(&entry.name).filter(|_| entry.name != KAFKA_METADATA) {
+                Some(name) => {
+                    let path = path.join(&entry.name);
+                    survey.partitions.push(PartitionDir {
+                        name,
+                        topic_id: read_topic_id(disk, &path)?,
+                        path,
+                    });
+                }
+                None => survey.others.push(entry.name.clone()),
+            }
+        }
+        survey.is_brokers |= !survey.partitions.is_empty();
+        Ok(survey)
+    }
+
+    /// Whether a file of one of its partitions must be built again, and so need not be copied: after a crash Kafka's indexes may
+    /// lack entries and have room for more.
+    #[must_use]
+    pub fn is_stale(&self, file: &str) -> bool {
+        let is_index =
+            [INDEX, TIME_INDEX, TXN_INDEX].iter().any(|kind| parse_segment_file(file, kind).is_some());
+        self.is_kafkas && !self.is_clean && is_index
+    }
+
+    /// Makes a directory of Kafka's one of Semel's; no record is touched. Durable when it returns, and may be repeated after a crash.
+    pub fn adopt<D: Disk>(&self, disk: &D) -> Result<(), StorageError> {
+        if !self.is_kafkas {
+            return Ok(());
+        }
+        for partition in &self.partitions {
+            let dir = &partition.path;
+            let names: BTreeSet<String> = files(disk, dir)?.collect();
+            for name in names.iter().filter(|name| self.is_stale(name)) {
+                disk.remove_file(&dir.join(name)).doing("remove", &dir.join(name))?;
+            }
+            // To Kafka a segment without this index has no aborted transaction; Semel would read it to find out.
+            let bases =
+                names.iter().filter_map(|name| parse_segment_file(name, LOG)).filter(|_| self.is_clean);
+            for path in bases.map(|base| segment_file(dir, base, TXN_INDEX)) {
+                disk.open(&path, Open::Create).doing("create", &path)?;
+            }
+            disk.sync_dir(dir).doing("sync", dir)?;
+        }
+        // Kafka makes them empty at its start; one of Semel's that is empty is damaged.
+        for path in files(disk, &self.path)?
+            .filter(|name| name.ends_with("-checkpoint"))
+            .map(|name| self.path.join(name))
+        {
+            if disk.file_len(&path).doing("read", &path)? == 0 {
+                checkpoint::write_offsets(disk, &path, &Offsets::new())?;
+            }
+        }
+        // Kafka compacts beyond its recovery point, where Semel would take the gaps for a torn end.
+        let points = self.path.join(RECOVERY_POINTS);
+        if !self.is_clean {
+            checkpoint::write_offsets(disk, &points, &Offsets::new())?;
+        }
+        if self.others.iter().any(|name| name == KAFKA_METADATA) {
+            let from = self.path.join(KAFKA_METADATA);
+            disk.rename(&from, &self.path.join(format!("{KAFKA_METADATA}.kafka"))).doing("rename", &from)?;
+        }
+        let meta = self.path.join(META);
+        disk.write_atomic(&meta, self.meta.render().as_bytes()).doing("write", &meta)
+    }
+}
+
+/// How a log ends.
+#[derive(Clone, Debug)]
+pub struct Tail {
+    /// Its end, and the leadership of its last batch.
+    pub tip: EpochEnd,
+    /// The latest leadership that it knows of.
+    pub leader_epoch: LeaderEpoch,
+    /// The greatest among its producers that are remembered.
+    pub producer_id: ProducerId,
+    /// The greatest among their markers.
+    pub coordinator_epoch: CoordinatorEpoch,
+    /// The size of its segments, in bytes.
+    pub bytes: u64,
+    epochs: LeaderEpochs,
+}
+
+impl Tail {
+    /// Reads the headers of the last segment, and the first of each other.
+    ///
+    /// Errors: the log cannot be read; it has what Semel cannot read: messages of the formats before Kafka 0.11, or a compaction
+    /// that Kafka has not finished.
+    pub fn of<D: Disk>(disk: &D, dir: &Path) -> Result<Self, StorageError> {
+        if files(disk, dir)?.any(|name| name.ends_with(".swap")) {
+            let why = "Kafka ended in the middle of a compaction: start it, and stop it in order";
+            return Err(StorageError::invalid("use", dir, why));
+        }
+        let epochs = checkpoint::read_text(disk, &dir.join(LEADER_EPOCHS))?;
+        let epochs = epochs.and_then(|text| LeaderEpochs::parse(&text).ok()).unwrap_or_default();
+        let mut tail = Self {
+            tip: EpochEnd { leader_epoch: LeaderEpoch::NONE, end_offset: Offset::ZERO },
+            leader_epoch: epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.leader_epoch),
+            producer_id: ProducerId::NONE,
+            coordinator_epoch: CoordinatorEpoch(0),
+            bytes: 0,
+            epochs,
+        };
+        let last_snapshot = files(disk, dir)?.filter_map(|name| parse_segment_file(&name, SNAPSHOT)).max();
+        let producers = last_snapshot.and_then(|at| snapshot::read(disk, &segment_file(dir, at, SNAPSHOT)));
+        for entry in producers.unwrap_or_default() {
+            tail.saw(entry.producer_id, entry.coordinator_epoch);
+        }
+        let segments = segments(disk, dir)?;
+        for (at, (base, path)) in segments.iter().enumerate() {
+            let file = disk.open(path, Open::Read).doing("open", path)?;
+            let size = file.len().doing("read", path)?;
+            tail.bytes += size;
+            let head = file.read_vec_at(BatchHeader::SIZE.min(size as usize), 0).doing("read", path)?;
+            // Zeros are a preallocated file, or damage.
+            if matches!(BatchHeader::parse(&head), Err(BatchError::UnsupportedMagic { magic: 0 | 1 }))
+                && head[8..12] != [0; 4]
+            {
+                return Err(StorageError::invalid(
+                    "use",
+                    path,
+                    "its messages are of a format before Kafka 0.11",
+                ));
+            }
+            if at + 1 == segments.len() {
+                tail.tip.end_offset = *base;
+                tail.walk(&file, u32::try_from(size).unwrap_or(u32::MAX)).doing("read", path)?;
+            }
+        }
+        tail.tip.leader_epoch = tail.epoch_before(tail.tip.end_offset);
+        Ok(tail)
+    }
+
+    /// The leadership that wrote the record before `offset`; [`LeaderEpoch::NONE`] if that is not known.
+    #[must_use]
+    pub fn epoch_before(&self, offset: Offset) -> LeaderEpoch {
+        self.epochs.epoch_at(offset.plus(-1))
+    }
+
+    fn walk(&mut self, file: &impl DiskFile, size: u32) -> io::Result<()> {
+        let mut headers = Headers::new(file, 0, size);
+        loop {
+            let (position, header) = match headers.next() {
+                Ok(Some(found)) => found,
+                Ok(None) | Err(Stop::Bad) => return Ok(()),
+                Err(Stop::Io(cause)) => return Err(cause),
+            };
+            self.tip.end_offset = header.next_offset();
+            self.leader_epoch = self.leader_epoch.max(header.leader_epoch);
+            self.epochs.assign(header.leader_epoch, header.base_offset);
+            self.saw(header.producer_id, CoordinatorEpoch(0));
+            if header.attributes.is_control()
+                && let Some(ControlRecord::EndTransaction(marker)) = read_control(file, position, &header)?
+            {
+                self.saw(header.producer_id, marker.coordinator_epoch);
+            }
+        }
+    }
+
+    fn saw(&mut self, producer_id: ProducerId, coordinator_epoch: CoordinatorEpoch) {
+        self.producer_id = self.producer_id.max(producer_id);
+        self.coordinator_epoch = self.coordinator_epoch.max(coordinator_epoch);
+    }
+}
+
+/// The segments of the log in `dir`, oldest first, each with its base offset.
+pub fn segments<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, StorageError> {
+    Ok(files(disk, dir)?.filter_map(|name| Some((parse_segment_file(&name, LOG)?, dir.join(name)))).collect())
+}
+
+fn files<D: Disk>(disk: &D, dir: &Path) -> Result<impl Iterator<Item = String> + use<D>, StorageError> {
+    Ok(disk
+        .read_dir(dir)
+        .doing("list", dir)?
+        .into_iter()
+        .filter(|entry| !entry.is_dir)
+        .map(|entry| entry.name))
+}

@@ -1,0 +1,190 @@
+//! Deleted topics come back, with all that was in them, until their time is over.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_tests::batch::Producer;
+use semel_tests::programs::Programs;
+use semel_tests::routed::Place;
+use semel_tests::site::{Shape, Site, leader};
+use semel_tests::wait;
+use semel_tests::wire::LIMIT;
+use serde_json::Value;
+
+fn start(shape: Shape, window_ms: &str) -> Result<Site> {
+    let mut site =
+        Site::planned(shape, Programs::default(), &[("semel.topic.restore.window.ms", window_ms)])?;
+    site.start()?;
+    site.create_topic("t", 1, "--set max.message.bytes=4321")?;
+    site.run("produce t", "a\nb\nc\nd\n")?.ok()?;
+    Ok(site)
+}
+
+fn read(site: &Site) -> Result<String> {
+    site.semel("consume t --from beginning -e --isolation committed -f %o=%s,")
+}
+
+fn json(site: &Site, words: &str) -> Result<Value> {
+    Ok(serde_json::from_str(&site.semel(&format!("{words} --output json"))?)?)
+}
+
+fn refusal(site: &Site, words: &str) -> Result<String> {
+    let said = site.run(words, "")?;
+    ensure!(said.code == Some(1), "semel {words}: {:?}: {}", said.code, said.stderr);
+    Ok(said.stderr)
+}
+
+fn await_trashed_logs(site: &Site, count: usize) -> Result<()> {
+    wait::until(format!("{count} trashed logs on each broker"), LIMIT, || {
+        let counts = site.log_dirs().into_iter().map(|dir| {
+            let names = fs::read_dir(dir)?.flatten().map(|entry| entry.file_name());
+            Ok(names.filter(|name| name.to_string_lossy().ends_with("-trashed")).count())
+        });
+        Ok(counts.collect::<Result<Vec<_>>>()?.iter().all(|found| *found == count).then_some(()))
+    })
+}
+
+fn begin_transaction(site: &Site) -> Result<Producer> {
+    let request = semel_kafka_wire::messages::InitProducerIdRequest {
+        transactional_id: Some("x".into()),
+        transaction_timeout_ms: 600_000,
+        ..Default::default()
+    };
+    let producer = site.ask(&Place::Transactions("x".into()), |client| {
+        let answer = client.ask(4, request.clone())?;
+        Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
+    })?;
+    site.ask(&leader("t", 0), |client| client.produce_in(12, "x", producer, "t", 0, 0))?;
+    Ok(producer)
+}
+
+#[test]
+fn a_node_restores_a_topic_whole() -> Result<()> {
+    restores_whole(Shape::Node)
+}
+
+#[test]
+fn a_cluster_restores_a_topic_whole() -> Result<()> {
+    restores_whole(Shape::Cluster)
+}
+
+fn restores_whole(shape: Shape) -> Result<()> {
+    let mut site = start(shape, "600000")?;
+    site.semel("topic delete-records t -p 0 --before 1")?;
+    site.semel("group reset-offsets readers -t t --to 3")?;
+    let producer = begin_transaction(&site)?;
+    let said = site.run("topic delete t", "")?;
+    ensure!(said.stderr.contains("semel topic restore t"), "{}", said.stderr);
+    await_trashed_logs(&site, 1)?;
+    ensure!(!json(&site, "group describe readers")?.to_string().contains("\"t\""));
+    // Its marker finds no topic.
+    site.ask(&Place::Transactions("x".into()), |client| client.end(5, "x", producer, false))?;
+    wait::until("the transaction's end", LIMIT, || {
+        Ok(site.semel("txn list")?.contains("Complete").then_some(()))
+    })?;
+    site.kill()?;
+    site.start()?;
+
+    ensure!(json(&site, "topic deleted")?[0]["name"] == "t");
+    let said = site.semel("topic restore t")?;
+    ensure!(said.contains("from offset 4 ended while the topic was deleted"), "{said}");
+    site.run("produce t", "e\n")?.ok()?;
+    assert_eq!(read(&site)?, "1=b,2=c,3=d,6=e,");
+    ensure!(site.semel("topic configs t")?.contains("4321"));
+    let group = json(&site, "group describe readers")?.to_string();
+    ensure!(group.contains("\"committed\":3"), "{group}");
+    ensure!(json(&site, "topic deleted")? == Value::Array(Vec::new()));
+    if let Some(cluster) = site.cluster() {
+        cluster.await_in_sync("t", 3)?;
+        cluster.await_same_bytes("t", 0)?;
+    }
+    site.stop()
+}
+
+/// A client made the topic again by writing to it.
+#[test]
+fn a_topic_of_the_same_name_is_replaced_only_on_request() -> Result<()> {
+    let site = start(Shape::Node, "600000")?;
+    site.semel("topic delete t")?;
+    site.create_topic("t", 1, "")?;
+    site.run("produce t", "new\n")?.ok()?;
+    ensure!(refusal(&site, "topic restore t")?.contains("--replace") && read(&site)? == "0=new,");
+    site.semel("topic restore t --replace")?;
+    assert_eq!(read(&site)?, "0=a,1=b,2=c,3=d,");
+
+    let newer = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
+    site.semel("topic delete t")?;
+    ensure!(refusal(&site, "topic restore t")?.contains("--id"));
+    site.semel(&format!("topic restore t --id {newer}"))?;
+    assert_eq!(read(&site)?, "0=new,");
+    site.semel("topic purge t")?;
+    await_trashed_logs(&site, 0)?;
+    ensure!(refusal(&site, "topic restore t")?.contains("no deleted topic t") && read(&site)? == "0=new,");
+    Ok(())
+}
+
+/// The marker of an aborted transaction found no topic, and nobody has aborted it in the restored one yet.
+#[test]
+fn the_next_transaction_does_not_commit_an_aborted_one() -> Result<()> {
+    let site = start(Shape::Node, "600000")?;
+    let (producer, coordinator) = (begin_transaction(&site)?, Place::Transactions("x".into()));
+    site.semel("topic delete t")?;
+    let next = site.ask(&coordinator, |client| client.end(5, "x", producer, false))?;
+    wait::until("the transaction's end", LIMIT, || {
+        Ok(site.semel("txn list")?.contains("Complete").then_some(()))
+    })?;
+    let topic_id = json(&site, "topic deleted")?[0]["topic_id"].as_str().context("an id")?.to_owned();
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let cluster =
+            semel_client::Cluster::connect(&[site.grpc().to_string()], semel_client::Config::default())
+                .await?;
+        anyhow::Ok(
+            cluster
+                .admin()
+                .restore_topic("t", semel_client::v1::RestoreTopicRequest { topic_id, replace: false })
+                .await?,
+        )
+    })?;
+    let refusal = site
+        .ask(&leader("t", 0), |client| client.produce_in(12, "x", next, "t", 0, 0))
+        .err()
+        .context("a refusal")?;
+    ensure!(refusal.to_string().contains("InvalidTxnState"), "{refusal}");
+    Ok(())
+}
+
+#[test]
+fn a_topic_is_gone_when_its_time_is_over() -> Result<()> {
+    for window_ms in ["0", "1500"] {
+        let site = start(Shape::Node, window_ms)?;
+        site.semel("topic delete t")?;
+        wait::until("an empty trash", LIMIT, || {
+            Ok((json(&site, "topic deleted")? == Value::Array(Vec::new())).then_some(()))
+        })?;
+        await_trashed_logs(&site, 0)?;
+        ensure!(refusal(&site, "topic restore t")?.contains("semel.topic.restore.window.ms"));
+    }
+    Ok(())
+}
+
+/// One broker hears of neither deletion nor restore; another misses the restore, and a third has lost its disk.
+#[test]
+fn brokers_that_were_away_serve_a_restored_topic() -> Result<()> {
+    let mut site = start(Shape::Cluster, "600000")?;
+    let cluster = site.cluster().context("a cluster")?;
+    cluster.stop_broker(2)?;
+    cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+    cluster.stop_broker(0)?;
+    fs::remove_dir_all(&cluster.log_dirs(0)[0])?;
+    cluster.start_broker(0)?;
+    cluster.stop_broker(1)?;
+    // Nobody who has the records runs, so it cannot be looked for transactions.
+    cluster.semel(2, &["topic", "restore", "t"])?;
+    ensure!(cluster.partitions("t")?[0]["leader"] != 1, "an empty log leads");
+    cluster.start_broker(2)?;
+    cluster.start_broker(1)?;
+    cluster.await_in_sync("t", 3)?;
+    cluster.await_same_bytes("t", 0)?;
+    assert_eq!(read(&site)?, "0=a,1=b,2=c,3=d,");
+    Ok(())
+}

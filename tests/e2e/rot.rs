@@ -1,0 +1,101 @@
+//! Bytes that change on a disk while their broker runs.
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use semel_tests::batch::{Batch, batches};
+use semel_tests::cluster::{Cluster, Node};
+use semel_tests::node::Dev;
+use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::{clock, http, wait};
+
+const BATCHES: usize = 30;
+/// In a batch: its length, and a byte of its record.
+const PLACES: [u64; 2] = [9, 5000];
+
+/// Three segments of `t-0`; gives a batch's size.
+fn fill(address: SocketAddr) -> Result<u64> {
+    let mut conn = Conn::open(address)?;
+    conn.await_topic("t", 1)?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(&[b'x'; 100_000]))]).encode();
+    for _ in 0..BATCHES {
+        ensure!(conn.produce("t", 0, &batch)?.code == code::NONE);
+    }
+    Ok(batch.len() as u64)
+}
+
+fn flip(log: &Path, at: u64) -> Result<()> {
+    let file = File::options().read(true).write(true).open(log.join("00000000000000000000.log"))?;
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, at)?;
+    Ok(file.write_all_at(&[!byte[0]], at)?)
+}
+
+fn await_metric(http: SocketAddr, line: &str) -> Result<()> {
+    wait::until(line, LIMIT, || {
+        Ok(http::get(http, "/metrics")?.1.lines().any(|found| found == line).then_some(()))
+    })
+}
+
+fn three_replicas(settings: &[(&str, &str)]) -> Result<(Cluster, u64)> {
+    let cluster = Cluster::of(1, 3, settings)?;
+    let create = "topic create t --assign 0=1,2,3 --set segment.bytes=1048576 --set min.insync.replicas=2";
+    cluster.semel(30, &create.split(' ').collect::<Vec<_>>())?.ok()?;
+    let size = fill(cluster.kafka())?;
+    Ok((cluster, size))
+}
+
+fn await_mended(cluster: &Cluster, broker: usize) -> Result<()> {
+    let http = cluster.http_of(Node::Broker(broker));
+    await_metric(http, "semel_damaged_replicas_given_up_total 1")?;
+    await_metric(http, "semel_logs_damaged 0")?;
+    cluster.await_in_sync("t", 3)?;
+    cluster.await_same_bytes("t", 0)
+}
+
+#[test]
+fn a_leader_whose_reader_meets_damage_hands_over_and_is_refilled() -> Result<()> {
+    let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
+    flip(&cluster.path("b1/t-0"), 3 * size + PLACES[0])?;
+    let answer = Conn::open(cluster.kafka())?.fetch("t", 0, 3, 1000)?;
+    ensure!(answer.code == semel_kafka_wire::ErrorCode::KafkaStorageError.code(), "{}", answer.code);
+    // A client goes on by itself, and misses nothing.
+    let read = cluster.semel(30, &["consume", "t", "--from", "beginning", "-e", "-f", "%o\\n"])?.ok()?;
+    assert_eq!(read.lines().count(), BATCHES);
+    await_mended(&cluster, 0)?;
+    cluster.stop()
+}
+
+#[test]
+fn damage_that_nobody_reads_is_found_and_mended() -> Result<()> {
+    let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "1000")])?;
+    for broker in [2, 0] {
+        flip(&cluster.log_dirs(broker)[0].join("t-0"), 3 * size + PLACES[1])?;
+        await_mended(&cluster, broker)?;
+    }
+    let mut conn = Conn::open(cluster.kafka_of(cluster.leader_of("t", 0)?))?;
+    assert_eq!(batches(&conn.read_all("t", 0)?).count(), BATCHES);
+    cluster.stop()
+}
+
+#[test]
+fn the_only_replica_hides_nothing_but_the_damaged_batch() -> Result<()> {
+    for place in PLACES {
+        let mut node = Dev::set(&["semel.log.scrub.interval.ms=1000"])?;
+        let mut conn = Conn::open(node.kafka())?;
+        conn.create_topic("t", 1, &[("segment.bytes", "1048576")])?;
+        let size = fill(node.kafka())?;
+        flip(&node.partition_dir("t", 0)?, 3 * size + place)?;
+        await_metric(node.addresses().http, "semel_logs_damaged 1")?;
+        let mut refused = Vec::new();
+        for offset in 0..BATCHES as i64 {
+            refused.extend((conn.fetch("t", 0, offset, 1)?.code != code::NONE).then_some(offset));
+        }
+        assert_eq!(refused, [3], "damage at byte {place}");
+        node.stop()?;
+    }
+    Ok(())
+}
