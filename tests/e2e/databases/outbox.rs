@@ -1,12 +1,14 @@
 //! `enqueue`, `OutboxRelay` and `semel outbox relay`.
 
+use std::fs::File;
 use std::ops::Range;
 
 use anyhow::Result;
 use semel_client::{ProducerRecord, Timestamp};
-use semel_sql::enqueue;
+use semel_sql::{enqueue, sqlx::AnyPool};
+use semel_tests::disk::SmallDisk;
 
-use super::worker::ends_with;
+use super::worker::{self, ends_with};
 use super::{Stage, on_both};
 
 on_both!(killed_at_every_step, zombies_send_nothing, rows_count_when_they_are_committed, mistakes_are_named);
@@ -29,6 +31,33 @@ fn killed_at_every_step(stage: &mut Stage) -> Result<()> {
     stage.until("SELECT COUNT(*) FROM semel_outbox", 0)?;
     assert_eq!(stage.numbers("out")?, Vec::from_iter(0..100));
     Ok(())
+}
+
+/// By default SQLite commits by deleting its journal, and does not sync that: a seal was rolled back after its rows were sent.
+#[test]
+fn a_power_cut_under_sqlite_sends_no_row_twice() -> Result<()> {
+    worker::or(|| {
+        let mut stage = Stage::new(None)?;
+        let dir = stage.node.scratch().join("disk");
+        let Some(disk) = SmallDisk::mount(&dir, 64)?.filter(SmallDisk::can_be_slow) else {
+            println!("SKIPPED: this test needs ext4 in a loop file");
+            return Ok(());
+        };
+        stage.url = format!("sqlite://{}/test.db?mode=rwc", dir.display());
+        stage.pool = stage.runtime.block_on(AnyPool::connect(&stage.url))?;
+        stage.runtime.block_on(semel_sql::create_tables(&stage.pool))?;
+        stage.enqueue(0..30)?;
+        stage.runtime.block_on(stage.pool.close());
+        File::open(&dir)?.sync_all()?;
+        for step in STEPS {
+            stage.kill_at("relay", step, 2)?;
+            disk.cut_power()?;
+            disk.restore_power()?;
+        }
+        stage.semel(&DRAIN)?.ok()?;
+        assert_eq!(stage.numbers("out")?, Vec::from_iter(0..30));
+        Ok(())
+    })
 }
 
 fn zombies_send_nothing(stage: &mut Stage) -> Result<()> {
