@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -15,7 +16,7 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(240);
 
 /// What `SmokeTestDriver` writes, and what its Streams application makes of it.
-const STREAMS_TOPICS: [&str; 13] = [
+pub(crate) const STREAMS_TOPICS: [&str; 13] = [
     "data",
     "echo",
     "max",
@@ -51,24 +52,9 @@ fn smoke_test(mut node: Dev, group_settings: &str) -> Result<()> {
     for topic in STREAMS_TOPICS {
         conn.create_topic(topic, 5, &[])?;
     }
-    let start = |name: &str, command: &str| -> Result<Process> {
-        // Each instance has a state folder of its own, as on a machine of its own.
-        let dir = node.scratch().join(name);
-        fs::create_dir(&dir)?;
-        let properties = dir.join("streams.properties");
-        let lines = [
-            format!("bootstrap.servers={}", node.kafka()),
-            format!("state.dir={}", dir.join("state").display()),
-            "processing.guarantee=exactly_once_v2".into(),
-            "replication.factor=1".into(),
-            group_settings.into(),
-            "producer.transaction.timeout.ms=6000".into(),
-        ];
-        fs::write(&properties, lines.join("\n") + "\n")?;
-        let class = "org.apache.kafka.streams.tests.StreamsSmokeTest";
-        let properties = properties.to_str().context("a UTF-8 path")?;
-        Process::spawn(name, kafka_test(class, &[properties, command]), &dir.join("log"))
-    };
+    let (bootstrap, settings) = (node.kafka().to_string(), format!("{group_settings}\nreplication.factor=1"));
+    let start =
+        |name: &str, command: &str| start_streams(&node.scratch().join(name), &bootstrap, &settings, command);
     let processes = |line: &str| line.starts_with("processed").then_some(());
     let mut first = start("first", "process")?;
     let mut driver = start("driver", "run")?;
@@ -80,13 +66,36 @@ fn smoke_test(mut node: Dev, group_settings: &str) -> Result<()> {
         .line("half of the records", LIMIT, |line| line.contains(" 10000 records produced").then_some(()))?;
     node.kill()?;
     node.launch()?;
+    await_verdict(&mut driver)?;
+    second.stop()?;
+    node.stop()
+}
+
+/// `StreamsSmokeTest` as an instance (`process`) or as the driver (`run`), with a state folder of its own in `dir`.
+pub(crate) fn start_streams(dir: &Path, bootstrap: &str, settings: &str, command: &str) -> Result<Process> {
+    fs::create_dir(dir)?;
+    let properties = dir.join("streams.properties");
+    let lines = [
+        format!("bootstrap.servers={bootstrap}"),
+        format!("state.dir={}", dir.join("state").display()),
+        "processing.guarantee=exactly_once_v2".into(),
+        settings.into(),
+        "producer.transaction.timeout.ms=6000".into(),
+    ];
+    fs::write(&properties, lines.join("\n") + "\n")?;
+    let class = "org.apache.kafka.streams.tests.StreamsSmokeTest";
+    let properties = properties.to_str().context("a UTF-8 path")?;
+    Process::spawn(&dir.display().to_string(), kafka_test(class, &[properties, command]), &dir.join("log"))
+}
+
+/// The driver has compared every result with its own.
+pub(crate) fn await_verdict(driver: &mut Process) -> Result<()> {
     let verdict = driver.line("the verdict", LIMIT, |line| {
         ["SUCCESS", "FAILED"].iter().find(|word| line.starts_with(**word)).copied()
     })?;
     ensure!(verdict == "SUCCESS", "{}", driver.tail());
     ensure!(driver.wait("end", LIMIT)?.success(), "{}", driver.tail());
-    second.stop()?;
-    node.stop()
+    Ok(())
 }
 
 /// Kafka's `VerifiableProducer` writes the numbers below `count` to two partitions.

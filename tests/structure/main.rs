@@ -81,8 +81,11 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     // Products
-    ("cli", &["client", "sql", "proto"]),
+    // The newest metadata.version is that of the command line's own build: the broker that it asks may be older.
+    ("cli", &["client", "sql", "proto", "metadata"]),
     ("demo", &["client", "sql", "env"]),
+    // It writes a controller's store, and reads the coordinators' topics as they will.
+    ("import", &["controller", "metadata", "log", "env", "kafka-wire", "sasl", "shard", "group", "txn"]),
     ("console", &["client"]),
     (
         "semel",
@@ -94,6 +97,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "console",
             "cli",
             "demo",
+            "import",
             "coordinator-runtime",
             "service",
             "env",
@@ -114,6 +118,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "store",
             "raft-store",
             "shard",
+            "share",
             "kafka-wire",
         ],
     ),

@@ -2,7 +2,7 @@
 
 mod dev;
 
-use std::process::ExitCode;
+use std::{io::Write as _, process::ExitCode};
 
 use clap::{Parser, Subcommand};
 
@@ -26,6 +26,8 @@ enum Command {
     /// See what Semel promises, with everything around it breaking
     #[command(subcommand)]
     Demo(semel_demo::Command),
+    /// Adopt the log directories of a stopped Apache Kafka, or rebuild topics from Semel's when all controllers are gone
+    Import(semel_import::Arguments),
     #[command(flatten)]
     Client(semel_cli::Command),
 }
@@ -35,6 +37,7 @@ fn main() -> ExitCode {
     let ran = match command {
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
+        Command::Import(arguments) => import(&arguments, &global),
         Command::Client(command) => client(command, global),
     };
     ran.unwrap_or_else(|error| {
@@ -49,6 +52,13 @@ fn client(command: semel_cli::Command, global: semel_cli::Global) -> anyhow::Res
     // A reader of standard input can't be interrupted; the process must not wait for it.
     runtime.shutdown_background();
     Ok(code)
+}
+
+fn import(arguments: &semel_import::Arguments, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
+    // A reader that has gone is no reason to stop half way.
+    let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
+    semel_import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
+        .map(|()| ExitCode::SUCCESS)
 }
 
 fn demo(command: semel_demo::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {

@@ -1,0 +1,98 @@
+//! `semel import`: a cluster of Semel from the log directories of a stopped one.
+//!
+//! Those of Apache Kafka bring their metadata with them. Those of Semel, whose controllers are all gone, bring only what the logs
+//! themselves tell. Logs are in the same format either way, so the work is to make a controller's store that describes them.
+//!
+//! Invariants:
+//! - Without `--in-place` no source is written to, and nothing at all is before everything was read and checked.
+//! - What would be lost is named, and stops the import unless the operator accepts it.
+//! - No leader epoch, coordinator epoch or producer id that the source may have used is given out again.
+//!
+//! Start with [`run`], then `plan`.
+
+mod batches;
+mod in_sync;
+mod kraft;
+mod plan;
+mod rebuild;
+mod report;
+mod settings;
+mod source;
+mod target;
+mod translate;
+
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use semel_model::ControllerId;
+
+use crate::{plan::Plan, source::Source, target::Target};
+
+/// Options of `semel import`.
+#[derive(Args, Clone, Debug)]
+pub struct Arguments {
+    /// Log directories of a stopped cluster: every broker's, and for Kafka a controller's too
+    #[arg(value_name = "DIR", required = true)]
+    sources: Vec<PathBuf>,
+    /// Where the controller's directory and the copies of the logs are made
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["dry_run", "logs_only"])]
+    to: Option<PathBuf>,
+    /// Check everything, say what would be done, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Copy no logs, so that --to gets only the controller's directory: change the brokers' directories so that Semel runs on them, and Kafka no longer does
+    #[arg(long)]
+    in_place: bool,
+    /// Make no controller's directory: for each broker's machine, where the cluster's directories are not on one
+    #[arg(long, conflicts_with_all = ["kafka_config", "controller_id"])]
+    logs_only: bool,
+    /// A Kafka broker's server.properties: its defaults for topics become the cluster's
+    #[arg(long, value_name = "FILE")]
+    kafka_config: Option<PathBuf>,
+    /// The id of the controller that is made; it is the only voter at first
+    #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    controller_id: u64,
+    /// Go on although something cannot be carried over, such as ACLs
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+/// Does the import, and tells `print` what it found and did: as one JSON value, or as text for people.
+///
+/// Errors: a source is in use, incomplete or damaged; the target is taken or too small; something would be lost.
+pub fn run(arguments: &Arguments, json: bool, print: &mut dyn FnMut(&str)) -> Result<()> {
+    ensure!(
+        arguments.to.is_some() || arguments.dry_run || arguments.in_place,
+        "say where the logs go: --to DIR, or --in-place"
+    );
+    ensure!(
+        !(arguments.logs_only && arguments.in_place && arguments.to.is_some()),
+        "with --logs-only and --in-place nothing is made: leave --to out"
+    );
+    let source = Source::open(&arguments.sources)?;
+    let plan = if arguments.logs_only {
+        Plan::of_logs(&source)?
+    } else {
+        Plan::of_cluster(&source, arguments.kafka_config.as_deref())?
+    };
+    let target = Target::new(&source, arguments, plan.image.is_some())?;
+    let is_refused = !plan.losses.is_empty() && !arguments.accept_loss;
+    let is_done = !arguments.dry_run && !is_refused;
+    if !json {
+        print(&report::found(&source, &plan));
+    }
+    if is_done {
+        target.write(ControllerId(arguments.controller_id), plan.image.as_ref())?;
+    }
+    if json {
+        print(&format!("{}\n", report::json(&source, &plan, &target, is_done)));
+    } else if !is_refused {
+        print(&report::outcome(&target, arguments));
+    }
+    ensure!(
+        !is_refused,
+        "nothing was imported, as something would be lost; to go on all the same, add --accept-loss"
+    );
+    Ok(())
+}

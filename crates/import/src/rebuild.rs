@@ -1,0 +1,111 @@
+//! Topics as the logs alone tell them, for a cluster of Semel whose controllers are all gone.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use semel_metadata::{ConfigResource, CoordinatorKind, Record};
+use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use crate::{
+    in_sync::complete,
+    plan::{Plan, leaderless, some_of},
+    source::{Replica, Source},
+};
+
+/// The most partitions of a topic; a directory may have any number in its name.
+const PARTITIONS_MAX: i32 = 1_000_000;
+/// The partitions of each of the coordinators' topics, unless a setting said otherwise.
+const SHARDS: i32 = 50;
+
+pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
+    let mut topics: BTreeMap<&TopicName, Vec<&Replica>> = BTreeMap::new();
+    for replica in &source.replicas {
+        topics.entry(&replica.at.name.topic).or_default().push(replica);
+    }
+    let brokers: Vec<BrokerId> = source.brokers().into_iter().collect();
+    for (name, replicas) in topics {
+        let id = topic_id(&replicas)?;
+        ensure!(
+            plan.image().topic(id).is_none(),
+            "{name} has the id of another topic: was a directory copied or renamed?"
+        );
+        plan.push(&Record::TopicCreated { name: name.clone(), id });
+        let count = add_partitions(id, name, &replicas, &brokers, plan)?;
+        if CoordinatorKind::of_topic(name.as_str()).is_some() {
+            for (key, value) in [("cleanup.policy", "compact"), ("segment.bytes", "104857600")] {
+                let resource = ConfigResource::Topic(name.clone());
+                plan.push(&Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) });
+            }
+            if count != SHARDS {
+                plan.notes.push(format!(
+                    "{name} has {count} partitions here, and {SHARDS} by default: if it had more, a broker's directory is missing, \
+                     and groups or transactions would not find their state"
+                ));
+            }
+        }
+    }
+    plan.notes.push(
+        "logs do not tell settings, users or quotas: set them again, first of all cleanup.policy and min.insync.replicas".to_owned(),
+    );
+    plan.notes.push(
+        "a replica or a last partition that only a missing directory has cannot be seen: check the counts"
+            .to_owned(),
+    );
+    Ok(())
+}
+
+/// Errors: the logs do not tell it, or differ.
+fn topic_id(replicas: &[&Replica]) -> Result<TopicId> {
+    let mut ids = BTreeMap::new();
+    for replica in replicas {
+        let path = replica.at.path.display();
+        let id =
+            replica.at.topic_id.with_context(|| format!("{path} has no partition.metadata: move it away"))?;
+        ids.entry(id).or_insert(path);
+    }
+    let mut ids = ids.into_iter();
+    match (ids.next(), ids.next()) {
+        (Some((_, one)), Some((_, other))) => {
+            bail!(
+                "{one} and {other} are of two topics that had one name: move away every directory of the one that was deleted"
+            )
+        }
+        (first, _) => Ok(first.map_or(TopicId::ZERO, |(id, _)| id)),
+    }
+}
+
+/// Returns how many.
+fn add_partitions(
+    id: TopicId,
+    name: &TopicName,
+    replicas: &[&Replica],
+    brokers: &[BrokerId],
+    plan: &mut Plan,
+) -> Result<i32> {
+    let mut partitions: BTreeMap<i32, Vec<&Replica>> = BTreeMap::new();
+    for replica in replicas {
+        partitions.entry(replica.at.name.partition.get()).or_default().push(replica);
+    }
+    let last = partitions.last_key_value().map_or(0, |(index, _)| *index);
+    ensure!(last < PARTITIONS_MAX, "{name} cannot have a partition {last}");
+    let factor = partitions.values().map(Vec::len).max().unwrap_or(1);
+    for index in 0..=last {
+        let found = partitions.get(&index).map_or(&[][..], Vec::as_slice);
+        let mut holders: Vec<BrokerId> = found.iter().map(|one| one.broker).collect();
+        let mut isr: Vec<BrokerId> = complete(found).iter().map(|one| one.broker).collect();
+        if found.is_empty() {
+            holders = brokers.iter().copied().take(factor).collect();
+            isr.clone_from(&holders);
+        }
+        // The first is the preferred leader.
+        let turn = index.unsigned_abs() as usize % holders.len().max(1);
+        holders.rotate_left(turn);
+        let partition = TopicPartition { topic: id, partition: PartitionIndex(index) };
+        plan.push(&Record::PartitionState(leaderless(partition, &holders, &isr, LeaderEpoch::FIRST, found)));
+    }
+    if let Some(missing) = some_of((0..=last).filter(|index| !partitions.contains_key(index))) {
+        plan.losses
+            .push(format!("no directory has these partitions of {name}, which would begin empty: {missing}"));
+    }
+    Ok(last + 1)
+}

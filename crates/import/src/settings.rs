@@ -1,0 +1,241 @@
+//! Settings, users and quotas: Kafka's where Semel has them, and what keeps records where nothing is known.
+
+use std::{collections::BTreeMap, fs, path::Path};
+
+use anyhow::{Context as _, Result};
+use semel_metadata::{
+    ClusterImage, ConfigResource, Configs, Record,
+    config::{
+        Source, StaticConfigs, TOPIC_CONFIGS, broker_def,
+        quota::{self, Entity, Who},
+        resolve_topic, validate_broker, validate_group, validate_topic,
+    },
+};
+use semel_model::{BrokerId, TopicName};
+use semel_sasl::{Credential, Mechanism};
+
+use crate::{
+    kraft::{Metadata, QuotaEntity, TOPIC},
+    plan::{Plan, some_of},
+};
+
+/// Kafka's numbers of the other kinds of resources.
+const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+
+/// What stands in every broker's file, and means nothing to the next one.
+const OF_THE_NODE: [&str; 6] =
+    ["advertised.listeners", "broker.id", "listeners", "log.dir", "log.dirs", "node.id"];
+
+fn set(plan: &mut Plan, resource: ConfigResource, key: &str, value: &str) {
+    plan.push(&Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) });
+}
+
+/// What was set while Kafka ran.
+pub(crate) fn carry_over(metadata: &Metadata, plan: &mut Plan) {
+    // By the setting's name. Values are not told: some are passwords.
+    let mut refused: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for ((kind, whose), entries) in &metadata.configs {
+        for (key, value) in entries {
+            match resource(*kind, whose, key, value) {
+                Some(resource) => set(plan, resource, key, value),
+                None if *kind == BROKER && whose.is_empty() => {
+                    refused.entry(key).or_default().push("all brokers".to_owned())
+                }
+                None if *kind == BROKER => refused.entry(key).or_default().push(format!("broker {whose}")),
+                None => refused.entry(key).or_default().push(whose.clone()),
+            }
+        }
+    }
+    for ((whose, key), value) in &metadata.quotas {
+        let value = format!("{value:.0}");
+        match entity(whose).filter(|_| quota::validate(key, &value).is_ok()) {
+            Some(entity) => set(plan, ConfigResource::Quota(entity), key, &value),
+            None => {
+                let name = |(kind, name): &(String, Option<String>)| {
+                    format!("{kind} {}", name.as_deref().unwrap_or("<default>"))
+                };
+                refused
+                    .entry(key)
+                    .or_default()
+                    .push(whose.iter().map(name).collect::<Vec<_>>().join(" with "));
+            }
+        }
+    }
+    for ((user, number), kept) in &metadata.credentials {
+        let mechanism = Mechanism::ALL.into_iter().find(|mechanism| *mechanism as i8 == *number);
+        let keys = [&kept.salt[..], &kept.stored_key, &kept.server_key];
+        match mechanism
+            .and_then(|mechanism| Credential::of_keys(mechanism, keys, kept.iterations.unsigned_abs()).ok())
+        {
+            Some(credential) => {
+                set(
+                    plan,
+                    ConfigResource::User(user.as_str().into()),
+                    credential.mechanism().name(),
+                    &credential.stored(),
+                );
+            }
+            None => plan
+                .losses
+                .push(format!("the password of user {user} is kept in a way that Semel does not take")),
+        }
+    }
+    for (key, whose) in refused {
+        let whose = some_of(whose).unwrap_or_default();
+        if key == "remote.storage.enable" {
+            plan.losses.push(format!("what only tiered storage holds is not imported, of: {whose}"));
+        } else {
+            plan.notes
+                .push(format!("Semel does not take {key} as Kafka had it, so it is left out for: {whose}"));
+        }
+    }
+}
+
+/// Whose an entry becomes, if Semel takes it.
+fn resource(kind: i8, whose: &str, key: &str, value: &str) -> Option<ConfigResource> {
+    match kind {
+        TOPIC => validate_topic(key, value).ok().and(TopicName::new(whose).ok().map(ConfigResource::Topic)),
+        BROKER if whose.is_empty() => {
+            validate_broker(key, value, true).ok().map(|()| ConfigResource::Cluster)
+        }
+        BROKER => validate_broker(key, value, false)
+            .ok()
+            .and(whose.parse().ok().map(|id| ConfigResource::Broker(BrokerId(id)))),
+        GROUP => validate_group(key, value, None).ok().map(|()| ConfigResource::Group(whose.into())),
+        _ => None,
+    }
+}
+
+fn entity(parts: &QuotaEntity) -> Option<Entity> {
+    let mut entity = Entity { user: Who::All, client: Who::All };
+    for (kind, name) in parts {
+        let who = name.as_deref().map_or(Who::Default, |name| Who::Named(name.into()));
+        match kind.as_str() {
+            "user" => entity.user = who,
+            "client-id" => entity.client = who,
+            _ => return None,
+        }
+    }
+    Some(entity)
+}
+
+/// Keeps Semel's default from deleting records of topics whose retention is not known.
+pub(crate) fn keep_records(is_kafkas: bool, plan: &mut Plan) {
+    let (image, mut kept) = (plan.image(), Vec::new());
+    for topic in image.topics() {
+        let settings = resolve_topic(&image, BrokerId::NONE, &StaticConfigs::new(), &topic.configs);
+        let is_unknown =
+            settings.get("retention.ms").is_some_and(|setting| setting.source == Source::Default);
+        if is_unknown && settings.list("cleanup.policy").any(|policy| policy == "delete") {
+            set(plan, ConfigResource::Topic(topic.name.clone()), "retention.ms", "-1");
+            // Else the defaults in the brokers' files would apply, which these topics may have overridden.
+            for (key, value) in
+                [("retention.bytes", "-1"), ("cleanup.policy", "delete")].into_iter().filter(|_| !is_kafkas)
+            {
+                set(plan, ConfigResource::Topic(topic.name.clone()), key, value);
+            }
+            kept.push(topic.name.as_str());
+        }
+    }
+    if let Some(topics) = some_of(kept) {
+        let why = if is_kafkas { " without --kafka-config" } else { "" };
+        plan.notes.push(format!(
+            "the retention of these topics is not known{why}, so they get retention.ms=-1: {topics}"
+        ));
+    }
+}
+
+/// Makes what a broker's file says of topics the cluster's defaults, where none was set while Kafka ran.
+///
+/// Errors: the file cannot be read, or has a value that is not valid.
+pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
+    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let file = properties(&String::from_utf8_lossy(&bytes));
+    anyhow::ensure!(
+        file.contains_key("process.roles"),
+        "{} is no server.properties of Kafka: it has no process.roles",
+        path.display()
+    );
+    let of_topics = |name: &str| {
+        TOPIC_CONFIGS.iter().flat_map(|def| def.broker_defaults).any(|(known, _)| *known == name)
+    };
+    let invalid = || format!("in {}", path.display());
+    for (name, value) in file.iter().filter(|(name, _)| of_topics(name)) {
+        broker_def(name).map_or(Ok(()), |def| def.validate(value)).with_context(invalid)?;
+    }
+    let in_file = resolve_topic(&ClusterImage::new(), BrokerId::NONE, &file, &Configs::new());
+    for setting in in_file.iter().filter(|setting| setting.source == Source::StaticBroker) {
+        let Some((name, _)) = setting.def.broker_defaults.first() else { continue };
+        setting.def.validate(&setting.value).with_context(invalid)?;
+        if !plan.image().cluster_configs().contains_key(*name) {
+            set(plan, ConfigResource::Cluster, name, &setting.value);
+        }
+    }
+    if file.get("authorizer.class.name").is_some_and(|name| !name.is_empty()) {
+        plan.losses
+            .push("Kafka had an authorizer, and Semel has none: every user could do everything".to_owned());
+    }
+    let names =
+        file.keys().map(String::as_str).filter(|name| !of_topics(name) && !OF_THE_NODE.contains(name));
+    let (known, unknown): (Vec<&str>, Vec<&str>) = names.partition(|name| broker_def(name).is_some());
+    for (names, fate) in
+        [(known, "belong in the files of Semel's nodes"), (unknown, "are not Semel's, and are left out")]
+    {
+        if !names.is_empty() {
+            plan.notes.push(format!("these settings of {} {fate}: {}", path.display(), names.join(", ")));
+        }
+    }
+    Ok(())
+}
+
+/// Java's properties. Escapes within a line are left as they are: no setting that is taken has any.
+fn properties(text: &str) -> StaticConfigs {
+    let mut entries = StaticConfigs::new();
+    let mut lines =
+        text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r')).map(str::trim_start);
+    while let Some(first) = lines.next() {
+        if first.is_empty() || first.starts_with(['#', '!']) {
+            continue;
+        }
+        let mut line = first.to_owned();
+        while line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+            line.pop();
+            line.push_str(lines.next().unwrap_or_default());
+        }
+        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        let rest = rest.trim_start();
+        entries.insert(name.to_owned(), rest.strip_prefix(['=', ':']).unwrap_or(rest).trim().to_owned());
+    }
+    entries
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn defaults(text: &str) -> Result<String, String> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, text).unwrap();
+        let mut plan = Plan { image: Some(ClusterImage::new()), ..Plan::default() };
+        set(&mut plan, ConfigResource::Cluster, "min.insync.replicas", "2");
+        take_defaults(file.path(), &mut plan).map_err(|error| error.root_cause().to_string())?;
+        Ok(plan.image().cluster_configs().iter().map(|(name, value)| format!("{name}={value} ")).collect())
+    }
+
+    #[test]
+    fn a_brokers_file_is_read_as_java_reads_it() {
+        let text = "\u{feff}node.id=1\r\n# log.retention.ms=1\\\r\n  log.retention.hours : 2 \r\nlog.cleanup.policy compact,\\\r\n   delete\r\n\
+                    min.insync.replicas=1";
+        assert_eq!(
+            defaults(text).unwrap(),
+            "log.cleanup.policy=compact,delete log.retention.ms=7200000 min.insync.replicas=2 "
+        );
+        assert_eq!(
+            defaults("node.id=1\nlog.retention.hours=-1").unwrap(),
+            "log.retention.ms=-1 min.insync.replicas=2 "
+        );
+        assert!(defaults("node.id=1\nlog.retention.ms=30d").unwrap_err().contains("30d"));
+        assert!(defaults("bootstrap.servers=x").unwrap_err().contains("no server.properties"));
+    }
+}

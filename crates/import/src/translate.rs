@@ -1,0 +1,134 @@
+//! Kafka's metadata in Semel's records, held against the logs that were found.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result, ensure};
+use semel_kafka_wire::messages::kraft_log::KraftPartition;
+use semel_log::survey::KAFKA_METADATA;
+use semel_metadata::{PartitionState, Record};
+use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicName, TopicPartition};
+
+use crate::{
+    in_sync::complete,
+    kraft::MetadataLog,
+    plan::{Plan, leaderless, some_of},
+    settings,
+    source::{Replica, Source},
+};
+
+/// Where Kafka keeps how far share groups are.
+const SHARE_STATE: &str = "__share_group_state";
+
+pub(crate) fn kafkas_metadata(source: &Source, plan: &mut Plan) -> Result<()> {
+    let metadata = newest_log(source)?.metadata;
+    let mut found: BTreeMap<TopicPartition, Vec<&Replica>> = BTreeMap::new();
+    let mut unknown = Vec::new();
+    for replica in &source.replicas {
+        match replica.at.topic_id {
+            Some(topic) => found
+                .entry(TopicPartition { topic, partition: replica.at.name.partition })
+                .or_default()
+                .push(replica),
+            None => unknown.push(replica.at.path.display().to_string()),
+        }
+    }
+    let (given, mut absent, mut empty) = (source.brokers(), BTreeSet::new(), Vec::new());
+    for (id, (name, partitions)) in &metadata.topics {
+        plan.push(&Record::TopicCreated { name: TopicName::new(name)?, id: *id });
+        ensure!(
+            partitions.keys().copied().eq((0..).take(partitions.len())),
+            "Kafka's metadata lacks a partition of {name}"
+        );
+        for (index, partition) in partitions {
+            let id = TopicPartition { topic: *id, partition: PartitionIndex(*index) };
+            let found = found.remove(&id).unwrap_or_default();
+            let (state, is_found) = partition_state(id, partition, &found, &given);
+            absent.extend(state.replicas.iter().filter(|broker| !given.contains(broker)));
+            empty.extend((!is_found).then(|| format!("{name}-{index}")));
+            plan.push(&Record::PartitionState(state));
+        }
+    }
+    unknown.extend(found.values().flatten().map(|replica| replica.at.path.display().to_string()));
+    if let Some(brokers) = some_of::<BrokerId>(absent) {
+        plan.notes.push(format!(
+            "these brokers hold replicas, and their directories were not given: {brokers}; import each with --logs-only"
+        ));
+    }
+    if let Some(partitions) = some_of(empty) {
+        plan.losses.push(format!(
+            "no in-sync replica of these partitions was found (is a log directory missing?): {partitions}"
+        ));
+    }
+    if let Some(logs) = some_of(unknown) {
+        plan.losses.push(format!(
+            "Kafka's metadata does not know these logs, which brokers would set aside: {logs}"
+        ));
+    }
+    if metadata.topics.values().any(|(name, _)| name == SHARE_STATE) {
+        plan.losses.push(
+            "how far share groups are is not carried over: set it with kafka-share-groups.sh --reset-offsets before they start"
+                .to_owned(),
+        );
+    }
+    if !metadata.acls.is_empty() {
+        plan.losses.push(format!(
+            "Semel has no ACLs, and Kafka has {}: every user could do everything",
+            metadata.acls.len()
+        ));
+    }
+    plan.spend_producer_ids(ProducerId(metadata.next_producer_id));
+    settings::carry_over(&metadata, plan);
+    Ok(())
+}
+
+/// Errors: none is a controller's. A broker's ends when the broker stopped, and others may have gone on without it.
+fn newest_log(source: &Source) -> Result<MetadataLog> {
+    let mut newest: Option<MetadataLog> = None;
+    let mut has_controller = false;
+    for dir in source.dirs.iter().filter(|dir| dir.others.iter().any(|name| name == KAFKA_METADATA)) {
+        let log =
+            MetadataLog::read(&dir.path.join(KAFKA_METADATA)).context("cannot read Kafka's metadata")?;
+        has_controller |= !dir.is_brokers || log.metadata.controllers.contains(&dir.meta.node_id.get());
+        newest = newest.into_iter().chain([log]).max_by_key(|log| (log.epoch, log.end_offset));
+    }
+    newest.filter(|_| has_controller).context(
+        "none of these directories has the metadata of a Kafka controller: add a controller's metadata.log.dir, \
+         or import a broker's logs alone with --logs-only",
+    )
+}
+
+/// With whether an in-sync replica was found, or may be on a broker that was not `given`.
+fn partition_state(
+    id: TopicPartition,
+    kafkas: &KraftPartition,
+    found: &[&Replica],
+    given: &BTreeSet<BrokerId>,
+) -> (PartitionState, bool) {
+    let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+    let replicas = ids(&kafkas.replicas);
+    // As Kafka's controller would choose, the best first.
+    let choices =
+        [Some(&kafkas.isr), kafkas.eligible_leader_replicas.as_ref(), kafkas.last_known_elr.as_ref()];
+    let eligible = choices
+        .into_iter()
+        .flatten()
+        .find(|ids| !ids.is_empty())
+        .map_or_else(|| replicas.clone(), |best| ids(best));
+    let logs_of = |brokers: &[BrokerId]| {
+        found.iter().copied().filter(|one| brokers.contains(&one.broker)).collect::<Vec<_>>()
+    };
+    // Without fsync an in-sync replica may have lost its end, so the logs have the last word.
+    let mut isr: Vec<BrokerId> = complete(&logs_of(&eligible)).iter().map(|one| one.broker).collect();
+    isr.extend(eligible.iter().filter(|broker| !given.contains(broker)));
+    let is_found = !isr.is_empty();
+    if !is_found {
+        isr = complete(&logs_of(&replicas)).iter().map(|one| one.broker).collect();
+    }
+    let isr = if isr.is_empty() { eligible } else { isr };
+    let state = PartitionState {
+        adding_replicas: ids(&kafkas.adding_replicas).into(),
+        removing_replicas: ids(&kafkas.removing_replicas).into(),
+        ..leaderless(id, &replicas, &isr, LeaderEpoch(kafkas.leader_epoch), found)
+    };
+    (state, is_found)
+}
