@@ -342,6 +342,9 @@ impl Partitions {
                 }
             }
             partition.take_role(self.me, state, self.clock.now());
+            if let Err(error) = partition.go_on_copying(self.me, state, self.clock.now()) {
+                tracing::warn!(partition = partition.name(), %error, "cannot go on copying the log");
+            }
             self.fetchers.follow(&partition, state.leader, state.leader_epoch);
         }
     }

@@ -4,6 +4,7 @@ use std::{cell::RefCell, collections::VecDeque};
 
 use bytes::Bytes;
 use raft::{GetEntriesContext, RaftState, Storage, StorageError, eraftpb as pb};
+use semel_model::Regression;
 
 use crate::{
     log_store::{Batch, Key, LogStore},
@@ -209,6 +210,7 @@ impl<S: LogStore> RaftLog<S> {
         hard_state: Option<&pb::HardState>,
         sync: bool,
     ) -> Result<(), NodeError> {
+        let sync = sync && !Regression::RaftLogNotSynced.is_planted();
         let mut batch = Batch { sync, ..Batch::default() };
         let has_snapshot = !snapshot.is_empty();
         if let Some(hard_state) = hard_state {

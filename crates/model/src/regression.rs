@@ -1,4 +1,4 @@
-//! Faults that the simulator found, and that it can put back to show that its pinned seeds still reach them.
+//! Faults that were fixed, and that the simulator can put back to show that its pinned seeds reach them.
 //!
 //! Only the simulator turns the feature `regressions` on. Without it [`Regression::is_planted`] is constantly false.
 
@@ -19,6 +19,18 @@ pub enum Regression {
     LateOffsetsTaken,
     /// A consumer that gives a partition up between JoinGroup and SyncGroup asks for no further rebalance.
     ClaimForgotten,
+    /// A controller answers before its Raft log is on stable storage.
+    RaftLogNotSynced,
+    /// A controller that lost its disk votes at once.
+    EmptyLogVotes,
+    /// Compaction removes a tombstone that a replica outside the ISR has not seen.
+    TombstoneMissed,
+    /// A follower starts over at its leader's log start, although that lies inside a batch.
+    StartInsideBatch,
+    /// A new replica of a compacted log takes a value from one leader, and goes on with another that has removed its tombstone.
+    CopiedFromTwo,
+    /// Compaction removes the first batch of a leadership; a copy of that log, as a leader, lets a follower keep what was never committed.
+    EpochStartRemoved,
 }
 
 #[cfg(feature = "regressions")]
@@ -28,7 +40,7 @@ thread_local! {
 
 impl Regression {
     /// Every regression.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 13] = [
         Self::SecondRoundSkipped,
         Self::HeartbeatRepeated,
         Self::CommitGoesBack,
@@ -36,6 +48,12 @@ impl Regression {
         Self::LeaderEpochKept,
         Self::LateOffsetsTaken,
         Self::ClaimForgotten,
+        Self::RaftLogNotSynced,
+        Self::EmptyLogVotes,
+        Self::TombstoneMissed,
+        Self::StartInsideBatch,
+        Self::CopiedFromTwo,
+        Self::EpochStartRemoved,
     ];
 
     /// Whether this thread runs without the fix.

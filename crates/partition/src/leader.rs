@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
+use semel_model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Regression, Timestamp,
+};
 
 use crate::{Durability, Error, Replica, replica::Role};
 
@@ -266,6 +268,7 @@ impl Replica {
     #[must_use]
     pub fn replicated_end(&self) -> Offset {
         match &self.role {
+            _ if Regression::TombstoneMissed.is_planted() => self.high_watermark,
             Role::Leader(leadership) => {
                 let ends = leadership.followers.values().map(|follower| follower.flushed_end);
                 ends.fold(self.high_watermark, Offset::min).max(Offset::ZERO)

@@ -33,6 +33,8 @@ const LOOK: Duration = Duration::from_millis(500);
 pub(crate) const SOURCE: &str = "source";
 /// What workers make of it, in transactions.
 pub(crate) const SINK: &str = "sink";
+/// A compacted topic.
+pub(crate) const TABLE: &str = "table";
 
 /// Every process and what is between them.
 pub(crate) struct Cluster {
@@ -53,6 +55,8 @@ impl Cluster {
             settings.aim_at(regression);
         } else if let Some(flaw) = flaw.or(tried) {
             settings.provoke(flaw);
+        } else if crate::is_wide(seed) {
+            settings.widen(&mut random);
         }
         let mut history = History::new(is_read);
         history.note(Duration::ZERO, None, None, || format!("{settings:?}"));
@@ -98,6 +102,7 @@ impl Cluster {
         self.end_faults();
         self.clients.iter_mut().for_each(Client::close);
         self.settle(|cluster| cluster.is_well(&partitions), "the cluster heals when all faults are over");
+        self.brokers.iter().for_each(|broker| broker.compare_table(&mut self.world));
         self.world.history.hash(self.world.truth.digest());
     }
 
@@ -126,6 +131,11 @@ impl Cluster {
             let internal = |kind: CoordinatorKind| topic(kind.topic(), settings.shards, minimum, durability);
             topics.extend(CoordinatorKind::ALL.map(internal));
         }
+        if settings.tasks.iter().any(|task| matches!(task, Task::Update)) {
+            let mut table = topic(TABLE, 1, minimum, durability);
+            table.configs.push(("cleanup.policy".to_owned(), "compact,delete".to_owned()));
+            topics.push(table);
+        }
         let count = topics.len();
         let request = Request::CreateTopics(CreateTopics { topics, validate_only: false });
         let brokers = usize::from(settings.brokers);
@@ -151,6 +161,7 @@ impl Cluster {
             sink: id(SINK),
             transactions: id(CoordinatorKind::Transaction.topic()),
             groups: id(CoordinatorKind::Group.topic()),
+            table: id(TABLE),
         };
         Some(partitions_of(image, SOURCE))
     }

@@ -7,6 +7,7 @@ use semel_control::{
     Codec, Config, Node, NodeConfig, Output, Reply, Request,
     log_store::Key,
     node::{Member, Moment},
+    recovery::Recovery,
 };
 use semel_env::{Disk as _, sim::SimDisk};
 use semel_metadata::{self as metadata, ClusterImage, Record};
@@ -71,6 +72,10 @@ pub(crate) struct Controller {
     voters: u8,
     arena: Arena,
     disk: SimDisk,
+    /// Whether its disk says that it may vote.
+    pub(crate) is_admitted: bool,
+    /// A copy of its log's file, and the metadata that is in it.
+    backup: Option<(Vec<u8>, ClusterImage)>,
     running: Option<Running>,
 }
 
@@ -92,7 +97,7 @@ fn node(id: ControllerId) -> NodeId {
 
 impl Controller {
     pub(crate) fn new(me: NodeId, voters: u8, arena: Arena, disk: SimDisk) -> Self {
-        Self { me, voters, arena, disk, running: None }
+        Self { me, voters, arena, disk, is_admitted: false, backup: None, running: None }
     }
 
     pub(crate) fn start(&mut self, world: &mut World) {
@@ -132,6 +137,38 @@ impl Controller {
     pub(crate) fn stop(&mut self, power_cut: bool) {
         self.running = None;
         if power_cut { self.disk.crash() } else { self.disk.kill() }
+    }
+
+    /// Of one that is stopped.
+    pub(crate) fn replace_disk(&mut self, disk: SimDisk) {
+        (self.disk, self.is_admitted) = (disk, false);
+    }
+
+    /// Copies its log while it runs.
+    pub(crate) fn back_up(&mut self) {
+        let bytes = self.disk.read(&Path::new("/").join(semel_raft_store::FILE_NAME), u64::MAX);
+        self.backup = bytes.ok().zip(self.image().cloned());
+    }
+
+    /// Whether its backup has every partition as it is now. An older one may name replicas as in sync that are not: the operator is
+    /// told that records can be lost then.
+    pub(crate) fn has_usable_backup(&self) -> bool {
+        let (Some((_, then)), Some(now)) = (&self.backup, self.image()) else { return false };
+        now.topics().flat_map(|topic| topic.iter()).all(|(id, state)| then.partition(id) == Some(state))
+    }
+
+    /// `semel-controller --recover --accept-loss` on the backup, of one that is stopped and has a new disk.
+    pub(crate) fn restore(&mut self, world: &mut World) {
+        let Some((bytes, _)) = self.backup.take() else { return };
+        let dir = Path::new("/");
+        let restore = || -> Result<(), Box<dyn std::error::Error>> {
+            self.disk.write_atomic(&dir.join(semel_raft_store::FILE_NAME), &bytes)?;
+            let recovery = Recovery::read(RaftStore::open(self.disk.clone(), dir)?, &self.arena)?;
+            Ok(recovery.commit(&self.arena, id(self.me), "")?)
+        };
+        if let Err(error) = restore() {
+            world.truth.fail("a backup can be restored", None, error.to_string());
+        }
     }
 
     /// What it has applied.
@@ -249,6 +286,7 @@ impl Controller {
             Ok(output) => output,
             Err(error) => return world.truth.fail("a controller goes on", None, error.to_string()),
         };
+        self.is_admitted = running.node.is_admitted();
         if let Some(leadership) = leadership {
             world.history.note(world.now, Some(self.me), None, || format!("{leadership:?}"));
         }

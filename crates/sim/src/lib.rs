@@ -127,12 +127,20 @@ pub struct Outcome {
     pub acknowledged: u64,
     /// Transactions that were committed everywhere.
     pub committed: u64,
+    /// Records whose acceptance by the share group was stored.
+    pub accepted: u64,
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
     pub place: Option<String>,
     /// What led to it, if it was asked for.
     pub history: Vec<String>,
+}
+
+/// Whether a seed also has compaction, DeleteRecords, a share group, blackouts, and controllers that lose their disks.
+#[must_use]
+pub const fn is_wide(seed: u64) -> bool {
+    seed % 5 == 4
 }
 
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
@@ -170,6 +178,7 @@ fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
         events: world.events,
         acknowledged: world.truth.receipts,
         committed: world.truth.transactions().0,
+        accepted: world.truth.accepted(),
         violation,
         history,
     }

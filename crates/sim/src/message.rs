@@ -17,6 +17,7 @@ use semel_model::{
 };
 use semel_partition::{Isolation, Lease};
 use semel_shard::{Appended, Unavailable};
+use semel_share::{Acknowledgement, Acquired};
 use semel_store::{Claim, Ending, Refusal};
 
 use crate::world::NodeId;
@@ -47,6 +48,13 @@ pub(crate) enum Message {
     Fetched(u64, Result<Fetched, semel_partition::Error>),
     Find(Find),
     Found(u64, Result<Offset, semel_partition::Error>),
+    /// DeleteRecords, before that offset. Nobody waits for an answer.
+    DeleteRecords(TopicPartition, Offset),
+    /// A member of the share group wants records.
+    Acquire(u64, TopicPartition, Arc<str>),
+    Acquired(u64, Vec<Acquired>),
+    /// It says what became of them. Nobody waits for an answer.
+    Acknowledge(TopicPartition, Arc<str>, Vec<Acknowledgement>),
     /// What a broker has heard of the cluster.
     Describe(u64),
     Described(u64, Box<ClusterImage>),
@@ -96,6 +104,7 @@ pub(crate) enum Body {
         batches: Bytes,
         high_watermark: Offset,
         log_start_offset: Offset,
+        replicated_end: Offset,
     },
     Diverges(EpochEnd),
     StartOver(Offset),
@@ -227,6 +236,7 @@ impl Question {
             Ask::Transaction(_) => (ApiKey::DescribeTransactions, 0),
             Ask::Group(semel_group::Request::Commit(_)) => (ApiKey::OffsetCommit, 9),
             Ask::Group(semel_group::Request::Fetch(_)) => (ApiKey::OffsetFetch, 9),
+            Ask::Group(semel_group::Request::Share(_)) => (ApiKey::WriteShareGroupState, 0),
             Ask::Group(_) => (ApiKey::ConsumerGroupHeartbeat, 1),
             Ask::CommitInTransaction(_, may_join, _) => {
                 (ApiKey::TxnOffsetCommit, if *may_join { 5 } else { 4 })

@@ -6,6 +6,7 @@ use semel_control::{
     Request,
     ops::alter_reassignments::{AlterPartitionReassignments, Reassignment},
 };
+use semel_env::sim::SimDisk;
 use semel_model::{BrokerId, TopicPartition};
 
 use crate::{
@@ -57,11 +58,18 @@ pub(crate) enum Fault {
     /// A client does: others take its place meanwhile.
     PauseClient,
     KillClient,
+    /// Every machine loses its power at once.
+    Blackout,
+    /// One of three controllers gets an empty disk, while the others may vote.
+    WipeController,
+    /// The only controller's log is copied; or it loses its disk, and goes on from the last copy.
+    RestoreBackup,
 }
 
 const ALL: usize = 23;
 
 impl Fault {
+    /// Those that any seed may draw; see [`Settings::widen`](crate::settings::Settings::widen) for the others.
     pub(crate) const ALL: [Self; ALL] = [
         Self::KillBroker,
         Self::PowerCut,
@@ -90,7 +98,7 @@ impl Fault {
 
     /// Whether a broker loses what it has written and not synced.
     pub(crate) fn loses_page_cache(self) -> bool {
-        matches!(self, Self::PowerCut | Self::PowerCutAll)
+        matches!(self, Self::PowerCut | Self::PowerCutAll | Self::Blackout)
     }
 }
 
@@ -195,7 +203,33 @@ impl Cluster {
             }
             Fault::PauseClient => self.world.machines[client.at()].paused_until = self.world.now + span,
             Fault::KillClient => self.stop(client, false, span),
+            Fault::Blackout => {
+                for node in (0..self.world.settings.servers()).filter_map(|at| u8::try_from(at).ok()) {
+                    let down = self.world.random.spread(Duration::from_millis(50), seconds(10));
+                    self.stop(NodeId(node), true, down);
+                }
+            }
+            Fault::WipeController => {
+                let mut others = self.controllers.iter().filter(|other| other.me != controller);
+                if self.controllers.len() > 1 && others.all(|other| other.is_admitted) {
+                    self.replace_disk(controller, span / 20);
+                }
+            }
+            Fault::RestoreBackup => match &mut self.controllers[..] {
+                [only] if only.has_usable_backup() => {
+                    self.replace_disk(controller, span);
+                    self.controllers[0].restore(&mut self.world);
+                }
+                [only] => only.back_up(),
+                _ => {}
+            },
         }
+    }
+
+    fn replace_disk(&mut self, controller: NodeId, down: Duration) {
+        self.stop(controller, true, down);
+        self.world.history.note(self.world.now, Some(controller), None, || "loses its disk".to_owned());
+        self.controllers[controller.at()].replace_disk(SimDisk::new(self.world.random.next()));
     }
 
     fn reassign(&mut self) {

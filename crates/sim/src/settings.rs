@@ -71,6 +71,8 @@ pub(crate) struct Settings {
     pub(crate) questions_late: u64,
     /// How many of a thousand answers of coordinators never reach their brokers.
     pub(crate) answers_lost: u64,
+    /// How many of a thousand requests to the table are DeleteRecords.
+    pub(crate) deletions: u64,
     /// Each with the time from one to the next, on average.
     pub(crate) faults: Vec<(Fault, Duration)>,
 }
@@ -135,7 +137,26 @@ impl Settings {
             asks_brokers: false,
             questions_late: 0,
             answers_lost: 0,
+            deletions: 0,
             faults,
+        }
+    }
+
+    /// Adds a compacted topic with DeleteRecords, a share group, and the faults that take controllers' disks or all power.
+    pub(crate) fn widen(&mut self, random: &mut Random) {
+        self.tasks.push(Task::Update);
+        self.deletions = random.pick(&[0, 2, 30]);
+        if self.coordinators > 0 {
+            self.tasks.extend(vec![Task::Share; 1 + random.index(2)]);
+        }
+        if random.chance(300) {
+            self.controllers = 1;
+        }
+        let of_disks = if self.controllers == 1 { Fault::RestoreBackup } else { Fault::WipeController };
+        for fault in [of_disks, Fault::Blackout] {
+            if random.chance(700) && (self.durability == Durability::Fsync || !fault.loses_page_cache()) {
+                self.faults.push((fault, random.spread(Duration::from_secs(5), Duration::from_secs(80))));
+            }
         }
     }
 
@@ -172,7 +193,7 @@ impl Settings {
             self.tasks.retain(|task| match task {
                 Task::Produce => true,
                 Task::Consume(habit) => habit.group.is_none(),
-                Task::Work(..) => false,
+                Task::Work(..) | Task::Update | Task::Share => false,
             });
             self.tasks.iter_mut().for_each(|task| {
                 if let Task::Consume(habit) = task {
@@ -275,6 +296,26 @@ impl Settings {
                 (self.latency, self.questions_late) = ((millis(1), millis(5)), 50);
                 (self.pace, self.duration) = (millis(100), seconds(30));
                 &[]
+            }
+            Regression::RaftLogNotSynced => {
+                (self.tasks, self.coordinators, self.controllers) = (vec![Task::Produce], 0, 3);
+                &[(Fault::Blackout, 10_000)]
+            }
+            Regression::EmptyLogVotes => {
+                (self.tasks, self.coordinators, self.controllers) = (vec![Task::Produce], 0, 3);
+                (self.brokers, self.duration) = (5, seconds(60));
+                &[(Fault::WipeController, 2000), (Fault::KillController, 4000), (Fault::Reassign, 300)]
+            }
+            Regression::CopiedFromTwo | Regression::EpochStartRemoved => {
+                (self.tasks, self.coordinators, self.pace) = (vec![Task::Update], 0, millis(40));
+                (self.brokers, self.replication_factor, self.duration) = (5, 3, seconds(60));
+                &[(Fault::Reassign, 500), (Fault::Reset, 200), (Fault::ShutDown, 3000)]
+            }
+            Regression::TombstoneMissed | Regression::StartInsideBatch => {
+                (self.tasks, self.coordinators, self.pace) = (vec![Task::Update], 0, millis(40));
+                (self.replication_factor, self.min_insync_replicas) = (3, 1);
+                self.deletions = if regression == Regression::StartInsideBatch { 30 } else { 0 };
+                &[(Fault::KillBroker, 6000)]
             }
         };
         self.faults = faults.iter().map(|(fault, every)| (*fault, millis(*every))).collect();

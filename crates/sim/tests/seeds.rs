@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, run, run_aimed};
+use semel_sim::{Flaw, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -22,6 +22,17 @@ fn a_quarter_of_an_hour_of_faults_breaks_no_promise() {
         }
     }
     assert!(committed > 0, "no transaction was committed");
+}
+
+#[test]
+fn compaction_share_groups_and_lost_disks_break_no_promise() {
+    let mut accepted = 0;
+    for seed in (1..).filter(|seed| is_wide(*seed)).take(3) {
+        let outcome = run(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+        accepted += outcome.accepted;
+    }
+    assert!(accepted > 0, "no share group got anywhere");
 }
 
 #[test]
@@ -68,6 +79,8 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
     const FURTHER_SEEDS: u64 = 300;
     const HEALS: &str = "the cluster heals when all faults are over";
     const NOT_LOST: &str = "1: what was acknowledged is not lost";
+    const SAME_TABLE: &str = "2: all replicas of a compacted topic give the same table";
+    const METADATA: &str = "13: acknowledged metadata survives";
     for regression in Regression::ALL {
         let (pinned, invariant) = match regression {
             Regression::SecondRoundSkipped => (22, HEALS),
@@ -75,6 +88,12 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::ClaimForgotten => (1, HEALS),
             Regression::RollNotSynced => (7, NOT_LOST),
             Regression::LeaderEpochKept => (1226, NOT_LOST),
+            Regression::RaftLogNotSynced => (1, METADATA),
+            Regression::EmptyLogVotes => (5, METADATA),
+            Regression::TombstoneMissed => (1, SAME_TABLE),
+            Regression::CopiedFromTwo => (2, SAME_TABLE),
+            Regression::EpochStartRemoved => (21, SAME_TABLE),
+            Regression::StartInsideBatch => (2, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::LateOffsetsTaken => {
                 (9, "7: no late request of an ended transaction joins the next one")

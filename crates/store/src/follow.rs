@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use semel_env::Disk;
 use semel_log::{AppendError, ReadError, RetentionError, Slice, StorageError, TruncateError};
-use semel_model::{EpochEnd, LeaderEpoch, Offset, Timestamp};
+use semel_model::{EpochEnd, LeaderEpoch, Offset, Regression, Timestamp};
 use semel_partition::{
     Applied, FlowStart,
     flow::{compare, cut, refill_from},
@@ -78,7 +78,7 @@ impl<D: Disk> Store<D> {
     pub fn compare(&self, tip: EpochEnd) -> FlowStart {
         let ended = self.log.end_offset_for_epoch(tip.leader_epoch);
         let start = self.log.log_start_offset();
-        if tip.end_offset > start {
+        if tip.end_offset > start || Regression::StartInsideBatch.is_planted() {
             return compare(tip, start, self.tip(), ended);
         }
         // Batches are copied whole, so a log that starts inside one is copied from that batch's base.
@@ -107,8 +107,10 @@ impl<D: Disk> Store<D> {
         let Some(from) = refill_from(&self.log.corrupt_ranges(), self.log.log_end_offset(), in_sync) else {
             return Ok(false);
         };
+        // The others may have removed a tombstone that would be cut off here, and its value would stay.
+        let is_compacted = self.log.config().cleanup_policy.compact && in_sync > 1;
         match self.log.log_start_offset() {
-            start if from <= start => self.start_over(start, now)?,
+            start if from <= start || is_compacted => self.start_over(start, now)?,
             // With the last whole batch: a damaged one can't be found to cut at.
             _ => self.cut_to(from.plus(-1), now)?,
         }

@@ -15,7 +15,8 @@
 //! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators).
 
 pub mod coordinated;
-pub mod follow;
+pub mod first_copy;
+mod follow;
 pub mod produced;
 
 use semel_env::Disk;
@@ -27,6 +28,7 @@ use semel_partition::{Applied, Config, RecoveredLog, Replica};
 use semel_record::{Batch, ControlRecord, EndTransactionMarker};
 
 pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
+pub use first_copy::Standing;
 pub use follow::FollowError;
 pub use produced::{Claim, Protocol};
 

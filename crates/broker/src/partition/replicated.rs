@@ -335,6 +335,29 @@ impl Partition {
         Ok(())
     }
 
+    /// After each change of its role: see [`semel_store::Store::go_on_copying`]. Blocks.
+    pub(crate) fn go_on_copying(
+        &self,
+        me: BrokerId,
+        state: &semel_metadata::Partition,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let is_eligible = state.isr.contains(&me) || state.elr.contains(&me);
+        let standing = semel_store::Standing { is_eligible, is_added: state.adding_replicas.contains(&me) };
+        let is_due = |store: &super::DiskStore| {
+            store.replica.leader_epoch() == state.leader_epoch && store.is_first_copy(standing)
+        };
+        if state.leader.is_none() || !is_due(&self.state.lock().store) {
+            return Ok(());
+        }
+        let _flushing = self.flushing.lock();
+        let dropped = self.state.lock().store.go_on_copying(standing, now);
+        if dropped.map_err(|error| self.follow_failed(&error))? {
+            tracing::info!(partition = self.name(), "compacted log is copied anew under its new leadership");
+        }
+        Ok(())
+    }
+
     fn change_log(
         &self,
         leader_epoch: LeaderEpoch,

@@ -1,11 +1,18 @@
 //! A node that may not vote yet: [`Readmission`] joined to Raft and to the store.
 
 use raft::eraftpb as pb;
+use semel_model::Regression;
 
 use super::{Codec, Node, NodeError};
 use crate::{log_store::LogStore, lost_log, readmission::Readmission};
 
 impl<S: LogStore, C: Codec, T> Node<S, C, T> {
+    /// Whether this controller may vote: not on a new disk, before it was refilled.
+    #[must_use]
+    pub fn is_admitted(&self) -> bool {
+        self.readmission.is_none()
+    }
+
     /// Whether raft-rs may have a message, which is first rid of a commit index that this log does not reach.
     pub(super) fn screen(&mut self, message: &mut pb::Message) -> bool {
         let claimed = lost_log::distrust_commit(&self.raw.raft, message);
@@ -32,7 +39,10 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     }
 
     pub(super) fn admit_if_due(&mut self) {
-        if self.readmission.take_if(|state| state.is_complete(&self.raw.raft)).is_some() {
+        let is_due = |state: &mut Readmission| {
+            state.is_complete(&self.raw.raft) || Regression::EmptyLogVotes.is_planted()
+        };
+        if self.readmission.take_if(is_due).is_some() {
             tracing::info!("this controller is admitted to the quorum");
             self.store_admission(true);
         }

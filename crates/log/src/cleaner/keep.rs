@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use semel_model::{Millis, Offset, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{Millis, Offset, ProducerEpoch, ProducerId, Regression, Timestamp};
 use semel_record::{
     Batch, BatchError, BatchHeader, ControlRecord, DecodeLimits, Outcome, ProducerSnapshotEntry, RecordView,
     Retained,
@@ -127,6 +127,9 @@ pub(crate) struct Keep<'a> {
     pub cleaned_to: Offset,
     /// Tombstones and markers from here on stay, whatever their horizon: some replica may not have them.
     pub replicated_end: Offset,
+    /// The batches that begin here stay, emptied if need be. A new replica learns from its batches where leaderships begin, and as
+    /// a leader it must tell a follower exactly where their logs part.
+    pub epoch_starts: &'a [Offset],
     pub producers: &'a LastOfProducers,
     pub now: Timestamp,
     pub delete_retention_ms: Millis,
@@ -157,7 +160,10 @@ impl Keep<'_> {
         } else {
             (transactions.records(header), false)
         };
-        let retain_empty = is_last || (header.is_idempotent() && self.producers.needs(header));
+        let begins_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok()
+            && !Regression::EpochStartRemoved.is_planted();
+        let retain_empty =
+            is_last || begins_epoch || (header.is_idempotent() && self.producers.needs(header));
         let emptied = |batch: &Batch| match (retain_empty, batch.header.record_count) {
             (false, _) => Kept::Nothing,
             (true, 0) => Kept::All,

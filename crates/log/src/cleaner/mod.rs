@@ -96,6 +96,8 @@ pub struct CleanPlan<D: Disk> {
     first_dirty_offset: Offset,
     aborted: Vec<AbortedTransaction>,
     replicated_end: Offset,
+    /// Where each leadership but the first begins, in order.
+    epoch_starts: Vec<Offset>,
     truncations: u64,
     dirty_ratio: f64,
 }
@@ -209,6 +211,7 @@ impl<D: Disk> PartitionLog<D> {
             first_dirty_offset,
             aborted,
             replicated_end: end,
+            epoch_starts: self.epochs.entries().iter().skip(1).map(|entry| entry.start_offset).collect(),
             truncations: self.truncations,
             dirty_ratio,
         }))

@@ -45,6 +45,7 @@ impl<D: Disk> CleanPlan<D> {
             map,
             cleaned_to,
             replicated_end: self.replicated_end,
+            epoch_starts: &self.epoch_starts,
             producers: &producers,
             now: self.request.now,
             delete_retention_ms: self.config.delete_retention_ms,

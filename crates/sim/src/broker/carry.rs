@@ -27,6 +27,8 @@ pub(super) enum Asker {
     Client(StreamId, u64),
     /// Batches that wait in that life of a replica.
     Partition(TopicPartition, u64, Asked),
+    /// The share group's queue of that number.
+    Queue(TopicPartition, u64),
 }
 
 /// All requests that are on their way.
@@ -177,6 +179,7 @@ impl Running {
                     self.confirmed(id, asked, answer, world);
                 }
             }
+            Asker::Queue(id, number) => self.progress_answered(id, number, answer, world),
         }
     }
 

@@ -37,7 +37,7 @@ struct Flow {
     leader_epoch: LeaderEpoch,
     next: Offset,
     /// The watermarks that the follower was told last.
-    told: (Offset, Offset),
+    told: (Offset, Offset, Offset),
 }
 
 impl Feed {
@@ -129,7 +129,7 @@ impl Running {
                         number: position.flow,
                         leader_epoch: at.leader_epoch,
                         next: at.log_end_offset,
-                        told: (Offset(-1), Offset(-1)),
+                        told: (Offset(-1), Offset(-1), Offset(-1)),
                     };
                     feed.flows.insert(id, flow);
                     feed.news.insert(id, true);
@@ -215,14 +215,19 @@ fn part(
     let replica = &store.replica;
     replica.validate_fetch_epoch(Some(flow.leader_epoch), ServedBy::Leader)?;
     let log_end_offset = replica.log_end_offset();
+    // A compacted log is small here, and its copy must take long enough for a leader to fail meanwhile.
+    let is_compacted = store.log.config().cleanup_policy.compact;
     let slice =
-        store.log.read(flow.next, PART_BYTES, log_end_offset, true).map_err(|_| Error::OffsetOutOfRange {
-            offset: flow.next,
-            log_start_offset: replica.log_start_offset(),
-            log_end_offset,
+        store.read_for_follower(flow.next, if is_compacted { 200 } else { PART_BYTES }).map_err(|_| {
+            Error::OffsetOutOfRange {
+                offset: flow.next,
+                log_start_offset: replica.log_start_offset(),
+                log_end_offset,
+            }
         })?;
     let (high_watermark, log_start_offset) = (replica.high_watermark(), replica.log_start_offset());
-    let watermarks = (high_watermark, log_start_offset);
+    let replicated_end = if is_compacted { replica.replicated_end() } else { Offset::ZERO };
+    let watermarks = (high_watermark, log_start_offset, replicated_end);
     let batches = if !slice.is_empty() {
         slice.read().map_err(|_| Error::KafkaStorageError)?
     } else if watermarks == flow.told {
@@ -235,5 +240,5 @@ fn part(
     flow.next = slice.next_offset;
     flow.told = watermarks;
     let more_follows = flow.next < log_end_offset;
-    Ok(Due::Part(Body::Batches { batches, high_watermark, log_start_offset }, more_follows))
+    Ok(Due::Part(Body::Batches { batches, high_watermark, log_start_offset, replicated_end }, more_follows))
 }

@@ -210,7 +210,8 @@ impl Running {
         }
         let from = replica.log_end_offset();
         let (taken, pause) = match body {
-            Body::Batches { batches, high_watermark, log_start_offset } => {
+            Body::Batches { batches, high_watermark, log_start_offset, replicated_end } => {
+                hosted.store.replica.leader_replicated_end(replicated_end);
                 let taken = hosted.store.replicate(&batches, now);
                 let taken = taken
                     .and_then(|()| hosted.store.leader_moved(high_watermark, log_start_offset).map(drop));

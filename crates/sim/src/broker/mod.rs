@@ -3,6 +3,7 @@
 
 mod answers;
 mod carry;
+mod cleaner;
 mod controllers;
 mod coordinated;
 mod feed;
@@ -12,6 +13,7 @@ mod in_sync;
 mod partition;
 mod produce;
 mod read;
+mod shares;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,7 +29,7 @@ use semel_model::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
 pub(crate) use self::read::FETCH_BYTES;
 use self::{
     answers::Answers, carry::Carrying, controllers::Registration, feed::Feed, follow::Fetcher,
-    given_up::GivenUp, in_sync::IsrKeeper, partition::Hosted, read::Readers,
+    given_up::GivenUp, in_sync::IsrKeeper, partition::Hosted, read::Readers, shares::Shared,
 };
 
 use crate::{
@@ -73,6 +75,9 @@ pub(crate) struct Running {
     carrying: Carrying,
     answers: Answers,
     readers: Readers,
+    /// The share group's queues.
+    queues: BTreeMap<TopicPartition, Shared>,
+    clean_at: Duration,
     partitions: BTreeMap<TopicPartition, Hosted>,
     /// Followers' streams.
     feeds: BTreeMap<StreamId, Feed>,
@@ -134,6 +139,8 @@ impl Broker {
             carrying: Carrying::default(),
             answers: Answers::default(),
             readers: Readers::default(),
+            queues: BTreeMap::new(),
+            clean_at: world.now,
             partitions: BTreeMap::new(),
             feeds: BTreeMap::new(),
             fetchers: BTreeMap::new(),
@@ -192,6 +199,12 @@ impl Broker {
             Message::Produce(produce) => running.produce(stream, produce, world),
             Message::Fetch(fetch) => running.fetch(stream, fetch, world),
             Message::Find(find) => running.find(stream, find, world),
+            Message::DeleteRecords(id, before) => running.delete_records(id, before, world),
+            Message::Acquire(call, id, member) => {
+                let acquired = running.acquire(id, &member, world);
+                world.send(self.me, stream, Message::Acquired(call, acquired));
+            }
+            Message::Acknowledge(id, member, said) => running.acknowledge(id, &member, &said, world),
             Message::TakeBack(call) => running.readers.forget(stream, Some(call)),
             Message::Describe(call) => {
                 let image = Box::new(running.controllers.session.image().clone());
@@ -245,6 +258,11 @@ impl Broker {
         partitions.collect()
     }
 
+    /// Compares its replicas of the table with what was committed.
+    pub(crate) fn compare_table(&self, world: &mut World) {
+        self.running.iter().for_each(|running| running.compare_table(world));
+    }
+
     /// A replica that is open here.
     pub(crate) fn replica(&self, id: TopicPartition) -> Option<&semel_partition::Replica> {
         Some(&self.running.as_ref()?.partitions.get(&id)?.store.replica)
@@ -259,6 +277,8 @@ impl Running {
         self.tend_given_up(world);
         self.tend_carrying(world);
         self.tend_readers(world);
+        self.tend_queues(world);
+        self.tend_cleaning(world);
         self.answers.tend(self.me, world);
         if self.stops_at.is_some_and(|at| world.now >= at) {
             self.close(world);

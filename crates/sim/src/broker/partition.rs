@@ -12,11 +12,12 @@ use semel_model::{Offset, Regression, TopicPartition};
 use semel_partition::{Config, Durability, Error, FollowerState, LeaderState, RoleKind, Verifications};
 use semel_record::Batches;
 use semel_shard::Appended;
-use semel_store::{Store, produced::Work};
+use semel_store::{Standing, Store, produced::Work};
 
-use super::Running;
+use super::{Running, cleaner};
 use crate::{
     Flaw,
+    cluster::TABLE,
     message::{Message, Refused},
     world::{StreamId, Timer, World},
 };
@@ -104,12 +105,14 @@ impl Running {
             Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true }
         };
         let high_watermark = self.found.high_watermarks.get(&name).copied().unwrap_or(Offset::ZERO);
-        let settings = &world.settings;
-        let log_config = semel_log::Config {
-            segment_bytes: settings.segment_bytes,
+        let mut log_config = semel_log::Config {
+            segment_bytes: world.settings.segment_bytes,
             retention_ms: None,
             ..semel_log::Config::default()
         };
+        if name.topic.as_str() == TABLE {
+            log_config = cleaner::compacted(log_config);
+        }
         let opened = self.dir.create_partition(&name, id.topic).map_err(|error| error.to_string());
         let opened = opened.and_then(|at| {
             PartitionLog::open(self.dir.disk().clone(), at.path, log_config, known, now)
@@ -198,8 +201,25 @@ impl Running {
                 self.answers.send(self.me, stream, waiting.failed(call, error), world);
             }
         }
+        self.go_on_copying(id, state, world);
         self.moved(id, world);
         self.follow(id, state.leader, state.leader_epoch, world);
+    }
+
+    fn go_on_copying(&mut self, id: TopicPartition, state: &metadata::Partition, world: &mut World) {
+        let is_eligible = state.isr.contains(&self.id) || state.elr.contains(&self.id);
+        let standing = Standing { is_eligible, is_added: state.adding_replicas.contains(&self.id) };
+        let Some(hosted) = self.partitions.get_mut(&id).filter(|_| state.leader.is_some()) else { return };
+        if hosted.store.replica.leader_epoch() != state.leader_epoch || !hosted.store.is_first_copy(standing)
+        {
+            return;
+        }
+        self.has_ended |= hosted.finish_flush(world).is_err();
+        let dropped = hosted.store.go_on_copying(standing, world.wall(self.me));
+        world.history.note(world.now, Some(self.me), Some(id), || format!("first copy dropped: {dropped:?}"));
+        if let Some(cause) = dropped.as_ref().err().and_then(semel_store::FollowError::storage) {
+            self.trouble(cause);
+        }
     }
 
     /// The partition has moved to other brokers: its log goes.
@@ -289,7 +309,8 @@ impl Hosted {
 
     /// Compares what has become visible here with what is known to be committed.
     fn compare(&mut self, id: TopicPartition, broker: semel_model::BrokerId, world: &mut World) {
-        self.compared = self.compared.min(self.store.replica.log_end_offset());
+        self.compared =
+            self.compared.min(self.store.replica.log_end_offset()).max(self.store.log.log_start_offset());
         let high_watermark = self.store.replica.high_watermark();
         while self.compared < high_watermark {
             let read = self.store.log.read(self.compared, 1 << 20, high_watermark, true);
@@ -299,6 +320,8 @@ impl Hosted {
             });
             let (bytes, next_offset) = match read {
                 Ok((bytes, next)) if next > self.compared => (bytes, next),
+                // Compaction may have left nothing before the high watermark.
+                Ok(_) if id.topic == world.truth.topics.table => return,
                 Ok(_) => {
                     let seen = format!("broker {broker} has nothing at {}", self.compared);
                     return world.truth.fail("1: what was acknowledged is not lost", Some(id), seen);

@@ -78,7 +78,7 @@ impl Running {
         world.send(self.me, stream, Message::Found(find.call, answer));
     }
 
-    fn led(
+    pub(super) fn led(
         &self,
         id: TopicPartition,
         leader_epoch: Option<LeaderEpoch>,

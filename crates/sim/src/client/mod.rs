@@ -13,6 +13,8 @@ mod lanes;
 mod member;
 mod producer;
 mod reading;
+mod sharer;
+mod updater;
 mod view;
 mod worker;
 
@@ -20,8 +22,8 @@ use std::{sync::Arc, time::Duration};
 
 use semel_model::{LeaderEpoch, TopicId, TopicPartition};
 
-use self::{consumer::Consumer, producer::Producer, worker::Worker};
-pub(crate) use self::{consumer::Habit, producer::MESSAGE_BYTES, worker::Duty};
+use self::{consumer::Consumer, producer::Producer, sharer::Sharer, updater::Updater, worker::Worker};
+pub(crate) use self::{consumer::Habit, producer::MESSAGE_BYTES, sharer::share_question, worker::Duty};
 use crate::{
     message::Message,
     world::{NodeId, StreamId, Timer, World},
@@ -43,6 +45,10 @@ pub(crate) enum Task {
     Consume(Habit),
     /// Under this transactional id.
     Work(Duty, Arc<str>),
+    /// Keeps the table.
+    Update,
+    /// Reads the source in the share group.
+    Share,
 }
 
 /// A client's process, or the place of one.
@@ -61,6 +67,8 @@ enum Running {
     Producer(Box<Producer>),
     Consumer(Box<Consumer>),
     Worker(Box<Worker>),
+    Updater(Box<Updater>),
+    Sharer(Box<Sharer>),
 }
 
 impl Client {
@@ -86,6 +94,8 @@ impl Client {
                 Running::Consumer(Box::new(Consumer::new(self.me, habit.clone(), &self.names, world)))
             }
             Task::Work(duty, name) => Running::Worker(Box::new(Worker::new(self.me, *duty, name))),
+            Task::Update => Running::Updater(Box::new(Updater::new(self.me, self.is_closing))),
+            Task::Share => Running::Sharer(Box::new(Sharer::new(self.me, &self.partitions, world))),
         });
         world.timer(self.me, Duration::from_millis(1), Timer::Client);
     }
@@ -98,8 +108,10 @@ impl Client {
     /// From now on it only finishes what it has begun.
     pub(crate) fn close(&mut self) {
         self.is_closing = true;
-        if let Some(Running::Producer(producer)) = &mut self.running {
-            producer.is_closing = true;
+        match &mut self.running {
+            Some(Running::Producer(producer)) => producer.is_closing = true,
+            Some(Running::Updater(updater)) => updater.is_closing = true,
+            Some(Running::Consumer(_) | Running::Worker(_) | Running::Sharer(_)) | None => {}
         }
     }
 
@@ -108,6 +120,8 @@ impl Client {
             Some(Running::Producer(producer)) => producer.go_on(world),
             Some(Running::Consumer(consumer)) => consumer.go_on(world),
             Some(Running::Worker(worker)) => worker.turn(world),
+            Some(Running::Updater(updater)) => updater.turn(world),
+            Some(Running::Sharer(sharer)) => sharer.turn(world),
             None => {}
         }
     }
@@ -120,6 +134,8 @@ impl Client {
             Some(Running::Producer(producer)) => producer.receive(message, world),
             Some(Running::Consumer(consumer)) => consumer.receive(message, world),
             Some(Running::Worker(worker)) => worker.receive(message, world),
+            Some(Running::Updater(updater)) => updater.receive(&message),
+            Some(Running::Sharer(sharer)) => sharer.receive(message, world),
             None => {}
         }
     }
@@ -129,6 +145,8 @@ impl Client {
             Some(Running::Producer(producer)) => producer.broken(stream, world),
             Some(Running::Consumer(consumer)) => consumer.broken(stream, world),
             Some(Running::Worker(worker)) => worker.broken(stream, world),
+            Some(Running::Updater(updater)) => updater.broken(stream),
+            Some(Running::Sharer(sharer)) => sharer.broken(stream, world),
             None => {}
         }
     }
@@ -139,7 +157,8 @@ impl Client {
             Some(Running::Producer(producer)) if producer.is_done() => Ok(()),
             Some(Running::Producer(_)) => Err("producers wait for receipts".to_owned()),
             Some(Running::Consumer(consumer)) => consumer.is_done(world),
-            Some(Running::Worker(_)) => Ok(()),
+            Some(Running::Sharer(sharer)) => sharer.is_done(world),
+            Some(Running::Worker(_) | Running::Updater(_)) => Ok(()),
             None => Err(format!("client {} is down", self.me)),
         }
     }
@@ -150,7 +169,7 @@ impl Client {
             Some(Running::Producer(producer)) => Some(producer.describe()),
             Some(Running::Consumer(consumer)) => Some(consumer.describe()),
             Some(Running::Worker(worker)) => Some(worker.describe()),
-            None => None,
+            Some(Running::Updater(_) | Running::Sharer(_)) | None => None,
         }
     }
 }

@@ -3,19 +3,21 @@
 
 mod clients;
 mod groups;
+mod shares;
+mod table;
 mod transactions;
 
 use std::collections::BTreeMap;
 
 use semel_metadata::Delta;
 use semel_model::{
-    BrokerId, LeaderEpoch, MetadataIndex, Offset, ProducerEpoch, ProducerId, Sequence, TopicId,
-    TopicPartition,
+    BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
+    TopicId, TopicPartition,
 };
 use semel_partition::Lease;
 use semel_record::{Batch, BatchHeader};
 
-use self::{clients::Clients, groups::Groups, transactions::Transactions};
+use self::{clients::Clients, groups::Groups, shares::Shared, table::Table, transactions::Transactions};
 pub(crate) use self::{
     clients::{Reader, value_of},
     transactions::{AttemptId, Wrote},
@@ -43,6 +45,8 @@ pub(crate) struct Truth {
     transactions: Transactions,
     groups: Groups,
     clients: Clients,
+    table: Table,
+    shares: BTreeMap<TopicPartition, Shared>,
     violation: Option<Violation>,
     /// Records for which a producer got its receipt.
     pub(crate) receipts: u64,
@@ -57,6 +61,14 @@ pub(crate) struct Topics {
     pub(crate) sink: TopicId,
     pub(crate) transactions: TopicId,
     pub(crate) groups: TopicId,
+    /// Compacted, with one partition.
+    pub(crate) table: TopicId,
+}
+
+impl Topics {
+    pub(crate) fn table(&self) -> TopicPartition {
+        TopicPartition { topic: self.table, partition: PartitionIndex(0) }
+    }
 }
 
 impl Default for Topics {
@@ -66,6 +78,7 @@ impl Default for Topics {
             sink: TopicId::ZERO,
             transactions: TopicId::ZERO,
             groups: TopicId::ZERO,
+            table: TopicId::ZERO,
         }
     }
 }
@@ -128,6 +141,9 @@ impl Truth {
         let known = self.partitions.entry(id).or_default();
         let seen = Known::of(header);
         let end = known.batches.last().map_or(Offset::ZERO, |last| last.next_offset);
+        if seen.base_offset < end && id.topic == self.topics.table {
+            return self.look_at_compacted(by, batch);
+        }
         if seen.base_offset < end {
             let at = known.batches.partition_point(|batch| batch.base_offset < seen.base_offset);
             let there = known.batches.get(at).copied();
@@ -157,6 +173,8 @@ impl Truth {
             self.look(id, batch);
         } else if id.topic == self.topics.groups {
             self.look_at_offsets(id, batch);
+        } else if id.topic == self.topics.table {
+            self.look_at_updates(batch);
         } else {
             self.look_at_records(id, batch);
         }
@@ -220,12 +238,22 @@ impl Truth {
         }
     }
 
-    /// Invariant 10: nodes apply metadata in one order.
+    /// Invariant 13: no leader writes where metadata was committed before, as it would if that was lost. Invariant 10: nodes apply
+    /// metadata in one order.
     pub(crate) fn published(&mut self, delta: &Delta) {
         let first = self.metadata.entry(delta.index).or_insert_with(|| delta.clone());
         if first != delta {
             let seen = format!("{first:?} and {delta:?}");
-            self.fail("10: nodes apply metadata in one order", None, seen);
+            let is_overwritten = delta.controller_epoch >= first.controller_epoch;
+            self.fail(
+                if is_overwritten {
+                    "13: acknowledged metadata survives"
+                } else {
+                    "10: nodes apply metadata in one order"
+                },
+                None,
+                seen,
+            );
         }
     }
 

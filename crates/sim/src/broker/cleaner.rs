@@ -1,0 +1,101 @@
+//! What takes records out of a log: compaction and DeleteRecords (the shell's `cleaner` and `partition::upkeep`).
+
+use std::time::Duration;
+
+use semel_env::sim::SimDisk;
+use semel_log::{CleanError, CleanRequest, CleanupPolicy, Config, RetentionError};
+use semel_model::{Millis, Offset, TopicPartition};
+use semel_record::Batches;
+use semel_store::Store;
+
+use super::Running;
+use crate::world::World;
+
+/// `log.cleaner.backoff.ms`.
+const BACKOFF: Duration = Duration::from_secs(1);
+
+/// The settings of a log that is compacted often, and keeps its tombstones for less time than a broker may be away.
+pub(super) fn compacted(config: Config) -> Config {
+    let cleanup_policy = CleanupPolicy { delete: true, compact: true };
+    Config { cleanup_policy, segment_bytes: 1 << 10, delete_retention_ms: Millis(1000), ..config }
+}
+
+impl Running {
+    pub(super) fn tend_cleaning(&mut self, world: &mut World) {
+        if world.now < self.clean_at {
+            return;
+        }
+        self.clean_at = world.now + BACKOFF;
+        let id = world.truth.topics.table();
+        let Some(hosted) = self.partitions.get_mut(&id) else { return };
+        let Store { replica, log } = &mut hosted.store;
+        let request = CleanRequest {
+            now: world.wall(self.me),
+            last_stable_offset: replica.last_stable_offset(),
+            producers: replica.snapshot_producers(),
+            map_bytes_max: 64 << 10,
+            hash_seed: [world.random.next(), world.random.next()],
+            force: true,
+        };
+        let cleaned = log.plan_cleaning(request).map_err(CleanError::from).and_then(|plan| {
+            let Some(mut plan) = plan else { return Ok(None) };
+            let expires_below = plan.keep_unreplicated(replica.replicated_end());
+            Ok(Some((expires_below, log.install_cleaned(plan.run(&mut || true)?)?)))
+        });
+        if !matches!(cleaned, Ok(None)) {
+            world.history.note(world.now, Some(self.me), Some(id), || format!("compacted: {cleaned:?}"));
+        }
+        match cleaned {
+            Ok(_) => self.compare_table(world),
+            Err(CleanError::Storage(cause)) => self.trouble(&cause),
+            Err(CleanError::Read(_)) => {}
+            Err(error) => world.truth.fail("compaction goes on", Some(id), error.to_string()),
+        }
+    }
+
+    /// If this replica has all that was committed, it must give the same table as all that was committed does.
+    pub(super) fn compare_table(&self, world: &mut World) {
+        let id = world.truth.topics.table();
+        let end = world.truth.end(id);
+        let Some(hosted) =
+            self.partitions.get(&id).filter(|hosted| hosted.store.replica.high_watermark() == end)
+        else {
+            return;
+        };
+        let start = hosted.store.log.log_start_offset();
+        if let Some(batches) = read_all(&hosted.store, end) {
+            world.truth.table_is_at(self.id, start, &batches);
+        }
+    }
+
+    pub(super) fn delete_records(&mut self, id: TopicPartition, before: Offset, world: &mut World) {
+        if self.led(id, None).is_err() {
+            return;
+        }
+        let Some(hosted) = self.partitions.get_mut(&id) else { return };
+        let Store { replica, log } = &mut hosted.store;
+        let deleted = log.delete_before(before, replica.high_watermark());
+        replica.log_start_moved(log.log_start_offset());
+        world
+            .history
+            .note(world.now, Some(self.me), Some(id), || format!("deleted before {before}: {deleted:?}"));
+        if let Err(RetentionError::Storage(cause)) = deleted {
+            self.trouble(&cause);
+        }
+        self.moved(id, world);
+    }
+}
+
+/// `None` if the disk does not give them now.
+fn read_all(store: &Store<SimDisk>, end: Offset) -> Option<Vec<semel_record::Batch>> {
+    let (mut batches, mut next) = (Vec::new(), store.log.log_start_offset());
+    while next < end {
+        let slice = store.log.read(next, 1 << 20, end, true).ok()?;
+        if slice.next_offset <= next {
+            break;
+        }
+        batches.extend(Batches::new(slice.read().ok()?).flatten());
+        next = slice.next_offset;
+    }
+    Some(batches)
+}

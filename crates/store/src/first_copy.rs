@@ -1,0 +1,67 @@
+//! The first copy of a compacted log is made under one leadership.
+//!
+//! Replicas compact by themselves, and keep tombstones only for those that are assigned. So one may have removed a value with its
+//! tombstone before the new replica came. Who took the value from one leader, or kept it from an earlier assignment, and the rest of
+//! the log from another, would keep that value for ever; likewise an aborted record.
+
+use semel_env::Disk;
+use semel_log::CopyState;
+use semel_model::{Regression, Timestamp};
+
+use crate::{FollowError, Store};
+
+/// What the metadata says of a replica.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// It is among the in-sync or the eligible leader replicas.
+    pub is_eligible: bool,
+    /// A reassignment adds it.
+    pub is_added: bool,
+}
+
+impl<D: Disk> Store<D> {
+    /// Whether [`go_on_copying`](Self::go_on_copying) has something to do.
+    #[must_use]
+    pub fn is_first_copy(&self, standing: Standing) -> bool {
+        self.log.config().cleanup_policy.compact
+            && !Regression::CopiedFromTwo.is_planted()
+            && !self.log.copy_state().is_ok_and(|noted| self.next_state(noted, standing).is_none())
+    }
+
+    /// After this replica has taken its role, and before it tells its leader anything. Whether it has dropped what it had from
+    /// earlier leaderships. After an error the log refuses everything.
+    pub fn go_on_copying(&mut self, standing: Standing, now: Timestamp) -> Result<bool, FollowError> {
+        let mut go_on = || {
+            let noted = self.log.copy_state().map_err(FollowError::StartOver)?;
+            let Some(next) = self.next_state(noted, standing) else { return Ok(false) };
+            // Within a leadership the leader may have been told what is here, and count on it.
+            let is_new = noted.is_none_or(|noted| noted.leader_epoch < next.leader_epoch);
+            let starts_over = is_new && !next.is_whole && !self.is_empty();
+            if starts_over {
+                self.start_over(self.log.log_start_offset(), now)?;
+            }
+            self.log.set_copy_state(next).map_err(FollowError::StartOver)?;
+            Ok(starts_over)
+        };
+        go_on().inspect_err(|_| self.log.mark_failed())
+    }
+
+    /// What is to be noted now, if anything.
+    fn next_state(&self, noted: Option<CopyState>, standing: Standing) -> Option<CopyState> {
+        let leader_epoch = self.replica.leader_epoch();
+        // Older metadata than was obeyed before a restart does not tell whether it is in sync by now.
+        if noted.is_some_and(|noted| noted.leader_epoch > leader_epoch) {
+            return None;
+        }
+        let was_copying = noted.is_some_and(|noted| !noted.is_whole);
+        // Its removal began a leadership, and it may not have heard of either.
+        let may_be_back = standing.is_added && noted.is_none_or(|noted| noted.leader_epoch < leader_epoch);
+        let is_copying = !standing.is_eligible && (was_copying || may_be_back || self.is_empty());
+        let next = CopyState { leader_epoch, is_whole: !is_copying };
+        ((is_copying || was_copying || standing.is_added) && noted != Some(next)).then_some(next)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.log.log_end_offset() == self.log.log_start_offset()
+    }
+}
