@@ -63,6 +63,7 @@ def raw(verb, server, topic, *arguments):
 
 def create(server, topic, scenario):
     configs = [f"--config={k}={v}" for k, v in server.topic_config(scenario.durability).items()]
+    configs += [f"--config={one}" for one in scenario.semel_configs if server.name == "semel"]
     if scenario.fleet in ("single", "synced", "clients"):
         raw("create", server, topic, "--partitions", scenario.partitions, *configs)
     else:
@@ -97,7 +98,7 @@ def produce(server, topic, scenario, size):
         settings = [*PRODUCER, "-X", "queue.buffering.max.kbytes=65536"]
         records, seconds = server.produce(topic, count, scenario.record, lambda *a: rdkafka(*a, *settings))
         return seconds, records * scenario.record, records
-    records, seconds = rdkafka(server, topic, "-P", count, "-s", scenario.record, *PRODUCER)
+    records, seconds = rdkafka(server, topic, "-P", count, "-s", scenario.record, *PRODUCER, *scenario.arguments)
     return seconds, records * scenario.record, records
 
 

@@ -23,6 +23,7 @@ class Scenario:
     records: int = 1  # latency: records in a request
     seconds: int = 10  # latency: measured
     arguments: tuple = ()  # for the load program
+    semel_configs: tuple[str, ...] = ()  # settings of the topic that only Semel has, each NAME=VALUE
     kills: dict | None = None  # failover: rounds by server
 
 
@@ -63,6 +64,12 @@ def _all():
                          f"librdkafka consumer by assignment, {record} B records, {partitions} partition(s)",
                          "rdkafka-fetch", record=record, partitions=partitions,
                          size=(600 if record == 1024 else 200) * MB))
+    # Kafka always validates compressed batches; a topic of Semel may trust its producers.
+    for codec in ("lz4", "zstd"):
+        checked = s(f"compressed-{codec}", f"librdkafka, idempotent, 1 KiB records, {codec}", "rdkafka-produce",
+                    size=600 * MB, arguments=("-z", codec))
+        out += [checked, replace(checked, name=f"{checked.name}-trusted", about=f"{checked.about}; Semel does not validate",
+                                 semel_configs=("semel.compressed.validation=false",))]
     # fsync against fsync.
     out += [
         s("raw-produce-1m-fsync", "1 MB batches, each on stable storage before its answer", "raw-produce",

@@ -26,6 +26,7 @@ mod fetch_sessions;
 mod group_protocol;
 mod groups;
 mod histories;
+mod import;
 mod java_eos;
 mod kill;
 mod lifecycle;
