@@ -1212,6 +1212,7 @@ spec:
             - --brokers=3
             - --controllers=3
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
+            - --upgrade
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent

@@ -1291,6 +1291,13 @@ spec:
           annotations:
             summary: '{{ $labels.instance }} has logs that the metadata does not know'
             description: 'The controllers may have lost topics. The logs are kept as *-stray in its log directories; its log names them.'
+        - alert: SemelLogsDamaged
+          expr: semel_logs_damaged > 0
+          for: 10m
+          labels: {severity: page}
+          annotations:
+            summary: '{{ $labels.instance }} has damaged logs that were not refilled'
+            description: 'Too few other replicas are in sync to copy them from. Its log names the partitions and offsets. Check its disk.'
         - alert: SemelProducerStateFillsUp
           expr: semel_producer_state_entries / semel_producer_state_max_entries > 0.8
           labels: {severity: ticket}
@@ -1600,6 +1607,7 @@ spec:
             - --brokers=6
             - --controllers=5
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
+            - --upgrade
             - --no-rebalance
             - --throttle=50000000
           

@@ -1150,6 +1150,7 @@ spec:
             - --brokers=1
             - --controllers=1
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
+            - --upgrade
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
