@@ -75,14 +75,15 @@ impl MetadataWatcher {
             }
         };
         let message = match message {
-            Ok(Some(message)) => message,
+            Ok(Some(message)) => watch_message(message).map_err(|error| error.to_string()),
+            Err(status) if is_undecodable(&status) => Err(status.message().to_owned()),
             Ok(None) => return Err(ended("the controller closed it")),
             Err(status) => {
                 self.controllers.learn(address, &status);
                 return Err(Error::from_status(&status));
             }
         };
-        let message = watch_message(message).map_err(|error| {
+        let message = message.map_err(|error| {
             let why = format!(
                 "cannot decode the metadata after index {} ({error}): a later release wrote it; upgrade this node",
                 self.session.subscribe_from()
@@ -148,4 +149,24 @@ async fn committed_past(controllers: &ControllerClient, applied: MetadataIndex) 
     let past = committed.wait_for(|committed| *committed > applied).await.map_or(applied, |index| *index);
     tokio::time::sleep(SILENCE).await;
     past
+}
+
+/// Whether a message came that is no protobuf of its type. tonic tells that only by prost's words.
+fn is_undecodable(status: &tonic::Status) -> bool {
+    status.code() == tonic::Code::Internal
+        && status.message().starts_with("failed to decode Protobuf message")
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn a_message_that_does_not_decode_is_told_from_a_broken_stream() {
+        let error = WatchMetadataResponse::decode(&[0x0a, 0x05][..]).unwrap_err();
+        assert!(is_undecodable(&tonic::Status::internal(error.to_string())));
+        assert!(!is_undecodable(&tonic::Status::internal("h2 protocol error")));
+    }
 }
