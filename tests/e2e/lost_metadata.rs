@@ -101,6 +101,33 @@ fn a_broker_refuses_older_metadata_and_keeps_what_that_lacks() -> Result<()> {
     cluster.stop()
 }
 
+/// With the backup of a controller that has started once more since, its epoch is behind too.
+#[test]
+fn a_running_broker_refuses_older_metadata() -> Result<()> {
+    for restarts in [0, 2] {
+        let mut cluster = Cluster::start(1)?;
+        let (old, new) = (cluster.path("old.log"), cluster.path("new.log"));
+        fs::copy(cluster.path("c1/raft.log"), &old)?;
+        for _ in 0..restarts {
+            cluster.kill_controller(0)?;
+            cluster.start_node(Node::Controller(0))?;
+        }
+        (0..10).try_for_each(|number| cluster.create_topic(&format!("t{number}"), 1, 1))?;
+        fs::copy(cluster.path("c1/raft.log"), &new)?;
+        restore(&mut cluster, &old)?;
+        cluster.start_node(Node::Controller(0))?;
+        await_http(&cluster, "/readyz", "does not follow them")?;
+
+        restore(&mut cluster, &new)?;
+        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+        cluster.start_node(Node::Controller(0))?;
+        cluster.create_topic("after", 1, 1)?;
+        write(&cluster, "after")?;
+        ensure!(folders(&cluster, "t9")? == ["0"]);
+    }
+    Ok(())
+}
+
 #[test]
 fn a_topic_that_was_deleted_while_its_broker_was_away_is_deleted() -> Result<()> {
     let mut cluster = Cluster::of(1, 2, &[])?;

@@ -236,7 +236,7 @@ async fn until_not_behind(controller: &ControllerClient, registration: &Registra
                     controller.learned_leader(leader.grpc_address);
                 }
             }
-            Err(error) => warn!(%error, "cannot register yet"),
+            Err(error) => warn!(%error, "no controller answers yet"),
         }
         tokio::time::sleep(RECONNECT_PAUSE).await;
     }
@@ -296,11 +296,24 @@ pub(crate) async fn heartbeats(
             released: &released,
             fenced: true,
             prover: node.proofs.prover(),
+            seen: node.registration.metadata_seen(),
+            is_behind: false,
         };
         let ended = tokio::select! {
             ended = live(&node.controller, identity.heartbeat_interval, &mut beats) => ended,
             () = stop.cancelled() => return,
         };
+        // A deposed leader, or controllers that were put back to a backup.
+        let is_stale =
+            ended.as_ref().is_err_and(|error| error.error_code() == ErrorCode::StaleControllerEpoch);
+        if beats.is_behind || is_stale {
+            stop.run_until_cancelled(until_not_behind(
+                &node.controller,
+                &node.registration,
+                &identity.cluster_id,
+            ))
+            .await;
+        }
         let Err(error) = ended else { continue };
         match error.error_code() {
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
@@ -329,6 +342,9 @@ struct Heartbeats<'a> {
     released: &'a watch::Sender<bool>,
     fenced: bool,
     prover: Prover,
+    /// The metadata that this broker had seen when the stream began; a leader that answers has committed all of it.
+    seen: MetadataIndex,
+    is_behind: bool,
 }
 
 impl Life for Heartbeats<'_> {
@@ -355,6 +371,9 @@ impl Life for Heartbeats<'_> {
     }
 
     async fn news(&mut self) -> ControlFlow<()> {
+        if self.is_behind {
+            return ControlFlow::Break(());
+        }
         let changed = tokio::select! {
             // A broker that has caught up is unfenced at once, not at its next beat.
             changed = self.applied.changed(), if self.fenced => changed,
@@ -369,6 +388,10 @@ impl Life for Heartbeats<'_> {
     }
 
     fn heard(&mut self, answer: HeartbeatResponse) {
+        if answer.committed_index < self.seen.get() {
+            self.is_behind = true;
+            return;
+        }
         self.node.pulse.beat(answer.fenced);
         self.prover.answered(MetadataIndex(answer.committed_index));
         if answer.fenced != self.fenced {
