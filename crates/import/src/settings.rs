@@ -225,17 +225,17 @@ mod tests {
 
     #[test]
     fn a_brokers_file_is_read_as_java_reads_it() {
-        let text = "\u{feff}node.id=1\r\n# log.retention.ms=1\\\r\n  log.retention.hours : 2 \r\nlog.cleanup.policy compact,\\\r\n   delete\r\n\
+        let text = "\u{feff}process.roles=broker\r\n# log.retention.ms=1\\\r\n  log.retention.hours : 2 \r\nlog.cleanup.policy compact,\\\r\n   delete\r\n\
                     min.insync.replicas=1";
         assert_eq!(
             defaults(text).unwrap(),
             "log.cleanup.policy=compact,delete log.retention.ms=7200000 min.insync.replicas=2 "
         );
         assert_eq!(
-            defaults("node.id=1\nlog.retention.hours=-1").unwrap(),
+            defaults("process.roles=broker\nlog.retention.hours=-1").unwrap(),
             "log.retention.ms=-1 min.insync.replicas=2 "
         );
-        assert!(defaults("node.id=1\nlog.retention.ms=30d").unwrap_err().contains("30d"));
-        assert!(defaults("bootstrap.servers=x").unwrap_err().contains("no server.properties"));
+        assert!(defaults("process.roles=broker\nlog.retention.ms=30d").unwrap_err().contains("30d"));
+        assert!(defaults("node.id=1").unwrap_err().contains("no server.properties"));
     }
 }
