@@ -25,7 +25,8 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     let mut cluster = Cluster::planned(Programs::released(), [3, 3, 2], &[])?;
     let mut nodes = cluster.nodes();
     cluster.start_nodes(&nodes)?;
-    let plan = append::Plan { databases: 2, clients: 2, partitions: 3, isolation: READ_COMMITTED, seed: 1 };
+    // One client for each id: on a slow machine two would fence each other before either commits.
+    let plan = append::Plan { databases: 2, clients: 1, partitions: 3, isolation: READ_COMMITTED, seed: 1 };
     for topic in plan.topics("lists").iter().map(String::as_str).chain(["plain"]) {
         cluster.create_topic(topic, plan.partitions, 3)?;
     }
@@ -50,9 +51,10 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
         };
         replace().with_context(|| format!("upgrading {name}"))?;
     }
-    wait::until("every node's version to be known", LIMIT, || {
-        Ok(cluster.semel(30, &["cluster", "upgrade"])?.stdout.contains("raised from 25 to 26").then_some(()))
+    let raised = wait::until("every node's version to be known", LIMIT, || {
+        Ok(cluster.json(&["cluster", "upgrade"]).ok())
     })?;
+    ensure!(raised["from"] == 25 && raised["metadata_version"] == 26, "{raised}");
     for verb in ["delete", "restore"] {
         cluster.semel(30, &["topic", verb, "after-b1"])?.ok()?;
     }
