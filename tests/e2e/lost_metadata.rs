@@ -9,7 +9,7 @@ use semel_tests::batch::{Batch, batches};
 use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::load::append;
 use semel_tests::node::{Process, binary};
-use semel_tests::typed::READ_COMMITTED;
+use semel_tests::typed::{Client, READ_COMMITTED};
 use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, http, tools, wait};
 
@@ -71,6 +71,14 @@ fn a_broker_refuses_older_metadata_and_keeps_what_that_lacks() -> Result<()> {
     fs::copy(cluster.path("c1/raft.log"), &old)?;
     cluster.create_topic("later", 1, 1)?;
     write(&cluster, "later")?;
+    // A restored controller writes a few entries by itself, and must stay behind with them.
+    for change in 0..20 {
+        Client::open(cluster.kafka())?.set_configs(
+            2,
+            "later",
+            &[("retention.bytes", &(1_000_000 + change).to_string())],
+        )?;
+    }
     cluster.stop_broker(0)?;
     fs::copy(cluster.path("c1/raft.log"), &new)?;
 
