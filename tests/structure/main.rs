@@ -13,6 +13,7 @@ use serde_json::Value;
 const ARROWS: &[(&str, &[&str])] = &[
     // Vocabulary
     ("model", &[]),
+    ("input", &[]),
     ("record", &["model"]),
     ("kafka-wire", &["model", "record"]),
     ("sasl", &[]),
@@ -130,6 +131,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// No I/O, no async, no clock, no entropy: one thread can run a whole cluster of these from one seed.
 const CORES: &[&str] = &[
     "model",
+    "input",
     "record",
     "kafka-wire",
     "sasl",
@@ -218,7 +220,7 @@ fn arrows_are_those_of_the_map() -> Result<()> {
         };
         let allowed = map.get(name).with_context(|| format!("{name} is not in the map"))?;
         for target in package.direct.iter().filter_map(|d| d.strip_prefix("semel-")) {
-            let vocabulary = target == "model" || (target == "record" && name != "model");
+            let vocabulary = target == "model" || (["input", "record"].contains(&target) && name != "model");
             if !(allowed.contains(&target) || vocabulary && name != "tests") {
                 wrong.push(format!("{name} -> {target}"));
             }
