@@ -65,7 +65,7 @@ def _all():
                          "rdkafka-fetch", record=record, partitions=partitions,
                          size=(600 if record == 1024 else 200) * MB))
     # Kafka always validates compressed batches; a topic of Semel may trust its producers.
-    for codec in ("lz4", "zstd"):
+    for codec in ("lz4", "snappy"):
         checked = s(f"compressed-{codec}", f"librdkafka, idempotent, 1 KiB records, {codec}", "rdkafka-produce",
                     size=600 * MB, arguments=("-z", codec))
         out += [checked, replace(checked, name=f"{checked.name}-trusted", about=f"{checked.about}; Semel does not validate",
