@@ -1,11 +1,10 @@
 //! Listeners, and the connections they accept.
 
 use std::{
-    collections::BTreeMap,
     io,
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -16,10 +15,7 @@ use semel_service::{
     net::{accept_backoff, is_connection_error},
 };
 use semel_tls::{Socket, Speaks, Tls};
-use tokio::{
-    net::TcpListener,
-    sync::{OwnedSemaphorePermit, Semaphore},
-};
+use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -28,6 +24,7 @@ use crate::{
     config::{Config, ConfigError, ListenerConfig},
     connection::{Closed, Connection},
     gate::{Gate, Users},
+    limits::{ConnectionLimits, Permit},
     metrics::Metrics,
     pool::Pool,
 };
@@ -93,8 +90,7 @@ pub(crate) struct Shared<B> {
     pub(crate) pool: Arc<Pool>,
     /// What ApiVersions shows, by key.
     pub(crate) apis: Vec<ApiRange>,
-    permits: Arc<Semaphore>,
-    per_ip: Mutex<BTreeMap<IpAddr, usize>>,
+    limits: ConnectionLimits,
     next_id: AtomicU64,
 }
 
@@ -110,6 +106,17 @@ impl<B> Shared<B> {
 impl<B: Backend> Gateway<B> {
     /// Errors: [`ConfigError`].
     pub fn new(config: Config, backend: B, registry: &Registry) -> Result<Self, ConfigError> {
+        let limits = ConnectionLimits::new(config.connections_max, config.connections_per_ip_max);
+        Self::with_limits(config, limits, backend, registry)
+    }
+
+    /// As [`new`](Self::new), with limits that the caller may change, in place of those in `config`.
+    pub fn with_limits(
+        config: Config,
+        limits: ConnectionLimits,
+        backend: B,
+        registry: &Registry,
+    ) -> Result<Self, ConfigError> {
         config.validate()?;
         let apis = api_versions::advertised(backend.apis());
         let pool = Arc::new(Pool::new(config.request_bytes_max));
@@ -118,13 +125,12 @@ impl<B: Backend> Gateway<B> {
         registry.on_scrape(move || memory.set(i64::try_from(of_pool.used()).unwrap_or(i64::MAX)));
         Ok(Self {
             shared: Arc::new(Shared {
-                permits: Arc::new(Semaphore::new(config.connections_max.min(Semaphore::MAX_PERMITS))),
+                limits,
                 config,
                 backend,
                 metrics,
                 pool,
                 apis,
-                per_ip: Mutex::default(),
                 next_id: AtomicU64::new(1),
             }),
         })
@@ -197,7 +203,7 @@ async fn accept<B: Backend>(
             let (stream, peer) = listener.accept().await?;
             // Over the bound it waits here, and those behind it in the kernel's queue. Not before `accept`: a quiet
             // listener would hold a place that another one needs.
-            let permit = shared.permits.clone().acquire_owned().await.ok();
+            let permit = shared.limits.admit(peer.ip()).await;
             io::Result::Ok((stream, peer, permit))
         };
         let result = tokio::select! {
@@ -208,7 +214,7 @@ async fn accept<B: Backend>(
             Ok((stream, peer, permit)) => {
                 failures = 0;
                 shared.metrics.accepted.inc();
-                let Some(place) = Place::take(&shared, peer.ip(), permit) else {
+                let Some(permit) = permit else {
                     shared.metrics.refused.inc();
                     tracing::info!(%peer, listener = &*name, "connection refused, its address has too many");
                     continue;
@@ -226,7 +232,7 @@ async fn accept<B: Backend>(
                 let gate = Gate::new(security.users.clone());
                 let connection =
                     Connection::new(shared.clone(), socket, gate, info.clone(), stop.clone(), cut.clone());
-                connections.spawn(serve_one(shared.clone(), connection, info, place));
+                connections.spawn(serve_one(shared.clone(), connection, info, permit));
             }
             Err(error) if is_connection_error(&error) => {}
             Err(error) => {
@@ -247,8 +253,9 @@ async fn serve_one<B: Backend>(
     shared: Arc<Shared<B>>,
     mut connection: Connection<B>,
     info: Arc<ConnectionInfo>,
-    place: Place<B>,
+    permit: Permit,
 ) {
+    let counted = Counted::new(&shared, permit);
     tracing::debug!(connection = info.id, peer = %info.peer, listener = &*info.listener, "connected");
     let closed = std::future::poll_fn(|cx| connection.poll(cx)).await;
     if let Closed::Stopped = closed {
@@ -256,40 +263,26 @@ async fn serve_one<B: Backend>(
     }
     drop(connection);
     shared.backend.closed(&info);
-    drop(place);
+    drop(counted);
     shared.metrics.closed.with_label_values(&[closed.label()]).inc();
     closed.log(&info);
 }
 
-/// A connection's place among all, and among those of its address; free again when dropped.
-struct Place<B> {
+/// A connection as the gauge and the limits count it, until this is dropped.
+struct Counted<B> {
     shared: Arc<Shared<B>>,
-    ip: IpAddr,
-    _permit: Option<OwnedSemaphorePermit>,
+    _permit: Permit,
 }
 
-impl<B> Place<B> {
-    fn take(shared: &Arc<Shared<B>>, ip: IpAddr, permit: Option<OwnedSemaphorePermit>) -> Option<Self> {
-        let mut per_ip = shared.per_ip.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = per_ip.entry(ip).or_default();
-        if *count >= shared.config.connections_per_ip_max {
-            return None;
-        }
-        *count += 1;
+impl<B> Counted<B> {
+    fn new(shared: &Arc<Shared<B>>, permit: Permit) -> Self {
         shared.metrics.connections.inc();
-        Some(Self { shared: shared.clone(), ip, _permit: permit })
+        Self { shared: shared.clone(), _permit: permit }
     }
 }
 
-impl<B> Drop for Place<B> {
+impl<B> Drop for Counted<B> {
     fn drop(&mut self) {
         self.shared.metrics.connections.dec();
-        let mut per_ip = self.shared.per_ip.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = per_ip.get_mut(&self.ip) {
-            *count -= 1;
-            if *count == 0 {
-                per_ip.remove(&self.ip);
-            }
-        }
     }
 }

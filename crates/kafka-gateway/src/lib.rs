@@ -24,6 +24,7 @@ pub mod fetch_session;
 mod gate;
 mod gateway;
 mod inbound;
+mod limits;
 mod metrics;
 mod outbound;
 mod pool;
@@ -36,3 +37,4 @@ pub use backend::{
 pub use config::{Config, ConfigError, ListenerConfig};
 pub use gate::Users;
 pub use gateway::{Gateway, Listening, Security, bind};
+pub use limits::ConnectionLimits;
