@@ -105,12 +105,12 @@ impl<D: Disk> PartitionLog<D> {
             expired.segments.push(base);
         }
         let active = &self.active;
-        if active.size > 0
-            && self.log_end_offset() <= high_watermark
-            && let Some(span) = retention_ms
-            && now.since(self.age_of(active.base_offset, now)?) > span
-        {
-            expired.active_too = true;
+        if active.size > 0 && self.log_end_offset() <= high_watermark {
+            expired.active_too = excess >= u64::from(active.size)
+                || match retention_ms {
+                    Some(span) => now.since(self.age_of(active.base_offset, now)?) > span,
+                    None => false,
+                };
         }
         Ok(expired)
     }

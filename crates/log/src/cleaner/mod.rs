@@ -184,7 +184,7 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(None);
         }
         let pays = request.force
-            || dirty_ratio >= self.config.min_cleanable_dirty_ratio
+            || dirty_ratio > self.config.min_cleanable_dirty_ratio
             || self.is_overdue(first_dirty_offset, request.now)?;
         if !pays {
             return Ok(None);
@@ -250,6 +250,18 @@ impl<D: Disk> PartitionLog<D> {
             }
         }
         if all == 0 { 0.0 } else { dirty as f64 / all as f64 }
+    }
+
+    /// Whether the active segment has held a record for longer than `max.compaction.lag.ms`: only closed ones are compacted.
+    #[must_use]
+    pub fn must_roll_to_compact(&self, now: Timestamp) -> bool {
+        // Counted from the segment's own start at the earliest, or records with old times would each get a segment.
+        let since = self
+            .active
+            .tally
+            .first_timestamp
+            .map_or(self.active.created, |first| first.max(self.active.created));
+        self.active.size > 0 && now.since(since) > self.config.max_compaction_lag_ms
     }
 
     /// Whether the first dirty segment's first record has waited longer than `max.compaction.lag.ms`.
