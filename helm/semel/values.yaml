@@ -14,7 +14,8 @@ image:
 # Default: 3 and 2, or as many as there are brokers.
 replicationFactor: null
 minInSyncReplicas: null
-numPartitions: 1
+# Default: 1. This and replicationFactor come before num.partitions and default.replication.factor in any `settings`.
+numPartitions: null
 
 # Leave it to Helm, which looks. Tools that only render (helm template, Argo CD) can't: there, false for the first installation, and
 # true once that serves. Then no controller can begin a second cluster, and upgrades are prepared as Helm's are.
@@ -46,7 +47,7 @@ controller:
 broker:
   # More: a balance plan runs after the upgrade. Fewer: the brokers that go are emptied before it, or it is refused.
   replicas: 3
-  # Kafka's broker settings by Kafka's names, values as text: {"log.retention.hours": "72"}.
+  # Kafka's broker settings by Kafka's names: {log.retention.ms: 30d, num.partitions: 6}. Each reaches the role that acts on it.
   settings: {}
   # Partitions move to new brokers after an upgrade.
   rebalance: true
@@ -89,7 +90,7 @@ broker:
 # Keeps nothing of its own: add and remove replicas at any time, up to one per shard (50).
 transactionCoordinator:
   replicas: 2
-  # Kafka's settings by Kafka's names, values as text.
+  # Kafka's settings by Kafka's names.
   settings: {}
   autoscaling: &autoscaling
     enabled: false

@@ -56,8 +56,20 @@ helm.sh/chart: {{ .root.Chart.Name }}-{{ .root.Chart.Version }}
 {{- if or .Values.broker.rackFrom (semverCompare ">=1.35.0-0" .Capabilities.KubeVersion.Version) }}yes{{ end -}}
 {{- end }}
 
+{{- /* A cluster-wide setting from any role's `settings`, or nothing. Takes the root and the name. */ -}}
+{{- define "semel.setting" -}}
+{{- $values := (first .).Values }}
+{{- $all := merge dict $values.broker.settings $values.transactionCoordinator.settings $values.groupCoordinator.settings }}
+{{- get $all (last .) | toString | trim | replace "_" "" -}}
+{{- end }}
+
+{{- define "semel.numPartitions" -}}
+{{- .Values.numPartitions | default (include "semel.setting" (list . "num.partitions") | int) | default 1 -}}
+{{- end }}
+
 {{- define "semel.replicationFactor" -}}
-{{- .Values.replicationFactor | default (min 3 .Values.broker.replicas) -}}
+{{- $asked := include "semel.setting" (list . "default.replication.factor") | int | default 3 }}
+{{- .Values.replicationFactor | default (min $asked .Values.broker.replicas) -}}
 {{- end }}
 
 {{- define "semel.minInSyncReplicas" -}}
@@ -76,7 +88,7 @@ otlp-endpoint = {{ . | toJson }}
 {{- define "semel.settings" -}}
 [settings]
 {{- range $name, $value := . }}
-{{ $name | toJson }} = {{ $value | toJson }}
+{{ $name | toJson }} = {{ if kindIs "string" $value }}{{ $value | toJson }}{{ else }}{{ $value | toJson | quote }}{{ end }}
 {{- end }}
 {{- end }}
 

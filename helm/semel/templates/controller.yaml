@@ -3,7 +3,7 @@
 {{- $founders := int (include "semel.founders" .) }}
 {{- define "semel.controllerConfig" }}
 data = "/var/lib/semel/controller"
-num-partitions = {{ .root.Values.numPartitions }}
+num-partitions = {{ include "semel.numPartitions" .root }}
 default-replication-factor = {{ include "semel.replicationFactor" .root }}
 
 {{ include "semel.telemetry" .root }}

@@ -6,7 +6,7 @@ begun: true
 controller: {replicas: 5, storage: {size: 4Gi, storageClass: fast}}
 broker:
   replicas: 6
-  settings: {log.retention.hours: "72", min.insync.replicas: "2"}
+  settings: {log.retention.ms: 2592000000, min.insync.replicas: "2", auto.create.topics.enable: false}
   rebalance: false
   moveRate: 50000000
   rackFrom: metadata.annotations['example.com/zone']
