@@ -103,6 +103,8 @@ pub struct Cluster {
     programs: Programs,
     /// The brokers', by Kafka's names.
     settings: String,
+    /// Further ones of single nodes.
+    own_settings: std::collections::BTreeMap<Node, String>,
     /// Whether brokers have a second log directory.
     has_spare_dirs: bool,
     dir: TempDir,
@@ -171,6 +173,11 @@ impl Cluster {
         self.programs = programs;
     }
 
+    /// The settings in this node's file alone, from its next start on.
+    pub fn set_file(&mut self, node: Node, settings: &[(&str, &str)]) {
+        self.own_settings.insert(node, lines(settings));
+    }
+
     fn build(net: Option<Net>, voters: usize, brokers: usize, settings: &[(&str, &str)]) -> Result<Self> {
         let mut cluster = Self::plan(net, voters, settings)?;
         cluster.start_nodes(&cluster.nodes())?;
@@ -182,7 +189,8 @@ impl Cluster {
 
     fn plan(net: Option<Net>, voters: usize, settings: &[(&str, &str)]) -> Result<Self> {
         let mut cluster = Self {
-            settings: settings.iter().map(|(name, value)| format!("\"{name}\" = \"{value}\"\n")).collect(),
+            settings: lines(settings),
+            own_settings: std::collections::BTreeMap::new(),
             dir: tempfile::Builder::new().prefix("semel-cluster-").tempdir()?,
             voters: Vec::new(),
             voters_http: (0..voters).map(|_| free_port()).collect::<Result<_>>()?,
@@ -233,6 +241,11 @@ impl Cluster {
         command.arg("--grpc").arg(format!("127.0.0.1:{}", self.voters[index].listen));
         command.arg("--http").arg(self.http_of(Node::Controller(index)).to_string());
         command.args(others);
+        if let Some(settings) = self.own_settings.get(&Node::Controller(index)) {
+            let file = self.path(&format!("c{id}.toml"));
+            fs::write(&file, format!("[settings]\n{settings}"))?;
+            command.arg("--config").arg(file);
+        }
         let log = self.path(&format!("c{id}.log"));
         let process = Process::spawn(&format!("controller {id}"), command, &log)?;
         self.announce(&format!("c{id}"), &process);
@@ -287,7 +300,7 @@ impl Cluster {
             "node-id = {0}\nrack = \"r{0}\"\nlog-dirs = {1:?}\n[settings]\n{2}[kafka]\n{3}",
             index + 1,
             &self.log_dirs(index)[..=usize::from(self.has_spare_dirs)],
-            self.settings,
+            self.settings.clone() + self.own_settings.get(&Node::Broker(index)).map_or("", String::as_str),
             kafka.lines(),
         );
         let config = self.config(&name, &head, grpc, http)?;
@@ -359,7 +372,8 @@ impl Cluster {
     pub fn revive(&mut self, number: usize) -> Result<()> {
         let Coordinator { kind, grpc, http, .. } = self.coordinators[number];
         let name = format!("{}-{number}", kind.name());
-        let head = format!("checkpoints = \"{}\"\n", self.path(&name).display());
+        let settings = self.own_settings.get(&Node::Coordinator(number)).map_or("", String::as_str);
+        let head = format!("checkpoints = \"{}\"\n[settings]\n{settings}", self.path(&name).display());
         let config = self.config(&name, &head, grpc, http)?;
         let program = format!("semel-{}-coordinator", kind.name());
         self.coordinators[number].process = Some(self.spawn(&program, &name, &config)?);
@@ -734,4 +748,9 @@ fn stop(mut process: Process) -> Result<()> {
     let status = process.stop()?;
     ensure!(status.success(), "{status}:\n{}", process.tail());
     Ok(())
+}
+
+/// As a file's `[settings]` has them.
+fn lines(settings: &[(&str, &str)]) -> String {
+    settings.iter().map(|(name, value)| format!("\"{name}\" = \"{value}\"\n")).collect()
 }

@@ -16,6 +16,7 @@ use std::{
 
 use semel_env::{Entropy, RealDisk};
 use semel_log::{CleanError, CleanPlan, CleanRequest};
+use semel_metadata::config::broker::LOG_CLEANER_BACKOFF_MS;
 use semel_model::{Millis, Timestamp, TopicPartition};
 
 use crate::{
@@ -23,8 +24,8 @@ use crate::{
     relocations::relocate_one,
 };
 
-/// Kafka's `log.cleaner.backoff.ms`: how long the thread rests when nothing is worth cleaning.
-const BACKOFF: Duration = Duration::from_secs(15);
+/// The least rest, or a `log.cleaner.backoff.ms` of 0 would keep a core busy.
+const BACKOFF_MIN: Duration = Duration::from_millis(10);
 /// Memory for keys: at 24 bytes each, a million and more in one run. Kafka's default is 128 MiB, held for ever; this
 /// is allocated for the length of a run.
 const MAP_BYTES_MAX: usize = 32 << 20;
@@ -52,7 +53,8 @@ impl Cleaner {
             loop {
                 let mut clean = || clean_one(&node, &metrics, &*entropy, &stop, &mut resting);
                 let has_worked = relocate_one(&node, &*entropy, &stop, &mut || _ = clean()) || clean();
-                if !has_worked && node.relocations.attention.wait(BACKOFF).stop {
+                let backoff = node.settings.duration(LOG_CLEANER_BACKOFF_MS).max(BACKOFF_MIN);
+                if !has_worked && node.relocations.attention.wait(backoff).stop {
                     return;
                 }
                 if stop.load(Ordering::Relaxed) {
@@ -91,6 +93,13 @@ fn clean_one(
             || resting.contains_key(&partition.id)
             || node.relocations.target_of(partition.id).is_some()
         {
+            continue;
+        }
+        let rolled = partition.tend(|replica, log| {
+            log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_producers()))
+        });
+        if let Some(Some(Err(error))) = rolled {
+            partition.directory().trouble(&error);
             continue;
         }
         // Most logs have nothing new in a closed segment: that is told without a look at their producers.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use semel_kafka_gateway::ListenerConfig;
-use semel_metadata::config::{StaticConfigs, broker_def};
+use semel_metadata::config::{InvalidConfig, Reviewed, Role, StaticConfigs, broker, review, suggestion};
 use semel_model::BrokerId;
 use semel_service::telemetry::TelemetryConfig;
 use serde::{Deserialize, Deserializer};
@@ -63,7 +63,7 @@ pub enum ConfigError {
         address: String,
     },
     /// A setting Kafka doesn't have, or Semel doesn't.
-    #[error("settings: there is no broker setting {0:?}")]
+    #[error("settings: there is no broker setting {0:?}{near}", near = suggestion("broker", .0))]
     UnknownSetting(String),
     /// A setting's value is out of its range.
     #[error("settings: {0}")]
@@ -100,11 +100,15 @@ impl Config {
                 return Err(ConfigError::Unspecified { setting, address: address.clone() });
             }
         }
-        for (name, value) in &self.settings {
-            let def = broker_def(name).ok_or_else(|| ConfigError::UnknownSetting(name.clone()))?;
-            def.validate(value).map_err(|error| ConfigError::InvalidSetting(error.to_string()))?;
-        }
-        Ok(())
+        self.review().map(drop)
+    }
+
+    /// Those of [`settings`](Self::settings) that act, and a warning for the others.
+    pub fn review(&self) -> Result<Reviewed, ConfigError> {
+        review(Role::Broker, &self.settings).map_err(|error| match error {
+            InvalidConfig::UnknownName { name, .. } => ConfigError::UnknownSetting(name),
+            other => ConfigError::InvalidSetting(other.to_string()),
+        })
     }
 }
 
@@ -189,7 +193,12 @@ fn addressed(template: &str, id: i32) -> String {
 /// Kafka's name for what a listener with or without TLS asks of clients under these settings.
 #[must_use]
 pub fn security_protocol(has_tls: bool, settings: &StaticConfigs) -> &'static str {
-    match (settings.get("sasl.enabled.mechanisms").is_some_and(|list| !list.trim().is_empty()), has_tls) {
+    match (
+        settings
+            .get(broker::SASL_ENABLED_MECHANISMS.name())
+            .is_some_and(|list| semel_input::list(list).next().is_some()),
+        has_tls,
+    ) {
         (false, false) => "PLAINTEXT",
         (false, true) => "SSL",
         (true, false) => "SASL_PLAINTEXT",

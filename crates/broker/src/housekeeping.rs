@@ -4,7 +4,7 @@
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
 use semel_log::RetentionError;
-use semel_metadata::config::resolve_broker;
+use semel_metadata::config::broker::*;
 use semel_model::{Millis, Timestamp};
 use semel_partition::RoleKind;
 
@@ -30,22 +30,17 @@ const REMOVAL: Duration = Duration::from_secs(1);
 
 /// A job that comes round again.
 struct Periodic {
-    every: Duration,
-    next: Duration,
+    last: Duration,
 }
 
 impl Periodic {
-    fn new(every: Duration, now: Duration) -> Self {
-        Self { every, next: now + every }
-    }
-
-    /// Whether it is due; if so it is next due one period from now.
-    fn due(&mut self, now: Duration) -> bool {
-        if now < self.next {
-            return false;
+    /// Whether it is due; if so its next period begins now.
+    fn due(&mut self, every: Duration, now: Duration) -> bool {
+        let is_due = now.saturating_sub(self.last) >= every;
+        if is_due {
+            self.last = now;
         }
-        self.next = now + self.every;
-        true
+        is_due
     }
 }
 
@@ -78,30 +73,19 @@ impl Housekeeping {
 }
 
 fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
-    let effective = resolve_broker(&node.metadata.image(), node.id, &node.statics);
-    let every = |name: &str, default: u64| {
-        let millis = effective.long(name).and_then(|millis| u64::try_from(millis).ok()).unwrap_or(default);
-        Duration::from_millis(millis.max(1))
-    };
-    let longest = effective.long("transaction.max.timeout.ms").unwrap_or(900_000);
-    let late = Millis(longest.saturating_add(LATE_TRANSACTION));
-    let now = node.clock.monotonic();
-    let mut checkpoints = Periodic::new(every("replica.high.watermark.checkpoint.interval.ms", 5000), now);
-    let mut heal = Periodic::new(HEAL, now);
-    let mut rolled = Periodic::new(ROLLED, now);
-    let mut retention = Periodic::new(every("log.retention.check.interval.ms", 300_000), now);
-    let mut expiry = Periodic::new(every("producer.id.expiration.check.interval.ms", 600_000), now);
-    let mut removal = Periodic::new(REMOVAL, now);
+    let settings = &node.settings;
+    let [mut checkpoints, mut heal, mut rolled, mut retention, mut expiry, mut removal] =
+        std::array::from_fn(|_| Periodic { last: node.clock.monotonic() });
     loop {
         let calls = attention.wait(TICK);
         if calls.stop {
             return;
         }
         let now = node.clock.monotonic();
-        if calls.heal || heal.due(now) {
+        if calls.heal || heal.due(HEAL, now) {
             node.partitions.heal();
         }
-        if rolled.due(now) {
+        if rolled.due(ROLLED, now) {
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
             // of more than the last one.
             for partition in node.partitions.all() {
@@ -112,7 +96,9 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
                 }
             }
         }
-        if checkpoints.due(now) || calls.checkpoint {
+        if checkpoints.due(settings.duration(REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS), now)
+            || calls.checkpoint
+        {
             for directory in node.partitions.directories() {
                 node.partitions.checkpoint(directory);
             }
@@ -122,17 +108,18 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
         for partition in &partitions {
             flush_by_time(partition, wall);
         }
-        if retention.due(now) {
+        if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
+            let late = Millis(i64::from(settings.value(TRANSACTION_MAX_TIMEOUT_MS)) + LATE_TRANSACTION);
             for partition in &partitions {
                 enforce_retention(partition, wall, late, metrics);
             }
         }
-        if expiry.due(now) {
+        if expiry.due(settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS), now) {
             for partition in &partitions {
                 partition.tend(|replica, _| replica.expire_producers(wall));
             }
         }
-        if removal.due(now) {
+        if removal.due(REMOVAL, now) {
             let producers =
                 partitions.iter().filter_map(|one| one.tend(|replica, _| replica.active_producers().len()));
             metrics.producers.recount(producers.sum());

@@ -38,6 +38,7 @@ mod relocations;
 mod replication;
 mod rollout;
 mod scrubber;
+mod settings;
 mod shares;
 mod startup;
 mod topic_settings;
@@ -46,11 +47,8 @@ mod waiters;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
-use semel_kafka_gateway::{Gateway, Listening, bind, fetch_session::SessionCache};
-use semel_metadata::{
-    ClusterImage,
-    config::{Effective, RACK_AWARE_SELECTOR, resolve_broker},
-};
+use semel_kafka_gateway::{ConnectionLimits, Gateway, Listening, bind, fetch_session::SessionCache};
+use semel_metadata::{ClusterImage, config::broker::*};
 use semel_model::BrokerEpoch;
 use semel_service::{
     controllers::ControllerClient,
@@ -85,6 +83,7 @@ use crate::{
         throttle::{Side, Throttle},
     },
     scrubber::Scrubber,
+    settings::LiveSettings,
     startup::LogDirs,
 };
 
@@ -136,11 +135,14 @@ impl Broker {
     }
 
     async fn run_start(
-        config: Config,
+        mut config: Config,
         surroundings: Surroundings,
         door: &FrontDoor,
     ) -> Result<Self, StartError> {
         config.validate()?;
+        let reviewed = config.review()?;
+        reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        config.settings = reviewed.settings;
         let Surroundings { registry, health, grpc, stop } = surroundings;
         let ready = health.component("broker");
         ready.not_ready("opening log directories");
@@ -160,11 +162,15 @@ impl Broker {
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
         let entropy: Arc<dyn Entropy> = Arc::new(RealEntropy);
         let statics = Arc::new(startup::static_configs(&config, &kafka_host, kafka_port));
-        // Only settings from the file count before the first metadata is there; these can't change at run time.
-        let effective = resolve_broker(&ClusterImage::new(), config.id, &statics);
-        let producers_max = effective.long("semel.producer.state.max.entries").unwrap_or(i64::MAX);
-        let metrics = Arc::new(PartitionMetrics::new(&registry, producers_max));
-        let gateway_config = startup::gateway_config(&effective, runtime::raise_open_files());
+        let settings = Arc::new(LiveSettings::new(config.id, statics.clone()));
+        // What is read from this is of the node's own scope: no metadata changes it.
+        let effective = settings.now().all.clone();
+        let metrics = Arc::new(PartitionMetrics::new(
+            &registry,
+            settings.value(SEMEL_PRODUCER_STATE_MAX_ENTRIES).into(),
+        ));
+        let open_files = runtime::raise_open_files();
+        let gateway_config = startup::gateway_config(&effective, open_files);
         gateway_config.validate()?;
         let metadata = Arc::new(MetadataCache::new());
         let listening =
@@ -184,8 +190,8 @@ impl Broker {
             cluster_id: String::new(),
             directory_ids: dirs.ids(),
             ended_by: dirs.ended_by(),
-            default_durability: statics.get("semel.durability").cloned().unwrap_or_default(),
-            heartbeat_interval: millis(&effective, "broker.heartbeat.interval.ms", 2000),
+            default_durability: statics.get(SEMEL_DURABILITY.name()).cloned().unwrap_or_default(),
+            heartbeat_interval: settings.duration(BROKER_HEARTBEAT_INTERVAL_MS),
         };
         ready.not_ready("waiting for a controller");
         dirs.opened
@@ -211,31 +217,20 @@ impl Broker {
                 registration: registration.clone(),
                 metadata: metadata.clone(),
                 clock: clock.clone(),
-                backoff: millis(&effective, "replica.fetch.backoff.ms", 1000),
+                backoff: settings.duration(REPLICA_FETCH_BACKOFF_MS),
                 stop: stop_following.clone(),
                 taking: Throttle::new(config.id, Side::Follower),
             },
-            effective
-                .long("num.replica.fetchers")
-                .and_then(|streams| usize::try_from(streams).ok())
-                .unwrap_or(1),
+            effective.size(NUM_REPLICA_FETCHERS),
         ));
         let node = Arc::new(Node {
             id: config.id,
             sending: Throttle::new(config.id, Side::Leader),
-            may_delete_topics: effective.boolean("delete.topic.enable").unwrap_or(true),
-            auto_create_topics: effective.boolean("auto.create.topics.enable").unwrap_or(true),
-            transaction_version: effective
-                .long("semel.transaction.version")
-                .and_then(|version| i16::try_from(version).ok())
-                .unwrap_or(2),
-            fetch_bytes_max: effective
-                .long("fetch.max.bytes")
-                .and_then(|bytes| u32::try_from(bytes).ok())
-                .unwrap_or(u32::MAX),
-            rack_aware_reads: effective
-                .get("replica.selector.class")
-                .is_some_and(|setting| setting.value == RACK_AWARE_SELECTOR),
+            connection_limits: ConnectionLimits::new(
+                gateway_config.connections_max,
+                gateway_config.connections_per_ip_max,
+            ),
+            open_files,
             partitions: Partitions::new(Parts {
                 me: config.id,
                 clock: clock.clone(),
@@ -243,12 +238,7 @@ impl Broker {
                 statics: statics.clone(),
                 metadata: metadata.clone(),
                 metrics: metrics.clone(),
-                transaction_verification: effective
-                    .boolean("transaction.partition.verification.enable")
-                    .unwrap_or(true),
-                producer_id_expiration: semel_model::Millis(
-                    effective.long("producer.id.expiration.ms").unwrap_or(86_400_000).max(1),
-                ),
+                settings: settings.clone(),
                 registration: registration.clone(),
                 fetchers: fetchers.clone(),
                 incomplete: !unusable.is_empty(),
@@ -263,16 +253,15 @@ impl Broker {
                 controller.clone(),
                 registration.clone(),
             ),
-            isr: Arc::new(IsrKeeper::new(semel_model::Millis(
-                effective.long("replica.lag.time.max.ms").unwrap_or(30_000).max(1),
-            ))),
+            isr: Arc::new(IsrKeeper::new(effective.millis(REPLICA_LAG_TIME_MAX_MS))),
             fetch_sessions: SessionCache::new(startup::session_config(&effective), entropy.next_u64()),
             shares: shares::Shares::new(&effective),
-            held_heartbeats: kafka::held_heartbeats::HeldHeartbeats::new(&effective),
+            held_heartbeats: kafka::held_heartbeats::HeldHeartbeats::default(),
             usage: kafka::quotas::Usage::default(),
             relocations: relocations::Relocations::default(),
             clock,
             statics,
+            settings,
             metadata,
             controller,
             registration,
@@ -293,7 +282,12 @@ impl Broker {
             tasks.abandon(clean_marks).await;
             return Err(StartError::Stopped);
         }
-        let gateway = Gateway::new(gateway_config, KafkaBackend { node: node.clone() }, &registry)?;
+        let gateway = Gateway::with_limits(
+            gateway_config,
+            node.connection_limits.clone(),
+            KafkaBackend { node: node.clone() },
+            &registry,
+        )?;
         let housekeeping =
             Housekeeping::start(node.clone(), metrics.clone(), attention).map_err(StartError::Thread)?;
         let scrubber =
@@ -303,12 +297,11 @@ impl Broker {
         door.open(node.clone());
         let stop_kafka = CancellationToken::new();
         let kafka_task = tokio::spawn(serve_kafka(gateway, listening, stop_kafka.clone()));
-        let session_timeout = millis(&effective, "broker.session.timeout.ms", 9000);
         let is_heard = registry.gauge(
             "broker_controllers_answer",
             "1 while a controller answers this broker's heartbeats, else 0",
         );
-        let readiness = report_readiness(node, ready, is_heard, session_timeout, tasks.stop.clone());
+        let readiness = report_readiness(node, ready, is_heard, tasks.stop.clone());
         tasks.tracker.spawn("readiness", readiness);
         Ok(Self {
             tasks,
@@ -319,10 +312,7 @@ impl Broker {
             scrubber,
             wish,
             released,
-            stop_patience: effective
-                .boolean("controlled.shutdown.enable")
-                .unwrap_or(true)
-                .then_some(config.stop_patience),
+            stop_patience: effective.value(CONTROLLED_SHUTDOWN_ENABLE).then_some(config.stop_patience),
             stop_kafka,
             kafka_task,
         })
@@ -470,10 +460,6 @@ async fn close(closing: impl FnOnce() + Send + 'static) {
     }
 }
 
-fn millis(effective: &Effective, name: &str, default: u64) -> Duration {
-    Duration::from_millis(effective.long(name).and_then(|ms| u64::try_from(ms).ok()).unwrap_or(default))
-}
-
 async fn serve_kafka(gateway: Gateway<KafkaBackend>, listening: Listening, stop: CancellationToken) {
     match gateway.serve(vec![listening], stop).await {
         Ok(0) => {}
@@ -483,19 +469,13 @@ async fn serve_kafka(gateway: Gateway<KafkaBackend>, listening: Listening, stop:
 }
 
 /// Tells what [`rollout::readiness`] says, whenever it may have changed. A controller that is not heard of for
-/// `session_timeout` has fenced the broker, or there is none.
-async fn report_readiness(
-    node: Arc<Node>,
-    ready: Reporter,
-    is_heard: IntGauge,
-    session_timeout: Duration,
-    stop: CancellationToken,
-) {
+/// `broker.session.timeout.ms` has fenced the broker, or there is none.
+async fn report_readiness(node: Arc<Node>, ready: Reporter, is_heard: IntGauge, stop: CancellationToken) {
     let mut applied = node.metadata.follow();
     let mut has_caught_up = false;
     loop {
         let image = node.metadata.image();
-        let answers = node.pulse.is_felt(session_timeout);
+        let answers = node.pulse.is_felt(node.settings.duration(BROKER_SESSION_TIMEOUT_MS));
         is_heard.set(i64::from(answers));
         let state = if node.partitions.directories().iter().all(|directory| directory.dir.has_failed()) {
             Component::Failed("every log directory has failed".to_owned())

@@ -266,7 +266,12 @@ async fn apply(node: &Arc<Node>, after: ClusterImage) -> Result<(), JoinError> {
     tokio::task::spawn_blocking(move || {
         // From what was applied last, which after a panic is not what was received last.
         let before = applying.metadata.image();
+        let settings = applying.settings.now().clone();
+        let has_changed = applying.settings.follow(&before, &image);
         applying.partitions.follow(&before, &image);
+        if has_changed {
+            applying.act_on_settings(&settings.all);
+        }
     })
     .await?;
     node.metadata.publish(after);
@@ -367,6 +372,7 @@ impl Life for Heartbeats<'_> {
             want_fence: false,
             want_shutdown: *self.wish.borrow_and_update() == Wish::Shutdown,
             build: own_build(),
+            settings: semel_metadata::config::files::cluster_wide(&*self.node.statics).collect(),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use semel_env::Clock;
+use semel_kafka_gateway::ConnectionLimits;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::StaticConfigs;
 use semel_model::{BrokerId, Offset, PartitionIndex, TopicName};
@@ -18,6 +19,7 @@ use crate::{
     producer_ids::ProducerIds,
     relocations::Relocations,
     replication::{isr::IsrKeeper, throttle::Throttle},
+    settings::LiveSettings,
     shares::Shares,
     startup::UnusableDir,
 };
@@ -28,16 +30,11 @@ pub(crate) struct Node {
     pub(crate) clock: Arc<dyn Clock>,
     /// What the broker's file says, by Kafka's names.
     pub(crate) statics: Arc<StaticConfigs>,
-    /// `auto.create.topics.enable`: only a restart changes it.
-    pub(crate) auto_create_topics: bool,
-    /// `delete.topic.enable`.
-    pub(crate) may_delete_topics: bool,
-    /// `semel.transaction.version`, likewise: the protocol that producers are told to follow.
-    pub(crate) transaction_version: i16,
-    /// `fetch.max.bytes`, likewise: of one answer.
-    pub(crate) fetch_bytes_max: u32,
-    /// Whether `replica.selector.class`, likewise, sends consumers to a replica in their own rack.
-    pub(crate) rack_aware_reads: bool,
+    pub(crate) settings: Arc<LiveSettings>,
+    /// Of the Kafka listener.
+    pub(crate) connection_limits: ConnectionLimits,
+    /// How many files the process may have open.
+    pub(crate) open_files: u64,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) partitions: Partitions,
     /// Log directories that this start could not open.

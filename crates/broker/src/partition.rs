@@ -451,7 +451,7 @@ impl Partition {
     /// Puts a changed configuration in force.
     pub(crate) fn reconfigure(&self, settings: Arc<TopicSettings>, config: semel_partition::Config) {
         let mut state = self.state.lock();
-        state.store.log.set_config(settings.log.clone());
+        state.store.log.set_config(settings.log_of(self.id));
         let moved = state.store.replica.reconfigure(config);
         drop(state);
         self.settings.store(settings);

@@ -22,7 +22,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_log::{Known, LogDirError, Opened, PartitionDir, PartitionLog, PartitionName};
 use semel_metadata::{
     Change, ClusterImage, Topic, changes_between,
-    config::{StaticConfigs, resolve_topic},
+    config::{StaticConfigs, broker, resolve_topic},
 };
 use semel_model::{BrokerId, Millis, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use semel_store::Store;
@@ -37,6 +37,7 @@ use crate::{
     node::{DirectoryInfo, ReplicaInfo},
     partition::Partition,
     replication::{follow::Fetchers, given_up::GivenUp},
+    settings::LiveSettings,
     topic_settings::TopicSettings,
 };
 
@@ -100,9 +101,7 @@ pub(crate) struct Partitions {
     metadata: Arc<MetadataCache>,
     metrics: Arc<PartitionMetrics>,
     directories: Vec<Arc<Directory>>,
-    /// `producer.id.expiration.ms`: only a restart changes it.
-    producer_id_expiration: Millis,
-    transaction_verification: bool,
+    settings: Arc<LiveSettings>,
     registration: Registration,
     fetchers: Arc<Fetchers>,
     pub(crate) given_up: GivenUp,
@@ -139,8 +138,7 @@ pub(crate) struct Parts {
     pub(crate) statics: Arc<StaticConfigs>,
     pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) metrics: Arc<PartitionMetrics>,
-    pub(crate) producer_id_expiration: Millis,
-    pub(crate) transaction_verification: bool,
+    pub(crate) settings: Arc<LiveSettings>,
     pub(crate) registration: Registration,
     pub(crate) fetchers: Arc<Fetchers>,
     /// Whether `directories` lacks some of the configuration, because they could not be opened.
@@ -185,8 +183,7 @@ impl Partitions {
             metadata: parts.metadata,
             metrics: parts.metrics,
             directories,
-            producer_id_expiration: parts.producer_id_expiration,
-            transaction_verification: parts.transaction_verification,
+            settings: parts.settings,
             registration: parts.registration,
             fetchers: parts.fetchers,
             given_up: GivenUp::default(),
@@ -320,6 +317,13 @@ impl Partitions {
             }
         }
         *obeyed = after.clone();
+    }
+
+    /// Spreads what this broker follows over so many streams to each leader.
+    pub(crate) fn follow_by(&self, streams: usize) {
+        let obeyed = self.obeyed.lock();
+        self.fetchers.set_streams(streams);
+        self.all().iter().for_each(|partition| self.take_role(partition.id, &obeyed));
     }
 
     fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
@@ -544,7 +548,7 @@ impl Partitions {
             }
             other => other?,
         };
-        let opened = PartitionLog::open(*directory.dir.disk(), at.path, settings.log.clone(), known, now);
+        let opened = PartitionLog::open(*directory.dir.disk(), at.path, settings.log_of(id), known, now);
         let (mut log, recovery) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -602,8 +606,8 @@ impl Partitions {
         semel_partition::Config {
             durability: settings.durability,
             min_insync_replicas: settings.min_insync_replicas,
-            producer_id_expiration: self.producer_id_expiration,
-            transaction_verification: self.transaction_verification,
+            producer_id_expiration: Millis(self.settings.value(broker::PRODUCER_ID_EXPIRATION_MS).into()),
+            transaction_verification: self.settings.value(broker::TRANSACTION_PARTITION_VERIFICATION_ENABLE),
             // The broker's budget bounds them, and forgets nobody.
             producers_max: usize::MAX,
         }

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use semel_env::Entropy;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{PartitionName, Relocation, SwitchError};
-use semel_metadata::config::resolve_broker;
+use semel_metadata::config::broker::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND;
 use semel_model::TopicPartition;
 use semel_partition::throttle::Quota;
 
@@ -112,10 +112,7 @@ pub(crate) fn relocate_one(
                     meanwhile();
                     others_at = node.clock.monotonic() + MEANWHILE;
                 }
-                let settings = resolve_broker(&node.metadata.image(), node.id, &node.statics);
-                let rate = settings
-                    .long("replica.alter.log.dirs.io.max.bytes.per.second")
-                    .map_or(u64::MAX, i64::unsigned_abs);
+                let rate = node.settings.value(REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND).unsigned_abs();
                 if quota.room(rate, node.clock.monotonic()) > 0 {
                     return true;
                 }

@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
-use semel_metadata::config::resolve_broker;
+use semel_metadata::config::broker::SEMEL_LOG_SCRUB_INTERVAL_MS;
 use semel_model::Offset;
 
 use crate::{
@@ -77,8 +77,7 @@ impl Pace {
 
 /// `None`: never.
 fn interval(node: &Node) -> Option<Duration> {
-    let millis =
-        resolve_broker(&node.metadata.image(), node.id, &node.statics).long("semel.log.scrub.interval.ms")?;
+    let millis = node.settings.value(SEMEL_LOG_SCRUB_INTERVAL_MS);
     u64::try_from(millis).ok().map(Duration::from_millis)
 }
 

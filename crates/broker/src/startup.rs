@@ -6,7 +6,7 @@ use bytes::Bytes;
 use semel_env::{Entropy, RealDisk};
 use semel_kafka_gateway::{Config as GatewayConfig, ListenerConfig, fetch_session::SessionConfig};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
-use semel_metadata::config::{Effective, StaticConfigs};
+use semel_metadata::config::{Effective, StaticConfigs, broker::*};
 use semel_model::BrokerEpoch;
 
 use crate::{
@@ -239,17 +239,16 @@ pub(crate) fn static_configs(config: &Config, kafka_host: &str, kafka_port: u16)
     let Config { id, kafka, .. } = config;
     let log_dirs: Vec<_> = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect();
     let own = [
-        ("advertised.listeners", format!("{}://{kafka_host}:{kafka_port}", kafka.name)),
-        ("broker.id", id.to_string()),
-        ("broker.rack", config.rack.clone().unwrap_or_default()),
-        ("listeners", format!("{}://{}", kafka.name, kafka.bind)),
-        ("log.dirs", log_dirs.join(",")),
-        ("node.id", id.to_string()),
+        (ADVERTISED_LISTENERS.name(), format!("{}://{kafka_host}:{kafka_port}", kafka.name)),
+        (BROKER_ID.name(), id.to_string()),
+        (BROKER_RACK.name(), config.rack.clone().unwrap_or_default()),
+        (LISTENERS.name(), format!("{}://{}", kafka.name, kafka.bind)),
+        (LOG_DIRS.name(), log_dirs.join(",")),
+        (NODE_ID.name(), id.to_string()),
     ];
     let mut settings = config.settings.clone();
-    for (name, value) in own.into_iter().filter(|(_, value)| !value.is_empty()) {
-        settings.entry(name.to_owned()).or_insert(value);
-    }
+    settings.extend(own.map(|(name, value)| (name.to_owned(), value)));
+    settings.retain(|name, value| name != BROKER_RACK.name() || !value.is_empty());
     settings
 }
 
@@ -271,17 +270,32 @@ pub(crate) fn grpc_address(config: &Config, bound: SocketAddr) -> Result<String,
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-/// How the Kafka listener treats connections. `open_files` bounds them: half of what the process may have open, the
-/// other half is for logs.
+/// How the Kafka listener treats connections.
 pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayConfig {
+    /// Far enough for "never", and near enough to be added to any instant.
+    const NEVER: Duration = Duration::from_hours(30 * 365 * 24);
     let defaults = GatewayConfig::default();
-    let size = |name: &str, default: usize| {
-        effective.long(name).and_then(|value| usize::try_from(value).ok()).unwrap_or(default)
-    };
-    let frame_bytes_max = size("socket.request.max.bytes", defaults.frame_bytes_max);
+    let frame_bytes_max = effective.size(SOCKET_REQUEST_MAX_BYTES);
+    let idle = u64::try_from(effective.value(CONNECTIONS_MAX_IDLE_MS));
+    GatewayConfig {
+        frame_bytes_max,
+        connections_max: connections_max(effective, open_files),
+        connections_per_ip_max: effective.size(MAX_CONNECTIONS_PER_IP),
+        idle_max: idle.map_or(NEVER, Duration::from_millis).min(NEVER),
+        request_bytes_max: match effective.size(QUEUED_MAX_REQUEST_BYTES) {
+            // Kafka's "no limit" (-1, and 0): there is always one here, which any allowed request fits.
+            0 => defaults.request_bytes_max.max(frame_bytes_max),
+            asked => asked,
+        },
+        ..defaults
+    }
+}
+
+/// `max.connections`, but at most half of the files that the process may have open: the other half is for logs.
+pub(crate) fn connections_max(effective: &Effective, open_files: u64) -> usize {
     // Without a limit of its own, as many as this build was measured with.
-    let asked = match size("max.connections", NO_LIMIT) {
-        NO_LIMIT => defaults.connections_max,
+    let asked = match effective.size(MAX_CONNECTIONS) {
+        NO_LIMIT => GatewayConfig::default().connections_max,
         asked => asked,
     };
     let room = usize::try_from(open_files / 2).unwrap_or(usize::MAX).max(1);
@@ -293,30 +307,15 @@ pub(crate) fn gateway_config(effective: &Effective, open_files: u64) -> GatewayC
             "the system lets this process open too few files for max.connections: raise its limit (ulimit -n)"
         );
     }
-    GatewayConfig {
-        frame_bytes_max,
-        connections_max: asked.min(room),
-        connections_per_ip_max: size("max.connections.per.ip", defaults.connections_per_ip_max),
-        idle_max: effective
-            .long("connections.max.idle.ms")
-            .and_then(|ms| u64::try_from(ms).ok())
-            .map_or(defaults.idle_max, Duration::from_millis),
-        request_bytes_max: match size("queued.max.request.bytes", 0) {
-            // Kafka's "no limit" (-1, and 0): there is always one here, which any allowed request fits.
-            0 => defaults.request_bytes_max.max(frame_bytes_max),
-            asked => asked,
-        },
-        ..defaults
-    }
+    asked.min(room)
 }
 
 /// The bounds of the incremental fetch sessions.
 pub(crate) fn session_config(effective: &Effective) -> SessionConfig {
-    let defaults = SessionConfig::default();
-    let slots = effective
-        .long("max.incremental.fetch.session.cache.slots")
-        .and_then(|slots| usize::try_from(slots).ok());
-    SessionConfig { slots: slots.unwrap_or(defaults.slots), ..defaults }
+    SessionConfig {
+        slots: effective.size(MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+        ..SessionConfig::default()
+    }
 }
 
 #[cfg(test)]

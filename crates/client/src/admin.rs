@@ -46,6 +46,8 @@ pub enum Resource {
     Group(String),
     /// A user, by name: see [`ConfigChange::password`]. It can't be described.
     User(String),
+    /// A quota: `users/NAME`, `clients/NAME` or `users/NAME/clients/NAME`. [`Admin::describe_quotas`] reads them.
+    Quota(String),
 }
 
 /// One change of one entry; the other entries stay.
@@ -69,6 +71,15 @@ pub enum ConfigChange {
 impl Admin {
     pub(crate) fn new(cluster: Cluster) -> Self {
         Self { cluster }
+    }
+
+    fn address_of(&self, broker: BrokerId, doing: &str) -> Result<String, Error> {
+        let Some(view) = self.cluster.brokers().into_iter().find(|one| one.id == broker) else {
+            let error =
+                v1::Error::new(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {broker}"));
+            return Err(Failed::answered(&self.cluster.any(), error).into_error(doing, 1, false));
+        };
+        Ok(view.address)
     }
 
     /// A call that every broker can answer, repeated as far as `safety` allows.
@@ -303,18 +314,24 @@ impl Admin {
         &self,
         resource: &Resource,
     ) -> Result<Vec<v1::describe_configs_response::Entry>, Error> {
-        let mut entries = self
-            .ask_any(
-                &format!("describe the configuration of {resource}"),
-                Safety::Read,
-                |mut client| async move {
-                    let request =
-                        v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
-                    client.describe_configs(request).await
-                },
-            )
-            .await?
-            .entries;
+        let (cluster, doing) = (&self.cluster, format!("describe the configuration of {resource}"));
+        // Only a broker itself knows all of its file.
+        let own = match resource {
+            Resource::Broker(id) => Some(self.address_of(*id, &doing)?),
+            _ => None,
+        };
+        let own = &own;
+        let mut entries = cluster
+            .retry(&doing, Safety::Read, || async move {
+                let address = own.clone().unwrap_or_else(|| cluster.any());
+                let request =
+                    v1::DescribeConfigsRequest { r#type: resource.kind().into(), name: resource.name() };
+                Ok(cluster
+                    .settle(&address, cluster.admin_client(&address)?.describe_configs(request))
+                    .await?
+                    .entries)
+            })
+            .await?;
         entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
@@ -366,6 +383,21 @@ impl Admin {
         .map(|response| response.users)
     }
 
+    /// Every quota of Kafka clients.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// let is_limited = admin.describe_quotas().await?.iter().any(|quota| quota.entity == "users/billing");
+    /// # Ok(()) }
+    /// ```
+    pub async fn describe_quotas(&self) -> Result<Vec<v1::describe_quotas_response::Quota>, Error> {
+        self.ask_any("list the quotas", Safety::Read, |mut client| async move {
+            client.describe_quotas(v1::DescribeQuotasRequest {}).await
+        })
+        .await
+        .map(|response| response.quotas)
+    }
+
     /// Brokers, controllers and totals.
     ///
     /// ```no_run
@@ -396,12 +428,7 @@ impl Admin {
     ) -> Result<Vec<v1::describe_log_dirs_response::Directory>, Error> {
         let cluster = &self.cluster;
         let doing = format!("describe the log directories of broker {broker}");
-        let Some(view) = cluster.brokers().into_iter().find(|one| one.id == broker) else {
-            let error =
-                v1::Error::new(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {broker}"));
-            return Err(Failed::answered(&cluster.any(), error).into_error(&doing, 1, false));
-        };
-        let address = &view.address;
+        let address = &self.address_of(broker, &doing)?;
         cluster
             .retry(&doing, Safety::Read, || async move {
                 let mut client = cluster.admin_client(address)?;
@@ -554,12 +581,13 @@ impl Resource {
             Self::Broker(_) | Self::ClusterDefault => v1::ResourceType::Broker,
             Self::Group(_) => v1::ResourceType::Group,
             Self::User(_) => v1::ResourceType::User,
+            Self::Quota(_) => v1::ResourceType::Quota,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Self::Topic(name) | Self::Group(name) | Self::User(name) => name.clone(),
+            Self::Topic(name) | Self::Group(name) | Self::User(name) | Self::Quota(name) => name.clone(),
             Self::Broker(id) => id.to_string(),
             Self::ClusterDefault => String::new(),
         }
@@ -571,6 +599,7 @@ impl std::fmt::Display for Resource {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Group(id) => write!(f, "group {id}"),
+            Self::Quota(entity) => write!(f, "the quota of {entity}"),
             Self::User(name) => write!(f, "user {name}"),
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::ClusterDefault => f.write_str("all brokers"),

@@ -34,6 +34,14 @@ impl Duties {
         self.grow_at = now.saturating_add(GROWTH_CHECK_INTERVAL);
     }
 
+    /// `None`: leaderships stay where they are. Another interval than before begins at `now`.
+    pub(crate) fn balance_every(&mut self, interval: Option<Duration>, now: Duration) {
+        if interval != self.balance_interval {
+            self.balance_interval = interval;
+            self.balance_at = now.saturating_add(interval.unwrap_or(Duration::MAX));
+        }
+    }
+
     /// What is due. A request that finds nothing to do changes nothing.
     pub(crate) fn due(&mut self, now: Duration) -> Vec<Request> {
         let mut due = Vec::new();

@@ -6,11 +6,13 @@
 //! topic allows that.
 
 use semel_metadata::{
-    ClusterImage, Partition, Record, Topic, config::topic_def, feature::ELIGIBLE_LEADER_REPLICAS,
+    ClusterImage, Partition, Record, Topic,
+    config::{broker, topic as keys},
+    feature::ELIGIBLE_LEADER_REPLICAS,
 };
 use semel_model::{BrokerId, Regression, TopicPartition};
 
-use crate::machine::Changes;
+use crate::{machine::Changes, ops::file_settings::setting};
 
 /// Whether a broker may be given leaderships and be in sync.
 pub(crate) fn is_eligible(image: &ClusterImage, broker: BrokerId) -> bool {
@@ -55,7 +57,10 @@ impl Rules {
     pub(crate) fn of(image: &ClusterImage, topic: &Topic) -> Self {
         Self {
             min_insync_replicas: min_insync_replicas(image, topic),
-            unclean: setting(image, topic, "unclean.leader.election.enable").eq_ignore_ascii_case("true"),
+            unclean: match topic.configs.get(keys::UNCLEAN_LEADER_ELECTION_ENABLE.name()) {
+                Some(value) => value.trim().eq_ignore_ascii_case("true"),
+                None => setting(image, broker::UNCLEAN_LEADER_ELECTION_ENABLE).unwrap_or(false),
+            },
             keeps_elr: image.feature(ELIGIBLE_LEADER_REPLICAS) > 0,
         }
     }
@@ -67,23 +72,17 @@ impl Rules {
     }
 }
 
-/// The smallest number any leader may take for `min.insync.replicas`. What the brokers' files say is not known here, and
-/// counts only where it is more than the default.
+/// The smallest number any leader may take for `min.insync.replicas`. Files are left out: a broker acts on its own before that
+/// is recorded, and none can say less than the default.
 fn min_insync_replicas(image: &ClusterImage, topic: &Topic) -> usize {
-    const NAME: &str = "min.insync.replicas";
+    const NAME: &str = keys::MIN_INSYNC_REPLICAS.name();
     let number = |text: &str| text.trim().parse().unwrap_or(1_usize).max(1);
     if let Some(value) = topic.configs.get(NAME) {
         return number(value);
     }
     let of_brokers = image.brokers().filter_map(|broker| image.broker_configs(broker.id).get(NAME));
-    let of_all = number(setting(image, topic, NAME));
+    let of_all = image.cluster_configs().get(NAME).map_or(1, |value| number(value));
     of_brokers.map(|value| number(value)).fold(of_all, usize::min)
-}
-
-/// A topic's setting, for those that have the same name for brokers.
-pub(crate) fn setting<'a>(image: &'a ClusterImage, topic: &'a Topic, name: &str) -> &'a str {
-    let set = topic.configs.get(name).or_else(|| image.cluster_configs().get(name));
-    set.map_or_else(|| topic_def(name).map_or("", |def| def.default), |value| value.trim())
 }
 
 /// The state that a partition gets, if that is another than it has.

@@ -107,13 +107,14 @@ impl From<TopicNameError> for Error {
 impl From<InvalidConfig> for Error {
     fn from(error: InvalidConfig) -> Self {
         match error {
-            InvalidConfig::ReadOnly { .. } | InvalidConfig::PerBrokerOnly { .. } => {
-                Self::InvalidRequest(error.to_string())
-            }
+            InvalidConfig::ReadOnly { .. }
+            | InvalidConfig::PerBrokerOnly { .. }
+            | InvalidConfig::ClusterWideOnly { .. } => Self::InvalidRequest(error.to_string()),
             InvalidConfig::UnknownName { .. }
             | InvalidConfig::WrongType { .. }
             | InvalidConfig::OutOfBounds { .. }
             | InvalidConfig::NotSupported { .. }
+            | InvalidConfig::Critical { .. }
             | InvalidConfig::Conflict { .. } => Self::InvalidConfig(error.to_string()),
         }
     }

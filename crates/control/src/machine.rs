@@ -20,6 +20,7 @@ use crate::{
         create_topics::{CreateTopics, CreatedTopics},
         delete_topics::{DeleteTopics, DeletedTopics},
         elect_leaders::{BalanceLeaders, ElectLeaders},
+        file_settings::RecordFile,
         give_up_replicas::{GiveUpReplicas, GivenUpReplicas},
         grow_internal_topics::GrowInternalTopics,
         heartbeat::{Fence, Heartbeat, HeartbeatAnswer},
@@ -106,6 +107,8 @@ pub enum Request {
     EmptyTrash(EmptyTrash),
     /// Which build a node runs.
     NoteVersion(NoteVersion),
+    /// The cluster-wide settings in a node's file.
+    RecordFile(RecordFile),
 }
 
 /// What the controller answers, variant for variant.
@@ -163,6 +166,7 @@ impl StateMachine for Control {
             Request::PurgeTopic(request) => self.purge_topic(ctx, request),
             Request::EmptyTrash(EmptyTrash) => Ok(self.empty_trash(ctx)),
             Request::NoteVersion(request) => Ok(self.note_version(ctx, request)),
+            Request::RecordFile(request) => Ok(self.record_file(ctx, request)),
             Request::CreatePartitions(request) => self.create_partitions(ctx, &request),
             Request::AlterConfigs(request) => self.alter_configs(ctx, &request),
             Request::AllocateProducerIds(request) => self.allocate_producer_ids(ctx, &request),

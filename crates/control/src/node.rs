@@ -4,6 +4,7 @@
 //! then [`Node::advance`], which stores what must be stored and answers what must be done.
 
 mod refill;
+mod settings;
 mod versions;
 mod voters;
 
@@ -15,7 +16,9 @@ use std::{
 
 use bytes::Bytes;
 use raft::{Config as RaftConfig, RawNode, SnapshotStatus, StateRole, eraftpb as pb};
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Delta, Message, NodeVersion, Record};
+use semel_metadata::{
+    ClusterImage, Configs, CoordinatorId, CoordinatorKind, Delta, Message, NodeVersion, Record,
+};
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, MetadataIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits, Phase, Step};
 
@@ -271,6 +274,8 @@ pub struct Node<S: LogStore, C: Codec, T> {
     heard: voters::Heard,
     /// What controllers have said that they run.
     builds: BTreeMap<ControllerId, NodeVersion>,
+    /// The cluster-wide settings in this controller's file.
+    file: Configs,
     /// The term under which the driver is active.
     active_term: Option<u64>,
     applied: u64,
@@ -336,7 +341,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             codec,
             config,
             driver: Driver::new(Control::from_image(Arc::clone(&control), image), limits),
-            brokers: Sessions::new(&control, control.session_timeout),
+            brokers: Sessions::new(&control, Duration::MAX),
             coordinators: Sessions::new(&control, control.reconnect_grace),
             duties: Duties::new(&control),
             control,
@@ -345,6 +350,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             change: None,
             heard: voters::Heard::default(),
             builds: BTreeMap::new(),
+            file: Configs::new(),
             active_term: None,
             applied,
             readmission,
@@ -359,6 +365,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.probe()?;
         self.note_heard(moment);
         if self.driver.phase() == Phase::Active {
+            self.follow_settings(moment)?;
             self.end_sessions(moment)?;
             self.note_controllers_versions(moment)?;
             for request in self.duties.due(moment.monotonic) {
@@ -781,6 +788,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             let cluster_id = self.config.cluster_id.clone();
             self.decide(moment, Request::CreateCluster(CreateCluster { cluster_id }), Token::Own)?;
         }
+        self.follow_settings(moment)?;
         self.tell_of_controllers(moment)
     }
 

@@ -53,6 +53,10 @@ impl<Id: Ord + Copy, Life: Ord + Copy> Sessions<Id, Life> {
         }
     }
 
+    pub(crate) const fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
+    }
+
     /// Forgets everything but the streams that are open: what the sessions are worth of one that does not lead.
     pub(crate) fn restart(&mut self, now: Duration) {
         self.sessions.retain(|_, session| session.streams > 0);

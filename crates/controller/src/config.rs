@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
+use semel_metadata::config::{InvalidConfig, Reviewed, Role, StaticConfigs, broker, review};
 use semel_model::ControllerId;
 
 /// Everything a controller needs to know to start.
@@ -69,6 +70,9 @@ pub enum ConfigError {
         /// What it must be.
         expected: &'static str,
     },
+    /// A setting by Kafka's name.
+    #[error("settings: {0}")]
+    Setting(InvalidConfig),
     /// Of the decisions.
     #[error(transparent)]
     Control(#[from] semel_control::ConfigError),
@@ -139,6 +143,29 @@ impl Config {
         }
         self.control.validate()?;
         Ok(())
+    }
+
+    /// Reviews the settings that a controller's file gives by Kafka's names. What [`control`](Self::control) changes of them wins.
+    ///
+    /// Errors: [`ConfigError::Setting`].
+    pub fn review(&self, settings: &StaticConfigs) -> Result<Reviewed, ConfigError> {
+        let named = |control: &semel_control::Config| {
+            [
+                (broker::NUM_PARTITIONS.name(), control.num_partitions.to_string()),
+                (broker::DEFAULT_REPLICATION_FACTOR.name(), control.default_replication_factor.to_string()),
+                (broker::BROKER_SESSION_TIMEOUT_MS.name(), control.session_timeout.as_millis().to_string()),
+                (broker::AUTO_LEADER_REBALANCE_ENABLE.name(), control.auto_leader_rebalance.to_string()),
+                (
+                    broker::LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS.name(),
+                    control.leader_imbalance_check_interval.as_secs().to_string(),
+                ),
+            ]
+        };
+        let mut reviewed = review(Role::Controller, settings).map_err(ConfigError::Setting)?;
+        let defaults = named(&semel_control::Config::default());
+        let changed = named(&self.control).into_iter().filter(|own| !defaults.contains(own));
+        reviewed.settings.extend(changed.map(|(name, value)| (name.to_owned(), value)));
+        Ok(reviewed)
     }
 
     pub(crate) fn node(&self) -> semel_control::NodeConfig {

@@ -8,6 +8,7 @@ use std::{
 
 use semel_control::{Node, NodeError, node::Leadership};
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
+use semel_metadata::config::StaticConfigs;
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::internal::v1::{
     self as pb, controller_service_server::ControllerServiceServer, raft_service_server::RaftServiceServer,
@@ -100,7 +101,18 @@ impl Controller {
     /// Opens the store and starts the loop and the connections to the other voters. Must be called within a tokio
     /// runtime; blocks while the store is opened.
     pub fn start(config: Config, environment: Environment) -> Result<Self, StartError> {
+        Self::start_with(config, &StaticConfigs::new(), environment)
+    }
+
+    /// As [`start`](Self::start), with the settings that its file gives by Kafka's names.
+    pub fn start_with(
+        config: Config,
+        settings: &StaticConfigs,
+        environment: Environment,
+    ) -> Result<Self, StartError> {
         config.validate()?;
+        let reviewed = config.review(settings)?;
+        reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let Environment { clock, entropy, registry, health } = environment;
         let metrics = Metrics::new(&registry);
         let store = Store::open(
@@ -109,7 +121,8 @@ impl Controller {
             Arc::clone(&clock),
             metrics.sync_seconds.clone(),
         )?;
-        let node = Node::new(config.node(), config.control.clone(), store, ProtoCodec)?;
+        let mut node = Node::new(config.node(), config.control.clone(), store, ProtoCodec)?;
+        node.set_file(semel_proto::files::recorded(&reviewed.settings));
         let inbox = Inbox::new(INBOX);
         let cluster_id = Arc::new(OnceLock::new());
         if let Some(known) = node.image().cluster_id() {

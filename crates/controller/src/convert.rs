@@ -24,7 +24,7 @@ use semel_control::{
         update_features::{FeatureUpdate, UpdateFeatures},
     },
 };
-use semel_metadata::NodeVersion;
+use semel_metadata::{Configs, NodeVersion};
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
     Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicPartition,
@@ -156,10 +156,11 @@ pub(crate) fn registered(reply: Reply, epoch: ControllerEpoch) -> Result<pb::Reg
     })
 }
 
-/// A sign of life.
+/// A heartbeat of a broker or coordinator.
 pub(crate) struct Beat {
     pub(crate) member: Member,
     pub(crate) version: NodeVersion,
+    pub(crate) file: Configs,
     pub(crate) request: Request,
 }
 
@@ -174,7 +175,12 @@ pub(crate) fn heartbeat(request: pb::HeartbeatRequest) -> Result<Beat, Status> {
     };
     let (member, version) =
         (Member::Broker(heartbeat.broker, heartbeat.epoch), version::told(request.build.as_ref()));
-    Ok(Beat { member, version, request: Request::Heartbeat(heartbeat) })
+    Ok(Beat {
+        member,
+        version,
+        file: semel_proto::files::recorded(&request.settings),
+        request: Request::Heartbeat(heartbeat),
+    })
 }
 
 pub(crate) fn heartbeat_answer(
@@ -208,7 +214,12 @@ pub(crate) fn coordinator_beat(request: pb::CoordinatorSessionRequest) -> Result
         replaces: Vec::new(),
     };
     let (member, version) = (Member::Coordinator(beat.id), version::told(request.build.as_ref()));
-    Ok(Beat { member, version, request: Request::CoordinatorBeat(beat) })
+    Ok(Beat {
+        member,
+        version,
+        file: semel_proto::files::recorded(&request.settings),
+        request: Request::CoordinatorBeat(beat),
+    })
 }
 
 pub(crate) fn coordinator_answer(

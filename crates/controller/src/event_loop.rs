@@ -11,7 +11,7 @@ use semel_control::{
     node::{Leadership, Member, Moment, Replica, Status, VoterChange},
 };
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, Message, NodeVersion, Record};
+use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
 use tokio::sync::{oneshot, watch};
@@ -58,8 +58,8 @@ pub(crate) type Described = (Status, Vec<Replica>, ClusterImage);
 pub(crate) enum Event {
     /// A request of a node.
     Call(Request, Caller),
-    /// The registration or sign of life of a node that runs this build.
-    CallFrom(NodeVersion, Request, Caller),
+    /// The registration or heartbeat of a node, with its build and the cluster-wide settings in its file.
+    CallFrom(NodeVersion, Configs, Request, Caller),
     /// The stream of a node that shows its life begins.
     StreamOpened(Member),
     /// It is over.
@@ -188,9 +188,9 @@ impl EventLoop {
                 let moment = self.moment();
                 self.node.request(&moment, request, caller)?;
             }
-            Event::CallFrom(version, request, caller) => {
+            Event::CallFrom(version, file, request, caller) => {
                 let moment = self.moment();
-                self.node.request_from(&moment, version, request, caller)?;
+                self.node.request_from(&moment, version, file, request, caller)?;
             }
             Event::StreamOpened(member) => {
                 let moment = self.moment();

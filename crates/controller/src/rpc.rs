@@ -117,7 +117,9 @@ impl ControllerService for ControllerRpc {
     ) -> Result<Response<pb::RegisterBrokerResponse>, Status> {
         let version = version::told(request.get_ref().build.as_ref());
         let request = convert::register_broker(request.into_inner()).map_err(malformed)?;
-        let answered = self.ask_with(|caller| Event::CallFrom(version, request, caller)).await?;
+        let answered = self
+            .ask_with(|caller| Event::CallFrom(version, semel_metadata::Configs::new(), request, caller))
+            .await?;
         convert::registered(answered.reply, answered.controller_epoch).map(Response::new)
     }
 
@@ -300,7 +302,7 @@ async fn signs_of_life<Q, A>(
         };
         // A broken connection is the news this stream is for; dropping `open` tells it.
         let Ok(Some(request)) = request else { return };
-        let Beat { member, version, request } = match read(request) {
+        let Beat { member, version, file, request } = match read(request) {
             Ok(request) => request,
             Err(status) => {
                 // Nobody to tell: the stream ends either way.
@@ -314,7 +316,7 @@ async fn signs_of_life<Q, A>(
             open = Some(OpenStream::new(&rpc.inbox, member));
         }
         let answer = tokio::select! {
-            answer = rpc.ask_with(|caller| Event::CallFrom(version, request, caller)) => answer,
+            answer = rpc.ask_with(|caller| Event::CallFrom(version, file, request, caller)) => answer,
             () = sender.closed() => return,
         };
         let answer = answer.and_then(|Answered { reply, controller_epoch, committed }| {

@@ -1,9 +1,9 @@
 //! A coordinator's configuration: what it needs to run, and the file it comes from.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
-use semel_metadata::{CoordinatorKind, config::StaticConfigs};
+use semel_metadata::config::StaticConfigs;
 use semel_service::{health::Health, metrics::Registry, telemetry::TelemetryConfig};
 use semel_shard::Limits;
 use serde::Deserialize;
@@ -20,8 +20,7 @@ pub struct Config {
     /// Where checkpoints are kept, which spare the reading of whole logs. `None`: nowhere. What is in it may be deleted
     /// at any time.
     pub checkpoints: Option<PathBuf>,
-    /// Kafka's broker settings, by Kafka's names, for the role: `transactional.id.expiration.ms`, `group.*`. The runtime
-    /// looks at `group.coordinator.append.linger.ms` alone.
+    /// Kafka's broker settings, by Kafka's names. Those that another role decides by are passed on to it.
     pub settings: StaticConfigs,
     /// What is held in memory.
     pub limits: Limits,
@@ -38,18 +37,6 @@ impl Config {
             settings: StaticConfigs::new(),
             limits: Limits::default(),
         }
-    }
-
-    /// The limits, with what the settings say of them for that kind of coordinator. Errors: [`StartError::Setting`].
-    pub(crate) fn limits_of(&self, kind: CoordinatorKind) -> Result<Limits, StartError> {
-        const NAME: &str = "group.coordinator.append.linger.ms";
-        let Some(text) = self.settings.get(NAME).filter(|_| kind == CoordinatorKind::Group) else {
-            return Ok(self.limits);
-        };
-        let millis = text.trim().parse::<i32>().ok().filter(|millis| *millis >= -1).ok_or_else(|| {
-            StartError::Setting(format!("{NAME} = {text:?}: not a number of milliseconds from -1 on"))
-        })?;
-        Ok(Limits { linger: Duration::from_millis(millis.try_into().unwrap_or(0)), ..self.limits })
     }
 
     /// Checks what can be checked without touching the system.

@@ -81,7 +81,7 @@ impl<R: Role> Host<R> {
         surroundings: &Surroundings,
     ) -> Result<Self, StartError> {
         config.validate()?;
-        let limits = config.limits_of(R::KIND)?;
+        let limits = config.limits;
         let kind = R::KIND;
         let name = metrics::name(kind);
         let checkpoints = config.checkpoints.map(|folder| {
@@ -100,6 +100,7 @@ impl<R: Role> Host<R> {
             kind,
             id: CoordinatorId(surroundings.entropy.uuid().into_bytes()),
             grpc_address: config.grpc_address,
+            settings: semel_metadata::config::files::cluster_wide(&config.settings).collect(),
             standings: standings.subscribe(),
             wish: wishes,
             image: image.subscribe(),
@@ -136,6 +137,7 @@ impl<R: Role> Host<R> {
         let supervisor = Supervisor {
             inner: inner.clone(),
             limits,
+            settings: Arc::new(config.settings),
             checkpoints,
             clock: surroundings.clock.clone(),
             entropy: surroundings.entropy.clone(),
@@ -267,6 +269,7 @@ impl<R: Role> Host<R> {
 struct Supervisor<R: Role> {
     inner: Arc<Inner<R>>,
     limits: Limits,
+    settings: Arc<semel_metadata::config::StaticConfigs>,
     checkpoints: Option<Checkpoints>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -334,6 +337,8 @@ impl<R: Role> Supervisor<R> {
                 clock: self.clock.clone(),
             },
             image: inner.image.subscribe(),
+            settings: self.settings.clone(),
+            linger: self.limits.linger,
             proofs: self.proofs.clone(),
             clock: self.clock.clone(),
             inbox,

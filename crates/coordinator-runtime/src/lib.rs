@@ -24,6 +24,7 @@ mod metrics;
 pub mod nodes;
 pub mod perform;
 pub mod process;
+pub mod settings;
 mod worker;
 
 pub use config::{Config, File, Surroundings};

@@ -43,6 +43,8 @@ pub(crate) struct Membership {
     pub(crate) kind: CoordinatorKind,
     pub(crate) id: CoordinatorId,
     pub(crate) grpc_address: String,
+    /// The cluster-wide settings in its file.
+    pub(crate) settings: BTreeMap<String, String>,
     pub(crate) standings: watch::Receiver<Arc<Standings>>,
     pub(crate) wish: watch::Receiver<Wish>,
     pub(crate) image: watch::Receiver<ClusterImage>,
@@ -93,6 +95,7 @@ impl Life for Membership {
             warm,
             want_shutdown: self.leaves,
             build: own_build(),
+            settings: self.settings.clone(),
             ..Default::default()
         }
     }

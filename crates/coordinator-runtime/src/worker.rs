@@ -67,6 +67,10 @@ pub(crate) struct Worker<R: Role> {
     pub(crate) shard: Shard<R, Caller<R>>,
     pub(crate) log: ShardLog,
     pub(crate) image: watch::Receiver<ClusterImage>,
+    /// Those of the coordinator's own file.
+    pub(crate) settings: Arc<semel_metadata::config::StaticConfigs>,
+    /// While no setting says otherwise.
+    pub(crate) linger: Duration,
     pub(crate) proofs: Proofs,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) inbox: mpsc::Receiver<Asked<R>>,
@@ -221,6 +225,9 @@ impl<R: Role> Worker<R> {
             }
             Event::Cluster => {
                 let image = self.image.borrow_and_update().clone();
+                self.shard.set_linger(
+                    crate::settings::linger(R::KIND, &self.settings, &image).unwrap_or(self.linger),
+                );
                 self.shard.cluster(at, &image);
             }
             // Given up while it waited here: its caller may have gone on elsewhere, and it must not land behind that.

@@ -54,10 +54,13 @@ impl Coordinator for GroupCoordinator {
     const GRPC_PORT: u16 = 9193;
     const HTTP_PORT: u16 = 9293;
 
-    fn start(config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
-        let machine = settings::config_of(&config.settings).map_err(StartError::Setting)?;
+    fn start(mut config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
+        let derived = config.derive(semel_metadata::CoordinatorKind::Group, settings::config_of)?;
+        let role = GroupRole::following(derived.clone()).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
-        let host = Host::start(GroupRole::new(machine), NothingOwed, config, surroundings)?;
+        let host = Host::start(role, NothingOwed, config, surroundings)?;
+        // It ends with the host.
+        tokio::spawn(semel_coordinator_runtime::settings::report_conflicts(derived, host.follow()));
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
         let counting = tokio::spawn(count(host.clone(), metrics));
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })

@@ -1,113 +1,118 @@
 //! The core's configuration from Kafka's settings.
 
-use std::{fmt::Display, str::FromStr};
-
 use semel_group::{
     Config, Membership, StreamsConfig,
     consumer::{self, Migration, assignor::Assignor},
 };
-use semel_metadata::config::StaticConfigs;
+use semel_metadata::config::{Effective, Key, broker::*};
 use semel_model::Millis;
 
-/// Kafka's names, of which those that are not the coordinator's are passed over: brokers have one file for both.
-///
 /// Errors: a sentence with the setting's name.
-pub(crate) fn config_of(settings: &StaticConfigs) -> Result<Config, String> {
-    let read = Settings(settings);
+pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
+    const MINUTE: i64 = 60_000;
     let default = Config::default();
-    let consumer = consumer::Config::default();
+    let membership = |default, keys| membership(settings, default, keys);
+    let mut consumers = membership(
+        default.consumer.members,
+        [GROUP_CONSUMER_SESSION_TIMEOUT_MS, GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS, GROUP_CONSUMER_MAX_SIZE],
+    );
+    if settings.is_given(SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS) {
+        consumers.heartbeat_interval_min = settings.millis(SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS);
+    }
     let config = Config {
-        // Kafka takes 0 for "no limit".
-        min_session_timeout: read
-            .millis("group.min.session.timeout.ms", default.min_session_timeout)?
-            .max(Millis(1)),
-        max_session_timeout: read.millis("group.max.session.timeout.ms", default.max_session_timeout)?,
-        max_size: read.number("group.max.size", default.max_size)?,
-        initial_rebalance_delay: read
-            .millis("group.initial.rebalance.delay.ms", default.initial_rebalance_delay)?,
-        offset_metadata_max: read.number("offset.metadata.max.bytes", default.offset_metadata_max)?,
-        offsets_retention: read.retention(default.offsets_retention)?,
-        offsets_retention_check_interval: read
-            .millis("offsets.retention.check.interval.ms", default.offsets_retention_check_interval)?,
+        min_session_timeout: settings.millis(GROUP_MIN_SESSION_TIMEOUT_MS),
+        max_session_timeout: settings.millis(GROUP_MAX_SESSION_TIMEOUT_MS),
+        max_size: max_size(settings, GROUP_MAX_SIZE),
+        initial_rebalance_delay: settings.millis(GROUP_INITIAL_REBALANCE_DELAY_MS),
+        offset_metadata_max: settings.size(OFFSET_METADATA_MAX_BYTES),
+        offsets_retention: Millis(i64::from(settings.value(OFFSETS_RETENTION_MINUTES)) * MINUTE),
+        offsets_retention_check_interval: settings.millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
         consumer: consumer::Config {
-            members: read
-                .membership(consumer.members, Some("semel.group.consumer.min.heartbeat.interval.ms"))?,
-            assignors: read.assignors(consumer.assignors)?,
-            migration: read.migration(consumer.migration)?,
+            members: consumers,
+            assignors: settings
+                .value(GROUP_CONSUMER_ASSIGNORS)
+                .iter()
+                .map(|name| assignor(name))
+                .collect::<Result<_, _>>()?,
+            migration: migration(&settings.value(GROUP_CONSUMER_MIGRATION_POLICY))?,
         },
         streams: StreamsConfig {
-            members: read.membership(default.streams.members, None)?,
-            standby_replicas: read
-                .number("group.streams.num.standby.replicas", default.streams.standby_replicas)?,
-            initial_delay: read
-                .millis("group.streams.initial.rebalance.delay.ms", default.streams.initial_delay)?,
+            members: membership(
+                default.streams.members,
+                [
+                    GROUP_STREAMS_SESSION_TIMEOUT_MS,
+                    GROUP_STREAMS_HEARTBEAT_INTERVAL_MS,
+                    GROUP_STREAMS_MAX_SIZE,
+                ],
+            ),
+            standby_replicas: settings.size(GROUP_STREAMS_NUM_STANDBY_REPLICAS),
+            initial_delay: settings.millis(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
         },
-        share: read.membership(default.share, None)?,
+        share: membership(
+            default.share,
+            [GROUP_SHARE_SESSION_TIMEOUT_MS, GROUP_SHARE_HEARTBEAT_INTERVAL_MS, GROUP_SHARE_MAX_SIZE],
+        ),
     };
     config.validate().map_err(|error| error.to_string())?;
     Ok(config)
 }
 
-struct Settings<'a>(&'a StaticConfigs);
-
-impl Settings<'_> {
-    fn number<T: FromStr<Err: Display>>(&self, name: &str, default: T) -> Result<T, String> {
-        match self.0.get(name) {
-            None => Ok(default),
-            Some(text) => text.trim().parse().map_err(|error| format!("{name} = {text:?}: {error}")),
-        }
+/// An interval that an operator has set is kept to, also by small groups.
+fn membership(
+    settings: &Effective,
+    default: Membership,
+    [session, interval, size]: [Key<i32>; 3],
+) -> Membership {
+    let heartbeat_interval = settings.millis(interval);
+    Membership {
+        session_timeout: settings.millis(session),
+        heartbeat_interval,
+        heartbeat_interval_min: if settings.is_given(interval) {
+            heartbeat_interval
+        } else {
+            default.heartbeat_interval_min
+        },
+        max_size: max_size(settings, size),
+        ..default
     }
+}
 
-    fn millis(&self, name: &str, default: Millis) -> Result<Millis, String> {
-        self.number(name, default.0).map(Millis)
-    }
+/// Kafka writes "no limit" as the largest 32-bit number.
+fn max_size(settings: &Effective, key: Key<i32>) -> usize {
+    if settings.value(key) == i32::MAX { usize::MAX } else { settings.size(key) }
+}
 
-    /// An interval that an operator has set is kept to, unless the `shortest` is set beside it.
-    fn membership(&self, default: Membership, shortest: Option<&str>) -> Result<Membership, String> {
-        let interval = default.name("heartbeat.interval.ms");
-        let least = self.millis(&interval, default.heartbeat_interval_min)?;
-        Ok(Membership {
-            session_timeout: self.millis(&default.name("session.timeout.ms"), default.session_timeout)?,
-            heartbeat_interval: self.millis(&interval, default.heartbeat_interval)?,
-            heartbeat_interval_min: shortest.map_or(Ok(least), |name| self.millis(name, least))?,
-            max_size: self.number(&default.name("max.size"), default.max_size)?,
-            ..default
-        })
-    }
+fn assignor(given: &str) -> Result<Assignor, String> {
+    // Kafka also takes the names of its classes.
+    let short = given.rsplit('.').next().unwrap_or(given).trim_end_matches("Assignor").to_ascii_lowercase();
+    let name = GROUP_CONSUMER_ASSIGNORS.name();
+    Assignor::named(&short)
+        .ok_or_else(|| format!("{name}: there is no assignor {given:?}, only uniform and range"))
+}
 
-    fn retention(&self, default: Millis) -> Result<Millis, String> {
-        const MINUTE: i64 = 60_000;
-        let minutes = self.number("offsets.retention.minutes", default.0 / MINUTE)?;
-        Ok(Millis(minutes.saturating_mul(MINUTE)))
-    }
-
-    fn assignors(&self, default: Vec<Assignor>) -> Result<Vec<Assignor>, String> {
-        let name = "group.consumer.assignors";
-        let Some(text) = self.0.get(name) else { return Ok(default) };
-        let named = |one: &str| {
-            // Kafka also takes the names of its classes.
-            let short =
-                one.rsplit('.').next().unwrap_or(one).trim_end_matches("Assignor").to_ascii_lowercase();
-            Assignor::named(&short)
-                .ok_or_else(|| format!("{name}: there is no assignor {one:?}, only uniform and range"))
-        };
-        text.split(',').map(str::trim).filter(|one| !one.is_empty()).map(named).collect()
-    }
-
-    fn migration(&self, default: Migration) -> Result<Migration, String> {
-        let name = "group.consumer.migration.policy";
-        let Some(text) = self.0.get(name) else { return Ok(default) };
-        let policies = Migration::ALL.map(Migration::name).join(", ");
-        Migration::named(text.trim()).ok_or_else(|| format!("{name} = {text:?}: none of {policies}"))
-    }
+fn migration(given: &str) -> Result<Migration, String> {
+    let (name, policies) =
+        (GROUP_CONSUMER_MIGRATION_POLICY.name(), Migration::ALL.map(Migration::name).join(", "));
+    Migration::named(given).ok_or_else(|| format!("{name} = {given:?}: none of {policies}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use semel_metadata::{
+        ClusterImage, CoordinatorKind,
+        config::{Derived, FileOwner, StaticConfigs, review},
+    };
+
     use super::*;
 
+    fn of(file: &StaticConfigs) -> Result<Config, String> {
+        let node = FileOwner::Coordinator(CoordinatorKind::Group);
+        let reviewed = review(node.role(), file).map_err(|error| error.to_string())?;
+        Derived::new(node, reviewed.settings, config_of).of(&ClusterImage::new())
+    }
+
     fn read(name: &str, value: &str) -> Result<Config, String> {
-        config_of(&StaticConfigs::from([(name.to_owned(), value.to_owned())]))
+        of(&StaticConfigs::from([(name.to_owned(), value.to_owned())]))
     }
 
     #[test]
@@ -115,7 +120,7 @@ mod tests {
         let path =
             std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/group-coordinator.toml");
         let file: semel_coordinator_runtime::File = semel_service::config::load(Some(&path)).unwrap();
-        config_of(&file.settings).unwrap();
+        of(&file.settings).unwrap();
     }
 
     #[test]

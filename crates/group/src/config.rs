@@ -108,7 +108,7 @@ impl Config {
         let at_least = |is_fine: bool, name: &str, expected| {
             if is_fine { Ok(()) } else { Err(ConfigError::OutOfRange { name: name.to_owned(), expected }) }
         };
-        at_least(self.min_session_timeout.0 >= 1, "group.min.session.timeout.ms", "1 or more")?;
+        at_least(self.min_session_timeout.0 >= 0, "group.min.session.timeout.ms", "0 or more")?;
         at_least(self.max_size >= 1, "group.max.size", "1 or more")?;
         at_least(self.initial_rebalance_delay.0 >= 0, "group.initial.rebalance.delay.ms", "0 or more")?;
         at_least(self.offsets_retention.0 >= 60_000, "offsets.retention.minutes", "1 or more")?;

@@ -106,6 +106,8 @@ pub enum Request {
     Activated(Box<ClusterImage>),
     /// The cluster has changed.
     Metadata(Box<ClusterImage>),
+    /// The settings are these, for the request inside and from then on.
+    Configured(Arc<Config>, Box<Self>),
     /// A timer has run out.
     Fired(Timer),
     /// Whoever waited for this has gone (its connection is closed).
@@ -251,6 +253,8 @@ pub enum Record {
     ExpiryChecked(GroupId, Option<Timestamp>),
     /// Soft: the cluster as it is now.
     Image(Arc<ClusterImage>),
+    /// Soft: the settings as they are now.
+    Configured(Arc<Config>),
     /// The protocol of KIP-848.
     Consumer(consumer::Record),
     /// The protocol of KIP-1071.
@@ -272,6 +276,16 @@ impl Group {
             image: Arc::new(ClusterImage::new()),
             rebalances: 0,
         }
+    }
+
+    fn configured(&self, ctx: &Ctx, config: Arc<Config>, request: Request) -> Result<Outcome<Self>, Error> {
+        if config == self.config {
+            return self.handle(ctx, request);
+        }
+        let expiry = semel_rsm::TimerOp::Set(Timer::Expiry, config.offsets_retention_check_interval);
+        let mut outcome = Self { config: config.clone(), ..self.clone() }.handle(ctx, request)?;
+        outcome.records.insert(0, Record::Configured(config));
+        Ok(outcome.timing(expiry))
     }
 
     /// A group without members changes its protocol and keeps its offsets: `join` decides as if it had none.
@@ -303,6 +317,7 @@ impl StateMachine for Group {
         match request {
             Request::Activated(image) => Ok(self.activated(ctx, *image)),
             Request::Metadata(image) => Ok(self.metadata(ctx, *image)),
+            Request::Configured(config, request) => self.configured(ctx, config, *request),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Fired(Timer::Topics) => Ok(self.forget_lost_topics(ctx)),
             Request::Fired(Timer::Consumer(timer)) => self.consumer_fired(ctx, timer),
@@ -355,6 +370,13 @@ impl StateMachine for Group {
             Record::Ordered(id, epoch, order) => self.offsets.apply_ordered(*id, *epoch, *order),
             Record::ExpiryChecked(group_id, next) => self.offsets.apply_checked(group_id, *next),
             Record::Image(image) => self.image = image.clone(),
+            Record::Configured(config) => {
+                // Each group's next look was set by the longer retention.
+                if config.offsets_retention < self.config.offsets_retention {
+                    self.offsets.look_at_all_again();
+                }
+                self.config = config.clone();
+            }
             Record::Consumer(record) => self.apply_consumer(record),
             Record::Streams(group_id, change) => self.apply_streams(group_id, change),
             Record::Share(group_id, change) => self.apply_share(group_id, change),

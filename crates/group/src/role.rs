@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_metadata::{Change, ClusterImage, CoordinatorKind};
+use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
 use semel_shard::{CallError, Role};
 
@@ -16,13 +16,24 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct GroupRole {
     config: Arc<Config>,
+    derived: Option<Derived<Config>>,
 }
 
 impl GroupRole {
     /// With the same settings for all shards.
     #[must_use]
     pub fn new(config: Config) -> Self {
-        Self { config: Arc::new(config) }
+        Self { config: Arc::new(config), derived: None }
+    }
+
+    /// With settings that follow the cluster's. Errors: a sentence, if those of the own file disagree.
+    pub fn following(derived: Derived<Config>) -> Result<Self, String> {
+        Ok(Self { config: Arc::new(derived.of(&ClusterImage::new())?), derived: Some(derived) })
+    }
+
+    /// The settings in this cluster, if they follow it.
+    fn config_in(&self, image: &ClusterImage) -> Option<Arc<Config>> {
+        Some(self.derived.as_ref()?.of(image).map_or_else(|_| self.config.clone(), Arc::new))
     }
 }
 
@@ -36,7 +47,11 @@ impl Role for GroupRole {
     }
 
     fn activated(&self, image: &ClusterImage) -> Request {
-        Request::Activated(image.clone().into())
+        let activated = Request::Activated(image.clone().into());
+        match self.config_in(image) {
+            Some(config) => Request::Configured(config, activated.into()),
+            None => activated,
+        }
     }
 
     fn fired(&self, timer: Timer) -> Request {
@@ -44,6 +59,11 @@ impl Role for GroupRole {
     }
 
     fn metadata(&self, image: &ClusterImage, changes: &[Change]) -> Option<Request> {
+        if let Some(config) =
+            changes.contains(&Change::ClusterConfigs).then(|| self.config_in(image)).flatten()
+        {
+            return Some(Request::Configured(config, Request::Metadata(image.clone().into()).into()));
+        }
         // Groups read topics and their partitions; who leads them is no concern of theirs.
         let concerns_groups = changes.iter().any(|change| match change {
             Change::TopicCreated(_)

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        Source, StaticConfigs, TOPIC_CONFIGS, broker_def,
+        Source, StaticConfigs, Support, TOPIC_CONFIGS, broker_setting,
         quota::{self, Entity, Who},
         resolve_topic, validate_broker, validate_group, validate_topic,
     },
@@ -162,7 +162,9 @@ pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
     };
     let invalid = || format!("in {}", path.display());
     for (name, value) in file.iter().filter(|(name, _)| of_topics(name)) {
-        broker_def(name).map_or(Ok(()), |def| def.validate(value)).with_context(invalid)?;
+        broker_setting(name)
+            .map_or(Ok(()), |setting| setting.canonical(value).map(drop))
+            .with_context(invalid)?;
     }
     let in_file = resolve_topic(&ClusterImage::new(), BrokerId::NONE, &file, &Configs::new());
     for setting in in_file.iter().filter(|setting| setting.source == Source::StaticBroker) {
@@ -178,9 +180,10 @@ pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
     }
     let names =
         file.keys().map(String::as_str).filter(|name| !of_topics(name) && !OF_THE_NODE.contains(name));
-    let (known, unknown): (Vec<&str>, Vec<&str>) = names.partition(|name| broker_def(name).is_some());
+    let (known, unknown): (Vec<&str>, Vec<&str>) =
+        names.partition(|name| broker_setting(name).is_some_and(|setting| setting.support == Support::Acts));
     for (names, fate) in
-        [(known, "belong in the files of Semel's nodes"), (unknown, "are not Semel's, and are left out")]
+        [(known, "belong in the files of Semel's nodes"), (unknown, "do not act in Semel, and are left out")]
     {
         if !names.is_empty() {
             plan.notes.push(format!("these settings of {} {fate}: {}", path.display(), names.join(", ")));

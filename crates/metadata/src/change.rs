@@ -39,7 +39,7 @@ pub enum Change {
     TopicConfigs(TopicId),
     /// One broker's configuration changed.
     BrokerConfigs(BrokerId),
-    /// The cluster-wide configuration changed.
+    /// The cluster-wide configuration changed, at run time or in a node's file.
     ClusterConfigs,
     /// Some group's configuration changed.
     GroupConfigs,
@@ -98,7 +98,7 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
         let (DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _)) = item;
         changes.push(Change::BrokerConfigs(*id));
     }
-    if old.cluster_configs != new.cluster_configs {
+    if old.cluster_configs != new.cluster_configs || old.files != new.files {
         changes.push(Change::ClusterConfigs);
     }
     if old.group_configs != new.group_configs {

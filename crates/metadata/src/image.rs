@@ -9,7 +9,7 @@ use semel_model::{
 };
 
 use crate::{
-    config::quota::Entity,
+    config::{FileOwner, quota::Entity},
     coordinator::Coordination,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     trash::{Trash, TrashedTopic},
@@ -48,6 +48,7 @@ pub struct ClusterImage {
     pub(crate) offline: OrdSet<(TopicPartition, BrokerId)>,
     /// Of members that have told theirs.
     pub(crate) versions: OrdMap<NodeId, NodeVersion>,
+    pub(crate) files: OrdMap<FileOwner, Configs>,
 }
 
 /// A controller that has the metadata log.
@@ -216,6 +217,7 @@ impl ClusterImage {
             features: OrdMap::new(),
             offline: OrdSet::new(),
             versions: OrdMap::new(),
+            files: OrdMap::new(),
         }
     }
 
@@ -457,6 +459,7 @@ impl ClusterImage {
                 if self.brokers.get(broker).is_some_and(|known| known.epoch == *epoch) {
                     self.brokers.remove(broker);
                     self.versions.remove(&NodeId::Broker(*broker));
+                    self.files.remove(&FileOwner::Broker(*broker));
                 }
             }
             Record::TopicCreated { name, id } => self.create_topic(name, *id),
@@ -474,6 +477,11 @@ impl ClusterImage {
             Record::NodeVersion { node, version } => {
                 if self.has_node(*node) {
                     self.versions.insert(*node, version.clone());
+                }
+            }
+            Record::FileSettings { owner, settings } => {
+                if !matches!(owner, FileOwner::Broker(id) if self.broker(*id).is_none()) {
+                    self.files.insert(*owner, settings.clone());
                 }
             }
             Record::PartitionState(state) => self.set_partition(state),
@@ -591,6 +599,9 @@ impl ClusterImage {
             self.versions
                 .iter()
                 .map(|(node, version)| (at, Record::NodeVersion { node: *node, version: version.clone() })),
+        );
+        records.extend(
+            self.files().map(|(owner, file)| (at, Record::FileSettings { owner, settings: file.clone() })),
         );
         records
     }

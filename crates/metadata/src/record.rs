@@ -136,6 +136,13 @@ pub enum Record {
         /// When it is to be removed for good.
         until: Timestamp,
     },
+    /// The cluster-wide settings in a node's file, all of them. Builds that do not know this record pass over it.
+    FileSettings {
+        /// The node. A broker's are ignored unless it is registered.
+        owner: crate::config::FileOwner,
+        /// By Kafka's names.
+        settings: crate::Configs,
+    },
 }
 
 /// A broker as it registers.

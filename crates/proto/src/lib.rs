@@ -7,6 +7,7 @@
 //! Start with `proto/semel/v1/log.proto`; [`error`] carries Kafka's error names through a gRPC status.
 
 pub mod error;
+pub mod files;
 pub mod metadata;
 pub mod pieces;
 pub mod version;

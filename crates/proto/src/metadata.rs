@@ -18,7 +18,7 @@ use semel_model::{
     TopicPartition,
 };
 
-use crate::{internal::v1 as pb, version};
+use crate::{files, internal::v1 as pb, version};
 
 /// Why bytes or a message are no metadata.
 #[derive(Debug, thiserror::Error)]
@@ -183,6 +183,7 @@ impl From<&Record> for pb::MetadataRecord {
                 until_ms: until.0,
             }),
             Record::NodeVersion { node, version } => return version::to_record(*node, version),
+            Record::FileSettings { owner, settings } => return files::to_record(*owner, settings),
             Record::PartitionState(state) => P::PartitionState(pb::PartitionState {
                 topic_id: topic_id_bytes(state.partition.topic),
                 partition: state.partition.partition.0,
@@ -249,7 +250,7 @@ impl From<&Record> for pb::MetadataRecord {
                 offline: *offline,
             }),
         };
-        Self { record: Some(record), node_version: None }
+        Self { record: Some(record), ..Self::default() }
     }
 }
 
@@ -260,6 +261,9 @@ impl TryFrom<pb::MetadataRecord> for Record {
         use pb::metadata_record::Record as P;
         if let Some(told) = record.node_version {
             return version::from_record(told).map(|(node, version)| Self::NodeVersion { node, version });
+        }
+        if let Some(file) = record.file_settings {
+            return files::from_record(file);
         }
         // Prost drops fields it does not know, so a newer kind of record arrives as none.
         Ok(match record.record.ok_or(MalformedMetadata::UnknownRecord)? {
@@ -480,6 +484,7 @@ fn not_negative(field: &'static str, value: i32) -> Result<i32, MalformedMetadat
 #[cfg(test)]
 mod tests {
     use super::*;
+    use semel_metadata::config::FileOwner;
 
     fn samples() -> Vec<Record> {
         let topic = TopicId::from_bytes([0xab; 16]);
@@ -613,17 +618,31 @@ mod tests {
                 version: semel_metadata::NodeVersion { release: "0.1.0".into(), levels: 25..=26 },
             },
             Record::TopicTrashed { id: topic, deleted_at: Timestamp(1000), until: Timestamp(61_000) },
+            file(FileOwner::Broker(BrokerId(2))),
+            file(FileOwner::Controller),
+            file(FileOwner::Coordinator(CoordinatorKind::Group)),
         ]
     }
 
+    fn file(owner: FileOwner) -> Record {
+        Record::FileSettings {
+            owner,
+            settings: semel_metadata::Configs::unit("num.partitions".into(), "6".into()),
+        }
+    }
+
     #[test]
-    fn a_build_that_knows_no_versions_passes_over_them() {
+    fn a_build_that_knows_neither_versions_nor_files_passes_over_them() {
         let mut image = ClusterImage::new();
         samples().iter().for_each(|record| image.apply(MetadataIndex(1), record));
         let before = image.clone();
-        let told = samples().into_iter().find(|record| matches!(record, Record::NodeVersion { .. })).unwrap();
-        let as_it_reads = pb::MetadataRecord { node_version: None, ..(&told).into() };
-        image.apply(MetadataIndex(1), &as_it_reads.try_into().unwrap());
+        let is_newer =
+            |record: &Record| matches!(record, Record::NodeVersion { .. } | Record::FileSettings { .. });
+        for newer in samples().into_iter().filter(is_newer) {
+            let as_it_reads =
+                pb::MetadataRecord { node_version: None, file_settings: None, ..(&newer).into() };
+            image.apply(MetadataIndex(1), &as_it_reads.try_into().unwrap());
+        }
         assert_eq!(image, before);
     }
 
@@ -667,7 +686,7 @@ mod tests {
     #[test]
     fn malformed_metadata_is_named() {
         let say = |record: Option<pb::metadata_record::Record>| {
-            Record::try_from(pb::MetadataRecord { record, node_version: None }).unwrap_err().to_string()
+            Record::try_from(pb::MetadataRecord { record, ..Default::default() }).unwrap_err().to_string()
         };
         use pb::metadata_record::Record as P;
         assert_eq!(say(None), "metadata record of an unknown kind: written by a newer version");

@@ -60,10 +60,15 @@ pub(crate) fn to_record(node: NodeId, version: &NodeVersion) -> pb::MetadataReco
         NodeId::Coordinator(id) => Node::CoordinatorId(coordinator_id_bytes(id)),
     };
     pb::MetadataRecord {
-        // To builds that know no versions: a feature that nobody has is not used.
-        record: Some(pb::metadata_record::Record::FeatureLevel(pb::FeatureLevel::default())),
         node_version: Some(pb::NodeVersion { node: Some(node), build: Some(build(version)) }),
+        ..passed_over()
     }
+}
+
+/// A record that changes nothing in a build that does not know its further fields: a feature that nobody has is not used.
+pub(crate) fn passed_over() -> pb::MetadataRecord {
+    let record = pb::metadata_record::Record::FeatureLevel(pb::FeatureLevel::default());
+    pb::MetadataRecord { record: Some(record), ..Default::default() }
 }
 
 pub(crate) fn from_record(record: pb::NodeVersion) -> Result<(NodeId, NodeVersion), MalformedMetadata> {

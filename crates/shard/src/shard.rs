@@ -298,6 +298,11 @@ impl<R: Role, T> Shard<R, T> {
         (at > Offset::ZERO).then(|| (self.driver.committed_state().clone(), at))
     }
 
+    /// Changes [`Limits::linger`] from the next append on.
+    pub const fn set_linger(&mut self, linger: Duration) {
+        self.limits.linger = linger;
+    }
+
     /// When [`wake`](Self::wake) wants to be called; never, if `None`.
     pub fn wake_at(&self) -> Option<Duration> {
         let append = match &self.stage {

@@ -52,15 +52,11 @@ impl Coordinator for TransactionCoordinator {
     const GRPC_PORT: u16 = 9192;
     const HTTP_PORT: u16 = 9292;
 
-    fn start(config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
-        let machine = settings::config_of(&config.settings).map_err(StartError::Setting)?;
+    fn start(mut config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
+        let derived = config.derive(semel_metadata::CoordinatorKind::Transaction, settings::config_of)?;
+        let role = TransactionRole::following(derived).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
-        let host = Host::start(
-            TransactionRole::new(machine),
-            MarkerWriter::new(metrics.clone()),
-            config,
-            surroundings,
-        )?;
+        let host = Host::start(role, MarkerWriter::new(metrics.clone()), config, surroundings)?;
         let front = Arc::new(Front::new(role::Hosted::new(host.clone())));
         let counting = tokio::spawn(count(host.clone(), metrics));
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })

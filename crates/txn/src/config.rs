@@ -10,8 +10,8 @@ pub struct Config {
     /// `transactional.id.expiration.ms`: an id without an open transaction is forgotten after so long without a change.
     /// Default 7 days, at least 1 ms.
     pub expiration: Millis,
-    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often expired ids are looked for, at the
-    /// least; more often if they expire sooner. Default 1 h, at least 1 ms.
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often expired ids are looked for.
+    /// Default 1 h, at least 1 ms.
     pub expiration_interval: Millis,
     /// `transaction.two.phase.commit.enable`: whether a producer may ask for transactions without a timeout, which only
     /// it or an operator ends (KIP-939). Default no.
@@ -33,9 +33,11 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How often expired ids are looked for: an id lives at most a quarter longer than it should.
+    /// How often expired ids are looked for. While the interval is at its default, an id lives at most a quarter longer than it should.
     #[must_use]
     pub fn sweep_interval(&self) -> Millis {
-        Millis((self.expiration.0 / 4).clamp(1, self.expiration_interval.0.max(1)))
+        let interval = self.expiration_interval.0.max(1);
+        let is_default = self.expiration_interval == Self::default().expiration_interval;
+        Millis(if is_default { (self.expiration.0 / 4).clamp(1, interval) } else { interval })
     }
 }

@@ -87,6 +87,8 @@ pub enum Request {
     Fired(Timer),
     /// The shard's log has just been read: brings back the timers.
     Activated,
+    /// As [`Activated`](Self::Activated), also at a later time, with the settings from then on.
+    Configured(Arc<Config>),
 }
 
 impl Request {
@@ -182,6 +184,11 @@ impl StateMachine for Transactions {
             Request::Fired(Timer::Timeout(id)) => Ok(self.time_out(ctx, &id)),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Activated => Ok(self.activated(ctx)),
+            Request::Configured(config) => {
+                let mut outcome = Self { config: config.clone(), ..self.clone() }.activated(ctx);
+                outcome.records.insert(0, Record::Configured(config));
+                Ok(outcome)
+            }
         }
     }
 
@@ -222,6 +229,7 @@ impl StateMachine for Transactions {
             Record::Waits(wait) => {
                 Arc::make_mut(self.waiting.entry(wait.id.clone()).or_default()).push(wait.clone());
             }
+            Record::Configured(config) => self.config = config.clone(),
             Record::Gone(wait) => {
                 if let Some(waiting) = self.waiting.get_mut(&wait.id) {
                     Arc::make_mut(waiting).retain(|other| other != wait);

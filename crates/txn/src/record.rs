@@ -47,6 +47,8 @@ pub enum Record {
     Waits(Wait),
     /// Its caller has gone. Not written.
     Gone(Wait),
+    /// The settings as they are now. Not written.
+    Configured(Arc<crate::Config>),
     /// A transaction was open for too long. Not written: for the count alone.
     TimedOut,
     /// A request was refused because it may be a late one. Not written.
@@ -74,6 +76,7 @@ impl Stored for Transactions {
             Record::Marked { .. }
             | Record::Waits(_)
             | Record::Gone(_)
+            | Record::Configured(_)
             | Record::Unproven { .. }
             | Record::TimedOut => Entry::Soft,
         }

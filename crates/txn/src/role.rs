@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_metadata::{Change, ClusterImage, CoordinatorKind};
+use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
 use semel_shard::{CallError, Role};
 
@@ -18,13 +18,24 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct TransactionRole {
     config: Arc<Config>,
+    derived: Option<Derived<Config>>,
 }
 
 impl TransactionRole {
     /// With the same settings for all shards.
     #[must_use]
     pub fn new(config: Config) -> Self {
-        Self { config: Arc::new(config) }
+        Self { config: Arc::new(config), derived: None }
+    }
+
+    /// With settings that follow the cluster's. Errors: a sentence, if those of the own file disagree.
+    pub fn following(derived: Derived<Config>) -> Result<Self, String> {
+        Ok(Self { config: Arc::new(derived.of(&ClusterImage::new())?), derived: Some(derived) })
+    }
+
+    /// The settings in this cluster, if they follow it.
+    fn config_in(&self, image: &ClusterImage) -> Option<Arc<Config>> {
+        Some(self.derived.as_ref()?.of(image).map_or_else(|_| self.config.clone(), Arc::new))
     }
 }
 
@@ -37,17 +48,17 @@ impl Role for TransactionRole {
         Transactions::new(self.config.clone())
     }
 
-    fn activated(&self, _image: &ClusterImage) -> Request {
-        Request::Activated
+    fn activated(&self, image: &ClusterImage) -> Request {
+        self.config_in(image).map_or(Request::Activated, Request::Configured)
     }
 
     fn fired(&self, timer: Timer) -> Request {
         Request::Fired(timer)
     }
 
-    fn metadata(&self, _image: &ClusterImage, _changes: &[Change]) -> Option<Request> {
+    fn metadata(&self, image: &ClusterImage, changes: &[Change]) -> Option<Request> {
         // A topic that is gone shows when its markers are due.
-        None
+        changes.contains(&Change::ClusterConfigs).then(|| self.config_in(image))?.map(Request::Configured)
     }
 
     fn abandoned(&self, wait: Wait) -> Option<Request> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     CoordinatorKind,
-    config::{Effective, Source, resolve_broker},
+    config::{Effective, broker::*, resolve_broker},
 };
 use semel_model::MetadataIndex;
 use semel_proto::{internal::v1 as internal, v1};
@@ -81,41 +81,42 @@ impl Coordinators {
 
 /// With so many replicas, one broker may be lost and the topic still takes writes.
 const REPLICAS: usize = 3;
-const MIN_IN_SYNC: usize = 2;
+const MIN_IN_SYNC: i64 = 2;
+/// The least `segment.bytes` of any topic.
+const SEGMENT_BYTES_MIN: i32 = 1 << 20;
 
 /// As Kafka's brokers create them; but with fewer than three brokers there are fewer replicas, where Kafka refuses, and
 /// the controllers add the others as brokers come.
 fn topic(kind: CoordinatorKind, settings: &Effective, brokers: usize) -> v1::NewTopic {
-    let (partitions, replicas, segment_bytes) = match kind {
+    let (partitions, replicas, segment_bytes, min_in_sync) = match kind {
         CoordinatorKind::Transaction => (
-            "transaction.state.log.num.partitions",
-            "transaction.state.log.replication.factor",
-            "transaction.state.log.segment.bytes",
+            TRANSACTION_STATE_LOG_NUM_PARTITIONS,
+            TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+            TRANSACTION_STATE_LOG_SEGMENT_BYTES,
+            settings.value(TRANSACTION_STATE_LOG_MIN_ISR),
         ),
         CoordinatorKind::Group => (
-            "offsets.topic.num.partitions",
-            "offsets.topic.replication.factor",
-            "offsets.topic.segment.bytes",
+            OFFSETS_TOPIC_NUM_PARTITIONS,
+            OFFSETS_TOPIC_REPLICATION_FACTOR,
+            OFFSETS_TOPIC_SEGMENT_BYTES,
+            None,
         ),
     };
-    let number =
-        |name: &str, default: i64| i32::try_from(settings.long(name).unwrap_or(default)).unwrap_or(i32::MAX);
-    let asked = settings.get(replicas).is_some_and(|setting| setting.source != Source::Default);
-    let replicas =
-        if asked { usize::try_from(number(replicas, 1)).unwrap_or(1) } else { brokers.clamp(1, REPLICAS) };
+    let asked = settings.is_given(replicas);
+    let replicas = if asked { settings.size(replicas) } else { brokers.clamp(1, REPLICAS) };
     let mut configs = BTreeMap::from([
         ("cleanup.policy".to_owned(), "compact".to_owned()),
         ("compression.type".to_owned(), "producer".to_owned()),
-        ("segment.bytes".to_owned(), number(segment_bytes, 104_857_600).to_string()),
+        ("segment.bytes".to_owned(), settings.value(segment_bytes).max(SEGMENT_BYTES_MIN).to_string()),
     ]);
     // The controllers leave a topic that has this setting as it is: somebody's decision, or complete.
     if asked || replicas >= REPLICAS {
-        let minimum = if replicas >= REPLICAS { MIN_IN_SYNC } else { 1 };
+        let minimum = min_in_sync.unwrap_or(if replicas >= REPLICAS { MIN_IN_SYNC } else { 1 });
         configs.insert("min.insync.replicas".to_owned(), minimum.to_string());
     }
     v1::NewTopic {
         name: kind.topic().to_owned(),
-        partitions: number(partitions, 50),
+        partitions: settings.value(partitions),
         replication_factor: i32::try_from(replicas).unwrap_or(i32::MAX),
         configs,
         assignments: Vec::new(),

@@ -220,6 +220,7 @@ impl AdminService for Admin {
                 name: entry.resolved.def.name.to_owned(),
                 source: entry.grpc_source().into(),
                 read_only: entry.read_only,
+                file_of: entry.file.map(|owner| owner.to_string()).unwrap_or_default(),
                 documentation: entry.resolved.def.doc.to_owned(),
                 value: entry.resolved.value,
             })
@@ -397,6 +398,21 @@ impl AdminService for Admin {
         let broker = BrokerId(request.into_inner().broker_id);
         self.door.node()?.unregister_broker(broker, WITHIN).await?;
         Ok(Response::new(v1::UnregisterBrokerResponse {}))
+    }
+
+    async fn describe_quotas(
+        &self,
+        _: Request<v1::DescribeQuotasRequest>,
+    ) -> Result<Response<v1::DescribeQuotasResponse>, Status> {
+        let image = self.door.node()?.metadata.image();
+        let quotas = image.quotas().map(|(entity, rates)| v1::describe_quotas_response::Quota {
+            entity: entity.to_string(),
+            rates: rates
+                .iter()
+                .filter_map(|(name, rate)| Some((name.to_string(), rate.parse().ok()?)))
+                .collect(),
+        });
+        Ok(Response::new(v1::DescribeQuotasResponse { quotas: quotas.collect() }))
     }
 
     async fn describe_users(

@@ -13,7 +13,10 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::broker_def;
+use semel_metadata::{
+    ClusterImage,
+    config::{broker::MESSAGE_MAX_BYTES, resolve_broker},
+};
 use semel_proto::internal::v1::shard_log_service_server::ShardLogServiceServer;
 use semel_proto::v1::{
     admin_service_server::AdminServiceServer, cluster_service_server::ClusterServiceServer,
@@ -64,9 +67,7 @@ impl Limits {
     #[must_use]
     pub fn of(config: &Config) -> Self {
         let default = Self::default();
-        let name = "message.max.bytes";
-        let batch = config.settings.get(name).map(String::as_str).or(broker_def(name).map(|def| def.default));
-        let batch = batch.and_then(|bytes| bytes.trim().parse::<usize>().ok()).unwrap_or_default();
+        let batch = resolve_broker(&ClusterImage::new(), config.id, &config.settings).size(MESSAGE_MAX_BYTES);
         let message_bytes_max = default.message_bytes_max.max(batch.saturating_add(ENVELOPE_BYTES));
         Self { message_bytes_max, produce_bytes_max: default.produce_bytes_max.max(message_bytes_max) }
     }

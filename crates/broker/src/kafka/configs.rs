@@ -124,7 +124,7 @@ pub(crate) fn list_config_resources(
 }
 
 fn describe(entry: Entry, synonyms: bool, documentation: bool) -> DescribeConfigsResourceResult {
-    let Entry { resolved, read_only } = entry;
+    let Entry { resolved, read_only, .. } = entry;
     DescribeConfigsResourceResult {
         name: KString::from_static(resolved.def.name),
         value: Some(KString::from(resolved.value)),

@@ -77,9 +77,10 @@ pub(crate) fn fetch(node: &Arc<Node>, mut request: FetchRequest, version: i16) -
     let bounds = Bounds {
         version,
         is_proven: false,
-        rack: (node.rack_aware_reads && version >= ANY_REPLICA_FROM && !rack.is_empty()).then_some(rack),
+        rack: (version >= ANY_REPLICA_FROM && !rack.is_empty() && node.settings.now().rack_aware_reads)
+            .then_some(rack),
         isolation: isolation(request.isolation_level),
-        max_bytes: request.max_bytes.max(0).unsigned_abs().min(node.fetch_bytes_max),
+        max_bytes: request.max_bytes.max(0).unsigned_abs().min(node.settings.now().fetch_bytes_max),
         // More than may be sent can't be waited for.
         min_bytes: u64::from(request.min_bytes.max(0).min(request.max_bytes.max(0)).unsigned_abs()),
     };

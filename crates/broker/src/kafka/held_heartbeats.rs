@@ -10,7 +10,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use semel_kafka_gateway::{Answer, Reply, RequestContext};
 use semel_kafka_wire::messages::HeartbeatRequest;
-use semel_metadata::config::Effective;
 use tokio::sync::watch;
 
 use super::{backend::Range, groups};
@@ -24,8 +23,8 @@ const IDLE: Duration = Duration::from_secs(10);
 const WATCHES_MAX: usize = 1000;
 
 /// The generations whose members' answers are held.
+#[derive(Default)]
 pub(crate) struct HeldHeartbeats {
-    clients: Vec<String>,
     watches: Mutex<BTreeMap<(String, i32), Watch>>,
 }
 
@@ -35,13 +34,6 @@ struct Watch {
     was_used: bool,
 }
 
-impl HeldHeartbeats {
-    pub(crate) fn new(settings: &Effective) -> Self {
-        let clients = settings.list("semel.group.held.heartbeat.clients").map(str::to_owned).collect();
-        Self { clients, watches: Mutex::default() }
-    }
-}
-
 pub(super) fn heartbeat(
     node: Arc<Node>,
     context: &RequestContext,
@@ -49,8 +41,8 @@ pub(super) fn heartbeat(
 ) -> Reply<Range> {
     let (caller, version, until) = (Caller::of(context), context.version, context.received + HOLD);
     let software = context.software.as_ref();
-    let bears_it =
-        software.is_some_and(|own| node.held_heartbeats.clients.iter().any(|name| **name == *own.name));
+    let bears_it = software
+        .is_some_and(|own| node.settings.now().held_heartbeat_clients.iter().any(|name| **name == *own.name));
     Reply::in_turn(async move {
         let response = groups::heartbeat(&node, &caller, request.clone(), version).await;
         let watch =

@@ -28,7 +28,7 @@ const PARTITIONS_MAX: i32 = 2000;
 
 /// The topics that a Metadata request names, that don't exist, and that may be created for it.
 pub(crate) fn topics_to_create(node: &Node, request: &MetadataRequest) -> Vec<TopicName> {
-    if !request.allow_auto_topic_creation || !node.auto_create_topics {
+    if !request.allow_auto_topic_creation || !node.settings.now().auto_create_topics {
         return Vec::new();
     }
     let image = node.metadata.image();

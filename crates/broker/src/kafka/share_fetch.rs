@@ -275,7 +275,7 @@ impl Visit {
             run: request.batch_size.into(),
             has_others: false,
         };
-        let mut room = request.max_bytes.max(0).unsigned_abs().min(self.node.fetch_bytes_max);
+        let mut room = request.max_bytes.max(0).unsigned_abs().min(self.node.settings.now().fetch_bytes_max);
         let (now, mut has_news) = (self.node.clock.monotonic(), false);
         for (of, queue) in queues {
             let is_first = self.ranges.is_empty();

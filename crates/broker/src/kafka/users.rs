@@ -17,6 +17,7 @@ use semel_kafka_wire::{
         },
     },
 };
+use semel_metadata::config::broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH};
 use semel_metadata::{ClusterImage, config::Effective};
 use semel_proto::{
     internal::v1::alter_configs_request::Resource,
@@ -37,13 +38,14 @@ pub(crate) fn security(
     metadata: Arc<MetadataCache>,
     entropy: Arc<dyn Entropy>,
 ) -> Result<Security, ConfigError> {
-    let tls = match (tls::own().cloned(), settings.text("ssl.client.auth").map(str::trim) == Some("none")) {
+    let tls = match (tls::own().cloned(), settings.value(SSL_CLIENT_AUTH) == "none") {
         (None, false) => return Err(ConfigError::InvalidSetting("ssl.client.auth needs [tls]".to_owned())),
         (None, true) => None,
         (Some(tls), false) => Some((tls, Speaks::ToCertified)),
         (Some(tls), true) => Some((tls, Speaks::ToAnybody)),
     };
-    if settings.list("sasl.enabled.mechanisms").next().is_none() {
+    let mechanisms = settings.value(SASL_ENABLED_MECHANISMS);
+    if mechanisms.is_empty() {
         return Ok(Security { tls, users: None });
     }
     if tls.is_none() {
@@ -51,7 +53,7 @@ pub(crate) fn security(
             "Kafka clients need a password, but without [tls] whoever reaches a gRPC port needs nothing"
         );
     }
-    let mechanisms = settings.list("sasl.enabled.mechanisms").filter_map(Mechanism::named).collect();
+    let mechanisms = mechanisms.iter().filter_map(|name| Mechanism::named(name)).collect();
     Ok(Security { tls, users: Some(Arc::new(Known { mechanisms, metadata, entropy })) })
 }
 

@@ -40,11 +40,14 @@ impl Node {
 
     /// The features that the cluster uses, as clients are told them.
     pub(crate) fn finalized_features(&self, image: &ClusterImage) -> Vec<FeatureLevel> {
+        let transaction_version =
+            i16::try_from(self.settings.value(semel_metadata::config::broker::SEMEL_TRANSACTION_VERSION))
+                .unwrap_or(i16::MAX);
         let used = image.features().filter_map(|(name, level)| Some((feature(name)?.name, level)));
         let told = used.map(|(name, level)| FeatureLevel {
             name,
             // A broker's file may ask for an older protocol than the cluster's.
-            level: if name == TRANSACTION_VERSION { level.min(self.transaction_version) } else { level },
+            level: if name == TRANSACTION_VERSION { level.min(transaction_version) } else { level },
         });
         told.collect()
     }
@@ -56,8 +59,8 @@ impl Node {
             GroupProtocol::Streams => (STREAMS_VERSION, Some("streams")),
             GroupProtocol::Share => (SHARE_VERSION, None),
         };
-        let listed = self.statics.get("group.coordinator.rebalance.protocols").zip(name);
-        self.metadata.image().feature(feature) > 0 && listed.is_none_or(|(list, name)| list.contains(name))
+        let is_listed = |name| self.settings.now().rebalance_protocols.iter().any(|listed| listed == name);
+        self.metadata.image().feature(feature) > 0 && name.is_none_or(is_listed)
     }
 
     /// A broker that was stopped is gone for good.

@@ -4,7 +4,8 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     Configs,
     config::{
-        Change, Effective, Resolved, Source, resolve_broker, resolve_group, resolve_topic, validate_group,
+        Change, Effective, FileOwner, Resolved, Source, resolve_broker, resolve_group, resolve_topic,
+        validate_group,
     },
 };
 use semel_model::BrokerId;
@@ -20,6 +21,8 @@ use crate::{failure::Failure, node::Node};
 pub(crate) struct Entry {
     pub(crate) resolved: Resolved,
     pub(crate) read_only: bool,
+    /// The node in whose file the value stands.
+    pub(crate) file: Option<FileOwner>,
 }
 
 impl Entry {
@@ -28,6 +31,7 @@ impl Entry {
             .iter()
             .map(|resolved| Self {
                 read_only: matches!(resolved.def.change, Change::ReadOnly | Change::DefaultOnly),
+                file: effective.file_of(resolved.def.name),
                 resolved: resolved.clone(),
             })
             .collect()
@@ -65,7 +69,7 @@ impl Node {
         }
     }
 
-    /// What the controllers can't check: the bounds of a group's settings are in this broker's file.
+    /// What the controllers can't check: the bounds of a group's settings are this broker's.
     pub(crate) fn check_changes(
         &self,
         kind: ResourceType,
@@ -74,9 +78,9 @@ impl Node {
         if kind != ResourceType::Group {
             return Ok(());
         }
-        let own = resolve_broker(&self.metadata.image(), self.id, &self.statics);
+        let own = &self.settings.now().all;
         let mut set = changes.iter().filter(|change| change.operation() == Operation::Set);
-        set.try_for_each(|change| validate_group(&change.name, &change.value, Some(&own)))
+        set.try_for_each(|change| validate_group(&change.name, &change.value, Some(own)))
             .map_err(|why| Failure::new(ErrorCode::InvalidConfig, why.to_string()))
     }
 

@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, time::Duration};
 
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::resolve_broker;
+use semel_metadata::config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS};
 use semel_model::TopicId;
 use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
 use semel_service::controllers::Repeat;
@@ -13,7 +13,7 @@ use crate::{failure::Failure, node::Node};
 impl Node {
     /// Errors: TOPIC_DELETION_DISABLED.
     pub(super) fn check_may_delete(&self) -> Result<(), Failure> {
-        if self.may_delete_topics {
+        if self.settings.value(DELETE_TOPIC_ENABLE) {
             return Ok(());
         }
         Err(Failure::new(
@@ -23,8 +23,7 @@ impl Node {
     }
 
     pub(super) fn restore_window_ms(&self) -> i64 {
-        let settings = resolve_broker(&self.metadata.image(), self.id, &self.statics);
-        settings.long("semel.topic.restore.window.ms").unwrap_or(0)
+        self.settings.value(SEMEL_TOPIC_RESTORE_WINDOW_MS)
     }
 
     /// The last one to be deleted first.

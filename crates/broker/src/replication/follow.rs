@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -64,7 +65,7 @@ pub(crate) struct Fetchers {
     /// By leader, and the number of the stream.
     streams: Mutex<BTreeMap<(BrokerId, usize), Arc<Fetcher>>>,
     /// `num.replica.fetchers`.
-    per_leader: usize,
+    per_leader: AtomicUsize,
     runtime: Handle,
     tasks: ShutdownTracker,
 }
@@ -121,7 +122,7 @@ impl Fetchers {
         Self {
             common: Arc::new(common),
             streams: Mutex::default(),
-            per_leader: per_leader.max(1),
+            per_leader: per_leader.max(1).into(),
             runtime: Handle::current(),
             tasks: ShutdownTracker::new(),
         }
@@ -131,10 +132,11 @@ impl Fetchers {
     pub(crate) fn follow(&self, partition: &Arc<Partition>, leader: Option<BrokerId>, epoch: LeaderEpoch) {
         let id = partition.id;
         let leader = leader.filter(|leader| *leader != self.common.me);
-        self.leave_but(id, leader);
-        let Some(leader) = leader else { return };
         let spread = id.topic.to_bytes().iter().map(|byte| usize::from(*byte)).sum::<usize>();
-        let number = (spread + usize::try_from(id.partition.get()).unwrap_or(0)) % self.per_leader;
+        let number =
+            (spread + usize::try_from(id.partition.get()).unwrap_or(0)) % self.per_leader.load(Relaxed);
+        self.leave_but(id, leader.map(|leader| (leader, number)));
+        let Some(leader) = leader else { return };
         let fetcher = self
             .streams
             .lock()
@@ -154,14 +156,19 @@ impl Fetchers {
         fetcher.add(partition, epoch);
     }
 
+    /// A partition changes its stream at its next [`follow`](Self::follow).
+    pub(crate) fn set_streams(&self, per_leader: usize) {
+        self.per_leader.store(per_leader.max(1), Relaxed);
+    }
+
     /// The partition is not this broker's any more.
     pub(crate) fn leave(&self, id: TopicPartition) {
         self.leave_but(id, None);
     }
 
-    fn leave_but(&self, id: TopicPartition, stay: Option<BrokerId>) {
-        for ((leader, _), fetcher) in &*self.streams.lock() {
-            if Some(*leader) != stay {
+    fn leave_but(&self, id: TopicPartition, stay: Option<(BrokerId, usize)>) {
+        for (stream, fetcher) in &*self.streams.lock() {
+            if Some(*stream) != stay {
                 fetcher.remove(id);
             }
         }

@@ -9,7 +9,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::{Effective, ShareSettings, resolve_group};
+use semel_metadata::config::{
+    Effective, ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, resolve_group,
+};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Sessions, Wanted};
 use tokio::sync::{Notify, watch};
@@ -67,8 +69,7 @@ pub(crate) struct Taken {
 
 impl Shares {
     pub(crate) fn new(settings: &Effective) -> Self {
-        let most = settings.long("group.share.max.share.sessions").and_then(|most| most.try_into().ok());
-        let sessions = Mutex::new(Sessions::new(most.unwrap_or(2000)));
+        let sessions = Mutex::new(Sessions::new(settings.size(GROUP_SHARE_MAX_SHARE_SESSIONS)));
         Self { sessions, room: Notify::new(), queues: Mutex::default() }
     }
 

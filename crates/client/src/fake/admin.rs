@@ -201,6 +201,7 @@ impl AdminService for Node {
                 source: source.into(),
                 read_only: false,
                 documentation: format!("What {name} does."),
+                file_of: String::new(),
             };
             let mut entries: Vec<_> = own.iter().map(|(name, value)| entry(name, value, source)).collect();
             if !own.contains_key("retention.ms") {
@@ -389,6 +390,13 @@ impl AdminService for Node {
                 Err(v1::Error::new(ErrorCode::BrokerIdNotRegistered, text))
             }
         })
+    }
+
+    async fn describe_quotas(
+        &self,
+        _: Request<v1::DescribeQuotasRequest>,
+    ) -> Result<Response<v1::DescribeQuotasResponse>, Status> {
+        Err(Status::unimplemented("the fake has no quotas"))
     }
 
     async fn describe_users(

@@ -1,6 +1,6 @@
 //! What a controller hears of other nodes' builds, on its way into the metadata.
 
-use semel_metadata::{NodeId, NodeVersion};
+use semel_metadata::{Configs, NodeId, NodeVersion};
 use semel_model::ControllerId;
 use semel_rsm::{Ended, Phase};
 
@@ -15,12 +15,13 @@ use crate::{
 const PEERS_MAX: usize = 64;
 
 impl<S: LogStore, C: Codec, T> Node<S, C, T> {
-    /// As [`request`](Self::request), for a registration or a sign of life of a node of this build. One that could not read the
-    /// metadata is refused.
+    /// As [`request`](Self::request), for a registration or heartbeat of a node of this build, with the cluster-wide settings
+    /// in its file. One that could not read the metadata is refused.
     pub fn request_from(
         &mut self,
         moment: &Moment,
         version: NodeVersion,
+        file: Configs,
         request: Request,
         token: T,
     ) -> Result<(), NodeError> {
@@ -40,6 +41,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             self.hold(Token::Caller(token), Ended::Answered(Err(error)));
             return Ok(());
         }
+        self.record_senders_file(moment, &request, file)?;
         self.request(moment, request, token)?;
         if is_member { self.note_version(moment, node, version) } else { Ok(()) }
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use semel_metadata::{
     ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, broker_def, quota, split_list, topic_def, validate_broker, validate_group,
-        validate_topic, validate_topic_together,
+        ConfigDef, Kind, Support, broker_def, broker_setting, quota, split_list, topic_def,
+        validate::{canonical_broker, canonical_group, canonical_topic},
+        validate_topic_together,
     },
 };
 use semel_model::{BrokerId, MetadataIndex, TopicName};
@@ -117,7 +118,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
     for (name, operation) in &asked.changes {
         match value(&resource, name, operation, now.get(name.as_str()))? {
             Some(value) => {
-                validate(&resource, name, &value)?;
+                let value = canonical(&resource, name, value)?;
                 next.insert(name.as_str().into(), value.into());
             }
             None => drop(next.remove(name.as_str())),
@@ -197,23 +198,30 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
     }
 }
 
-fn validate(resource: &ConfigResource, name: &str, value: &str) -> Result<(), Error> {
+/// The value as it is stored.
+fn canonical(resource: &ConfigResource, name: &str, value: String) -> Result<String, Error> {
     if value.len() > CONFIG_VALUE_LENGTH_MAX {
         return Err(Error::InvalidConfig(format!("the value of configuration {name} is too long")));
     }
-    match resource {
-        ConfigResource::Topic(_) => validate_topic(name, value)?,
-        ConfigResource::Broker(_) => validate_broker(name, value, false)?,
-        ConfigResource::Cluster => validate_broker(name, value, true)?,
-        ConfigResource::Group(_) => validate_group(name, value, None)?,
-        ConfigResource::Quota(_) => quota::validate(name, value)?,
+    Ok(match resource {
+        ConfigResource::Topic(_) => canonical_topic(name, &value)?,
+        ConfigResource::Broker(_) | ConfigResource::Cluster => {
+            let value = canonical_broker(name, &value, *resource == ConfigResource::Cluster)?;
+            if let Some(setting) = broker_setting(name).filter(|setting| setting.support == Support::NoEffect)
+            {
+                tracing::warn!("ignored: {name}. {}", setting.def.doc);
+            }
+            value
+        }
+        ConfigResource::Group(_) => canonical_group(name, &value, None)?,
+        ConfigResource::Quota(_) => quota::validate(name, &value).map(|()| value)?,
         ConfigResource::User(_) => {
             let mechanism = Mechanism::named(name)
                 .ok_or_else(|| Error::InvalidConfig(format!("there is no mechanism {name}")))?;
-            Credential::parse(mechanism, value).map_err(|why| Error::InvalidConfig(why.to_string()))?;
+            Credential::parse(mechanism, &value).map_err(|why| Error::InvalidConfig(why.to_string()))?;
+            value
         }
-    }
-    Ok(())
+    })
 }
 
 /// The entry's new value; `None`: its default.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_metadata::{
     ConfigResource, CoordinatorKind, PartitionState, Record, Topic,
-    config::{validate_topic, validate_topic_together},
+    config::{broker, validate::canonical_topic, validate_topic_together},
 };
 use semel_model::{
     BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
@@ -15,6 +15,7 @@ use crate::{
     election::is_eligible,
     error::Error,
     machine::{Changes, Control, Reply},
+    ops::file_settings::setting,
     ops::{alter_configs::CONFIG_VALUE_LENGTH_MAX, coordinators::settle_all, repeated},
     placement::place,
     random::Random,
@@ -117,13 +118,19 @@ impl Control {
     ) -> Result<CreatedTopic, Error> {
         let name = TopicName::new(&topic.name)?;
         check_name_is_free(changes, &name)?;
-        check_configs(&topic.configs)?;
+        let configs = canonical_configs(&topic.configs)?;
         let placed = if topic.assignments.is_empty() {
-            let count = topic.partitions.unwrap_or(self.config.num_partitions);
+            let count = topic
+                .partitions
+                .or_else(|| setting(&self.image, broker::NUM_PARTITIONS))
+                .unwrap_or(self.config.num_partitions);
             if count < 1 {
                 return Err(Error::InvalidPartitions(format!("{count} partitions: must be at least 1")));
             }
-            let factor = topic.replication_factor.unwrap_or(self.config.default_replication_factor);
+            let factor = topic
+                .replication_factor
+                .or_else(|| setting(&self.image, broker::DEFAULT_REPLICATION_FACTOR))
+                .unwrap_or(self.config.default_replication_factor);
             if !(1..=i32::from(i16::MAX)).contains(&factor) {
                 return Err(Error::InvalidReplicationFactor(format!(
                     "replication factor {factor}: must be from 1 to {}",
@@ -150,10 +157,10 @@ impl Control {
             replication_factor: placed.first().map_or(0, |r| i32::try_from(r.len()).unwrap_or(i32::MAX)),
         };
         push_partitions(changes, id, 0, placed);
-        for (key, value) in &topic.configs {
+        for (key, value) in configs {
             changes.push(Record::ConfigChange {
                 resource: ConfigResource::Topic(name.clone()),
-                key: key.as_str().into(),
+                key: key.into(),
                 value: Some(value.as_str().into()),
             });
         }
@@ -238,20 +245,21 @@ pub(crate) fn assigned(
     Ok(sorted.into_iter().map(|assignment| assignment.brokers.clone()).collect())
 }
 
-fn check_configs(configs: &[(String, String)]) -> Result<(), Error> {
+fn canonical_configs(configs: &[(String, String)]) -> Result<Vec<(&str, String)>, Error> {
     if let Some(name) = repeated(configs.iter().map(|(name, _)| name)) {
         return Err(Error::InvalidConfig(format!("configuration {name} is given twice")));
     }
+    let mut canonical = Vec::with_capacity(configs.len());
     for (name, value) in configs {
         if value.len() > CONFIG_VALUE_LENGTH_MAX {
             return Err(Error::InvalidConfig(format!("the value of configuration {name} is too long")));
         }
-        validate_topic(name, value)?;
+        canonical.push((name.as_str(), canonical_topic(name, value)?));
     }
     validate_topic_together(|name| {
-        configs.iter().find(|(given, _)| given == name).map(|(_, value)| value.as_str())
+        canonical.iter().find(|(given, _)| *given == name).map(|(_, value)| value.as_str())
     })?;
-    Ok(())
+    Ok(canonical)
 }
 
 /// Errors: [`Error::TopicAlreadyExists`], [`Error::InvalidTopicException`].

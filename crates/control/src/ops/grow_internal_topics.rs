@@ -6,14 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use semel_metadata::{ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, Topic};
+use semel_metadata::{
+    ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, Topic, config::broker,
+};
 use semel_model::{BrokerId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
     election::{Draft, is_eligible, reelect_topic, settle_one},
     machine::{Changes, Control, Reply},
-    ops::alter_reassignments::moving_to,
+    ops::{alter_reassignments::moving_to, file_settings::setting},
     placement::another,
 };
 
@@ -23,8 +25,8 @@ pub struct GrowInternalTopics;
 
 /// Kafka's `offsets.topic.replication.factor` and `transaction.state.log.replication.factor`.
 const REPLICAS: usize = 3;
-/// Kafka's `transaction.state.log.min.isr`.
-const MIN_INSYNC_REPLICAS: &str = "2";
+/// The default of Kafka's `transaction.state.log.min.isr`.
+const MIN_INSYNC_REPLICAS: i64 = 2;
 
 impl Control {
     pub(crate) fn grow_internal_topics(&self, ctx: &Ctx) -> Outcome<Self> {
@@ -44,10 +46,12 @@ impl Control {
 fn grow(changes: &mut Changes<'_>, image: &ClusterImage, topic: &Topic) {
     let is_done = |partition: &Partition| !partition.is_reassigning() && partition.replicas.len() >= REPLICAS;
     if topic.iter().all(|(_, partition)| is_done(partition)) {
+        let given = setting(image, broker::TRANSACTION_STATE_LOG_MIN_ISR).flatten();
+        let given = given.filter(|_| topic.name.as_str() == CoordinatorKind::Transaction.topic());
         changes.push(Record::ConfigChange {
             resource: ConfigResource::Topic(topic.name.clone()),
             key: "min.insync.replicas".into(),
-            value: Some(MIN_INSYNC_REPLICAS.into()),
+            value: Some(given.unwrap_or(MIN_INSYNC_REPLICAS).to_string().into()),
         });
         reelect_topic(changes, topic.name.as_str());
         return;

@@ -10,6 +10,7 @@ pub mod create_partitions;
 pub mod create_topics;
 pub mod delete_topics;
 pub mod elect_leaders;
+pub mod file_settings;
 pub mod give_up_replicas;
 pub mod grow_internal_topics;
 pub mod heartbeat;

@@ -8,12 +8,15 @@
 //! A life that did not end in order may have lost what was not on stable storage (KIP-966): then it is neither in sync nor
 //! an eligible leader where that counted, until it has caught up again.
 
-use semel_metadata::{self as metadata, ClusterImage, DirectoryId, Partition, Record, Topic};
+use semel_metadata::{
+    self as metadata, ClusterImage, DirectoryId, Partition, Record, Topic,
+    config::{FileOwner, StaticConfigs, broker, resolve::given, topic as keys},
+};
 use semel_model::{BrokerEpoch, BrokerId};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
-    election::{Draft, reelect, reelect_replicas_of, setting},
+    election::{Draft, reelect, reelect_replicas_of},
     error::Error,
     machine::{Changes, Control, Reply},
     ops::{repeated, trash},
@@ -88,16 +91,14 @@ impl Control {
         }
         let kept = self.kept(&request);
         if kept != Kept::All {
-            let default = request.default_durability.as_deref();
-            reelect(&mut changes, |image, topic, partition| {
+            let default = default_durability(&self.image, &request);
+            reelect(&mut changes, |_, topic, partition| {
                 let holds = partition.isr.contains(&id) || partition.elr.contains(&id);
-                let is_lost = || kept == Kept::Nothing || !is_synced(image, topic, default);
+                let is_lost = || kept == Kept::Nothing || !is_synced(topic, &default);
                 (holds && is_lost()).then(|| Draft { lost: Some(id), ..Draft::of(partition.clone()) })
             });
             let is_new = kept == Kept::Nothing;
-            trash::forget_replicas(&mut changes, id, is_new, |topic| {
-                is_new || !is_synced(&self.image, topic, default)
-            });
+            trash::forget_replicas(&mut changes, id, is_new, |topic| is_new || !is_synced(topic, &default));
         }
         let broker_epoch = BrokerEpoch(i64::try_from(ctx.position).unwrap_or(i64::MAX));
         changes.push(Record::RegisterBroker(request.broker));
@@ -145,12 +146,20 @@ fn hold_back(changes: &mut Changes<'_>, broker: BrokerId) {
     }
 }
 
+/// The `semel.durability` of a broker's topics that have none of their own.
+fn default_durability(image: &ClusterImage, request: &RegisterBroker) -> String {
+    let (key, node) = (broker::SEMEL_DURABILITY, FileOwner::Broker(request.broker.broker));
+    let file: StaticConfigs =
+        request.default_durability.iter().map(|value| (key.name().to_owned(), value.to_string())).collect();
+    // Its file may have changed with this start: what was written before counts as synced only if both say so.
+    let [now, before] =
+        [Some(&file), None].map(|own| given(image, node, own, key).filter(|value| value != "fsync"));
+    before.or(now).unwrap_or_else(|| "fsync".to_owned())
+}
+
 /// Whether a topic's records count only once they are on stable storage.
-fn is_synced(image: &ClusterImage, topic: &Topic, default: Option<&str>) -> bool {
-    const NAME: &str = "semel.durability";
-    let is_set = topic.configs.contains_key(NAME) || image.cluster_configs().contains_key(NAME);
-    let value = default.filter(|_| !is_set).unwrap_or_else(|| setting(image, topic, NAME));
-    value == "fsync"
+fn is_synced(topic: &Topic, default: &str) -> bool {
+    topic.configs.get(keys::SEMEL_DURABILITY.name()).map_or(default, |value| value.trim()) == "fsync"
 }
 
 /// Whether the new process has locked a directory of the one that is registered: it could not, were that one alive.

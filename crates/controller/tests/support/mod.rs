@@ -392,6 +392,7 @@ impl HeartbeatStream {
             want_fence: false,
             want_shutdown: false,
             build: own_build(),
+            settings: BTreeMap::new(),
         }
     }
 

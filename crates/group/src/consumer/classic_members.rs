@@ -33,6 +33,11 @@ impl Group {
             return self.and_then(Outcome::write(removed, Reply::Done), |after| after.join(ctx, request));
         }
         let holder = request.instance_id.as_ref().and_then(|instance_id| group.statics.get(instance_id));
+        // Those that joined under another policy stay.
+        let is_member = request.member_id.as_ref().is_some_and(|id| group.members.contains_key(id));
+        if self.config.consumer.migration == super::Migration::Disabled && !is_member {
+            return Err(Error::InconsistentGroupProtocol);
+        }
         if let Some(holder) = holder.filter(|holder| group.is_last_of_its_protocol(holder, self)) {
             let mut turn = self.consumer_turn(ctx, &request.group_id, (**group).clone());
             turn.remove(holder);

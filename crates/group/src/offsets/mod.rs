@@ -158,6 +158,13 @@ impl Offsets {
         self.look_again(group_id, at.plus(after));
     }
 
+    /// Every group that waits for its expiry is due at the next check.
+    pub(crate) fn look_at_all_again(&mut self) {
+        for group_id in self.groups.clone().keys() {
+            self.look_again(group_id, Timestamp(0));
+        }
+    }
+
     /// Records that rebuild committed and undecided offsets, in an order that leaves the same ones newer.
     pub(crate) fn snapshot(&self) -> Vec<Record> {
         let in_transactions = self.open.iter().flat_map(|(producer_id, open)| {

@@ -1,818 +1,311 @@
-//! Kafka's broker settings that Semel has, with the defaults of Kafka 4.
+//! The broker settings that Semel acts on, and those that it has always described. The defaults are those of Kafka 4.
 
-use super::{Bound, Change, ConfigDef, Kind};
-
-const MAX: i64 = i64::MAX;
-const INT: i64 = i32::MAX as i64;
-
-const fn dynamic(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    bound: Bound,
-    doc: &'static str,
-) -> ConfigDef {
-    ConfigDef { name, kind, default, bound, change: Change::Dynamic, broker_defaults: &[], doc }
-}
-
-const fn read_only(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    bound: Bound,
-    doc: &'static str,
-) -> ConfigDef {
-    ConfigDef { name, kind, default, bound, change: Change::ReadOnly, broker_defaults: &[], doc }
-}
+use super::{
+    Bound,
+    Role::{Controller, GroupCoordinator, TransactionCoordinator},
+    setting::{NO_LIMIT, UNSET, bytes, bytes_per_second, hours, millis, minutes, plain, seconds, settings},
+};
 
 /// The `replica.selector.class` by which consumers read from a replica in their own rack (KIP-392).
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// The default of a setting whose stronger synonym is unset: Kafka's null.
-const UNSET: &str = "";
+settings! {
+    BROKER_SETTINGS, BROKER_CONFIGS;
 
-/// A number that may be left unset.
-const fn unset(name: &'static str, change: Change, doc: &'static str) -> ConfigDef {
-    ConfigDef {
-        name,
-        kind: Kind::String,
-        default: UNSET,
-        bound: Bound::Any,
-        change,
-        broker_defaults: &[],
-        doc,
-    }
+    /// Where Kafka clients are told to connect.
+    ADVERTISED_LISTENERS: String = plain("advertised.listeners", UNSET).of_node();
+    /// Whether a topic is created when a client asks for it.
+    AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "true");
+    /// Whether leadership goes back to the preferred replica.
+    AUTO_LEADER_REBALANCE_ENABLE: bool = plain("auto.leader.rebalance.enable", "true").decided_by(Controller);
+    /// How often a broker's heartbeat reaches the controller.
+    BROKER_HEARTBEAT_INTERVAL_MS: i32 = millis("broker.heartbeat.interval.ms", "2000").at_least(1).of_node();
+    /// The broker's id: see node.id.
+    BROKER_ID: i32 = plain("broker.id", "-1").of_node();
+    /// Where the broker stands, for placement.
+    BROKER_RACK: String = plain("broker.rack", UNSET).of_node();
+    /// After how long without a heartbeat a broker is fenced.
+    BROKER_SESSION_TIMEOUT_MS: i32 = millis("broker.session.timeout.ms", "9000").at_least(1).decided_by(Controller);
+    /// The level used when the broker compresses with gzip.
+    COMPRESSION_GZIP_LEVEL: i32 = plain("compression.gzip.level", "-1").bound(Bound::MinusOneOr(1, 9)).live();
+    /// Has no effect in Semel: its lz4 encoder has one level.
+    COMPRESSION_LZ4_LEVEL: i32 = plain("compression.lz4.level", "9").within(1, 17).live().no_effect();
+    /// The codec batches are stored with; `producer` keeps what the producer chose.
+    COMPRESSION_TYPE: String =
+        plain("compression.type", "producer").one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]).live();
+    /// The level used when the broker compresses with zstd.
+    COMPRESSION_ZSTD_LEVEL: i32 = plain("compression.zstd.level", "3").within(-131_072, 22).live();
+    /// After how long an idle connection is closed; -1: never.
+    CONNECTIONS_MAX_IDLE_MS: i64 = millis("connections.max.idle.ms", "600000").of_node();
+    /// Whether leaderships are handed over before a broker stops.
+    CONTROLLED_SHUTDOWN_ENABLE: bool = plain("controlled.shutdown.enable", "true").of_node();
+    /// How many replicas a topic gets when nothing else is said.
+    DEFAULT_REPLICATION_FACTOR: i32 = plain("default.replication.factor", "1").within(1, 32_767).decided_by(Controller);
+    /// Whether topics may be deleted.
+    DELETE_TOPIC_ENABLE: bool = plain("delete.topic.enable", "true");
+    /// The most bytes in one fetch response.
+    FETCH_MAX_BYTES: i32 = bytes("fetch.max.bytes", "57671680").at_least(1024);
+    /// Bytes a second that throttled replicas on this broker take from their leaders.
+    FOLLOWER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("follower.replication.throttled.rate", NO_LIMIT).at_least(0).live();
+    /// The assignors of the consumer protocol, the preferred one first.
+    GROUP_CONSUMER_ASSIGNORS: Vec<String> = plain("group.consumer.assignors", "uniform,range").decided_by(GroupCoordinator);
+    /// How often members of the consumer protocol are told to send heartbeats.
+    GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS: i32 =
+        millis("group.consumer.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
+    /// The longest heartbeat interval that may be configured for the consumer protocol.
+    GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.max.heartbeat.interval.ms", "15000").at_least(1);
+    /// The longest session timeout that may be configured for the consumer protocol.
+    GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS: i32 = millis("group.consumer.max.session.timeout.ms", "60000").at_least(1);
+    /// The most members a group of the consumer protocol has.
+    GROUP_CONSUMER_MAX_SIZE: i32 = plain("group.consumer.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
+    /// Whether groups may move between the classic and the consumer protocol.
+    GROUP_CONSUMER_MIGRATION_POLICY: String = plain("group.consumer.migration.policy", "bidirectional")
+        .one_of(&["bidirectional", "upgrade", "downgrade", "disabled"])
+        .lenient()
+        .decided_by(GroupCoordinator);
+    /// The shortest heartbeat interval that may be configured for the consumer protocol.
+    GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.min.heartbeat.interval.ms", "5000").at_least(1);
+    /// The shortest session timeout that may be configured for the consumer protocol.
+    GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS: i32 = millis("group.consumer.min.session.timeout.ms", "45000").at_least(1);
+    /// After how long of silence a member of the consumer protocol is gone.
+    GROUP_CONSUMER_SESSION_TIMEOUT_MS: i32 =
+        millis("group.consumer.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
+    /// How long a change of a group waits for others to share its append; -1: only while another append is under way.
+    GROUP_COORDINATOR_APPEND_LINGER_MS: i32 =
+        millis("group.coordinator.append.linger.ms", "-1").at_least(-1).decided_by(GroupCoordinator);
+    /// Whether Kafka clients may use the consumer and the streams protocol beside the classic one.
+    GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String> =
+        plain("group.coordinator.rebalance.protocols", "classic,consumer,streams").one_of(&["classic", "consumer", "share", "streams"]);
+    /// How long an empty classic group waits for more members before its first rebalance.
+    GROUP_INITIAL_REBALANCE_DELAY_MS: i32 = millis("group.initial.rebalance.delay.ms", "3000").at_least(0).decided_by(GroupCoordinator);
+    /// The longest session timeout of classic members.
+    GROUP_MAX_SESSION_TIMEOUT_MS: i32 = millis("group.max.session.timeout.ms", "1800000").at_least(1).decided_by(GroupCoordinator);
+    /// The most members a classic group has.
+    GROUP_MAX_SIZE: i32 = plain("group.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
+    /// The shortest session timeout of classic members.
+    GROUP_MIN_SESSION_TIMEOUT_MS: i32 = millis("group.min.session.timeout.ms", "6000").at_least(0).decided_by(GroupCoordinator);
+    /// How often a share group is handed a record before it is given up.
+    GROUP_SHARE_DELIVERY_COUNT_LIMIT: i32 = plain("group.share.delivery.count.limit", "5").within(2, 10);
+    /// How often members of share groups are told to send heartbeats.
+    GROUP_SHARE_HEARTBEAT_INTERVAL_MS: i32 =
+        millis("group.share.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
+    /// The largest share.delivery.count.limit that a group may set.
+    GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT: Option<i64> = plain("group.share.max.delivery.count.limit", UNSET).at_least(1);
+    /// The largest share.heartbeat.interval.ms that a group may set.
+    GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.share.max.heartbeat.interval.ms", UNSET).at_least(1);
+    /// The largest share.partition.max.record.locks that a group may set.
+    GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: Option<i64> = plain("group.share.max.partition.max.record.locks", UNSET).at_least(1);
+    /// The longest that a share group may have its records locked.
+    GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.max.record.lock.duration.ms", "60000").within(1000, 3_600_000);
+    /// The largest share.session.timeout.ms that a group may set.
+    GROUP_SHARE_MAX_SESSION_TIMEOUT_MS: Option<i64> = millis("group.share.max.session.timeout.ms", UNSET).at_least(1);
+    /// How many members of share groups may read at one broker.
+    GROUP_SHARE_MAX_SHARE_SESSIONS: i32 = plain("group.share.max.share.sessions", "2000").at_least(1).of_node();
+    /// The most members a share group has.
+    GROUP_SHARE_MAX_SIZE: i32 = plain("group.share.max.size", "200").at_least(1).decided_by(GroupCoordinator);
+    /// The smallest share.delivery.count.limit that a group may set.
+    GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT: Option<i64> = plain("group.share.min.delivery.count.limit", UNSET).at_least(1);
+    /// The smallest share.heartbeat.interval.ms that a group may set.
+    GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.share.min.heartbeat.interval.ms", UNSET).at_least(1);
+    /// The smallest share.partition.max.record.locks that a group may set.
+    GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS: Option<i64> = plain("group.share.min.partition.max.record.locks", UNSET).at_least(1);
+    /// The shortest that a share group may have its records locked.
+    GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.min.record.lock.duration.ms", "15000").within(1000, 3_600_000);
+    /// The smallest share.session.timeout.ms that a group may set.
+    GROUP_SHARE_MIN_SESSION_TIMEOUT_MS: Option<i64> = millis("group.share.min.session.timeout.ms", UNSET).at_least(1);
+    /// How many records of a partition a share group may have in work.
+    GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = plain("group.share.partition.max.record.locks", "2000").within(100, 10_000);
+    /// How long a record belongs to the member of a share group that took it.
+    GROUP_SHARE_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.record.lock.duration.ms", "30000").within(1000, 3_600_000);
+    /// After how long of silence a member of a share group is gone.
+    GROUP_SHARE_SESSION_TIMEOUT_MS: i32 = millis("group.share.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
+    /// How often members of streams groups are told to send heartbeats.
+    GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i32 =
+        millis("group.streams.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
+    /// How long the first member of a streams group waits for more.
+    GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS: i32 =
+        millis("group.streams.initial.rebalance.delay.ms", "3000").at_least(0).decided_by(GroupCoordinator);
+    /// The largest streams.heartbeat.interval.ms that a group may set.
+    GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.streams.max.heartbeat.interval.ms", UNSET).at_least(1);
+    /// The largest streams.session.timeout.ms that a group may set.
+    GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: Option<i64> = millis("group.streams.max.session.timeout.ms", UNSET).at_least(1);
+    /// The most members a streams group has.
+    GROUP_STREAMS_MAX_SIZE: i32 = plain("group.streams.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
+    /// The largest streams.num.standby.replicas that a group may set.
+    GROUP_STREAMS_MAX_STANDBY_REPLICAS: Option<i64> = plain("group.streams.max.standby.replicas", UNSET).at_least(0);
+    /// The smallest streams.heartbeat.interval.ms that a group may set.
+    GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.streams.min.heartbeat.interval.ms", UNSET).at_least(1);
+    /// The smallest streams.session.timeout.ms that a group may set.
+    GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Option<i64> = millis("group.streams.min.session.timeout.ms", UNSET).at_least(1);
+    /// How many further copies of each task's state a streams group keeps.
+    GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = plain("group.streams.num.standby.replicas", "0").at_least(0).decided_by(GroupCoordinator);
+    /// After how long of silence a member of a streams group is gone.
+    GROUP_STREAMS_SESSION_TIMEOUT_MS: i32 =
+        millis("group.streams.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
+    /// How often leadership is given back to preferred replicas.
+    LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 =
+        seconds("leader.imbalance.check.interval.seconds", "300").at_least(1).decided_by(Controller);
+    /// Bytes a second that this broker sends to throttled replicas of the partitions it leads.
+    LEADER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("leader.replication.throttled.rate", NO_LIMIT).at_least(0).live();
+    /// Where the broker listens for Kafka clients.
+    LISTENERS: String = plain("listeners", UNSET).of_node();
+    /// How long the cleaner rests when no log is worth compacting.
+    LOG_CLEANER_BACKOFF_MS: i64 = millis("log.cleaner.backoff.ms", "15000").at_least(0).live();
+    /// How long tombstones stay in a compacted topic after they were cleaned.
+    LOG_CLEANER_DELETE_RETENTION_MS: i64 = millis("log.cleaner.delete.retention.ms", "86400000").at_least(0).live();
+    /// After how long a record must have been open to compaction.
+    LOG_CLEANER_MAX_COMPACTION_LAG_MS: i64 = millis("log.cleaner.max.compaction.lag.ms", NO_LIMIT).at_least(1).live();
+    /// Which part of a compacted log must be uncleaned before it is cleaned.
+    LOG_CLEANER_MIN_CLEANABLE_RATIO: f64 = plain("log.cleaner.min.cleanable.ratio", "0.5").bound(Bound::Ratio(0.0, 1.0)).live();
+    /// How long a record stays closed to compaction.
+    LOG_CLEANER_MIN_COMPACTION_LAG_MS: i64 = millis("log.cleaner.min.compaction.lag.ms", "0").at_least(0).live();
+    /// What happens to old segments of topics that do not say.
+    LOG_CLEANUP_POLICY: Vec<String> = plain("log.cleanup.policy", "delete").one_of(&["compact", "delete"]).live();
+    /// The directories that hold the log.
+    LOG_DIRS: Vec<String> = plain("log.dirs", UNSET).of_node();
+    /// With `semel.durability=interval`: after how many records a log is synced.
+    LOG_FLUSH_INTERVAL_MESSAGES: i64 = plain("log.flush.interval.messages", NO_LIMIT).at_least(1).live();
+    /// With `semel.durability=interval`: after how long a log is synced.
+    LOG_FLUSH_INTERVAL_MS: Option<i64> = millis("log.flush.interval.ms", UNSET).at_least(0).live().lenient();
+    /// The default of log.flush.interval.ms.
+    LOG_FLUSH_SCHEDULER_INTERVAL_MS: i64 = millis("log.flush.scheduler.interval.ms", NO_LIMIT);
+    /// How many bytes of log lie between two index entries.
+    LOG_INDEX_INTERVAL_BYTES: i32 = bytes("log.index.interval.bytes", "4096").at_least(0).live();
+    /// The largest size of a segment's offset index.
+    LOG_INDEX_SIZE_MAX_BYTES: i32 = bytes("log.index.size.max.bytes", "10485760").at_least(4).live();
+    /// How far a record's time may lie in the future of the broker's.
+    LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 = millis("log.message.timestamp.after.max.ms", "3600000").at_least(0).live();
+    /// How far a record's time may lie in the past of the broker's.
+    LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS: i64 = millis("log.message.timestamp.before.max.ms", NO_LIMIT).at_least(0).live();
+    /// Whether records carry the producer's time or the broker's.
+    LOG_MESSAGE_TIMESTAMP_TYPE: String =
+        plain("log.message.timestamp.type", "CreateTime").one_of(&["CreateTime", "LogAppendTime"]).live();
+    /// Has no effect in Semel: it always reserves disk space ahead of the writes.
+    LOG_PREALLOCATE: bool = plain("log.preallocate", "false").live().no_effect();
+    /// How many bytes a partition keeps; -1 is no limit.
+    LOG_RETENTION_BYTES: i64 = bytes("log.retention.bytes", "-1").at_least(-1).live();
+    /// How often old segments are looked for.
+    LOG_RETENTION_CHECK_INTERVAL_MS: i64 = millis("log.retention.check.interval.ms", "300000").at_least(1);
+    /// How long a partition keeps records; weaker than log.retention.minutes and .ms.
+    LOG_RETENTION_HOURS: i32 = hours("log.retention.hours", "168").at_least(-1);
+    /// How long a partition keeps records; weaker than log.retention.ms.
+    LOG_RETENTION_MINUTES: Option<i64> = minutes("log.retention.minutes", UNSET).at_least(-1).lenient();
+    /// How long a partition keeps records; -1 is no limit.
+    LOG_RETENTION_MS: Option<i64> = millis("log.retention.ms", UNSET).at_least(-1).live().lenient();
+    /// After how long a new segment is begun; weaker than log.roll.ms.
+    LOG_ROLL_HOURS: i32 = hours("log.roll.hours", "168").at_least(1);
+    /// What is taken off the roll time at random; weaker than log.roll.jitter.ms.
+    LOG_ROLL_JITTER_HOURS: i32 = hours("log.roll.jitter.hours", "0").at_least(0);
+    /// What is taken off the roll time at random.
+    LOG_ROLL_JITTER_MS: Option<i64> = millis("log.roll.jitter.ms", UNSET).at_least(0).live().lenient();
+    /// After how long a new segment is begun, full or not.
+    LOG_ROLL_MS: Option<i64> = millis("log.roll.ms", UNSET).at_least(1).live().lenient();
+    /// At which size a new segment is begun.
+    LOG_SEGMENT_BYTES: i32 = bytes("log.segment.bytes", "1073741824").at_least(1_048_576).live();
+    /// How long a removed segment's file stays on disk.
+    LOG_SEGMENT_DELETE_DELAY_MS: i64 = millis("log.segment.delete.delay.ms", "60000").at_least(0).live();
+    /// How many Kafka connections the broker keeps.
+    MAX_CONNECTIONS: i32 = plain("max.connections", "2147483647").at_least(1).live();
+    /// How many Kafka connections one address may have.
+    MAX_CONNECTIONS_PER_IP: i32 = plain("max.connections.per.ip", "2147483647").at_least(1).live();
+    /// The largest record of a compressed batch, once it is decompressed.
+    MAX_DECOMPRESSED_MESSAGE_BYTES: i32 = bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live();
+    /// How many incremental fetch sessions are kept.
+    MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: i32 = plain("max.incremental.fetch.session.cache.slots", "1000").at_least(0).of_node();
+    /// The largest record batch accepted, after compression.
+    MESSAGE_MAX_BYTES: i32 = bytes("message.max.bytes", "1048588").at_least(0).live();
+    /// How many replicas must be in sync for acks=all to be accepted.
+    MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live();
+    /// The node's id.
+    NODE_ID: i32 = plain("node.id", "-1").of_node();
+    /// How many partitions a topic gets when nothing else is said.
+    NUM_PARTITIONS: i32 = plain("num.partitions", "1").at_least(1).decided_by(Controller);
+    /// How many streams a broker follows each other broker by.
+    NUM_REPLICA_FETCHERS: i32 = plain("num.replica.fetchers", "1").within(1, 64).live();
+    /// The longest text that is kept with a committed offset.
+    OFFSET_METADATA_MAX_BYTES: i32 = bytes("offset.metadata.max.bytes", "4096").at_least(0).decided_by(GroupCoordinator);
+    /// How often expired offsets are looked for.
+    OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 =
+        millis("offsets.retention.check.interval.ms", "600000").at_least(1).decided_by(GroupCoordinator);
+    /// How long offsets outlive the last member of their group.
+    OFFSETS_RETENTION_MINUTES: i32 = minutes("offsets.retention.minutes", "10080").at_least(1).decided_by(GroupCoordinator);
+    /// How many partitions the topic of committed offsets has.
+    OFFSETS_TOPIC_NUM_PARTITIONS: i32 = plain("offsets.topic.num.partitions", "50").at_least(1);
+    /// How many replicas the topic of committed offsets has.
+    OFFSETS_TOPIC_REPLICATION_FACTOR: i32 = plain("offsets.topic.replication.factor", "3").within(1, 32_767);
+    /// The segment size of the topic of committed offsets; less than 1 MiB counts as 1 MiB.
+    OFFSETS_TOPIC_SEGMENT_BYTES: i32 = bytes("offsets.topic.segment.bytes", "104857600").at_least(1);
+    /// Has no effect in Semel: each role is a program of its own.
+    PROCESS_ROLES: Vec<String> = plain("process.roles", "broker").no_effect();
+    /// How often a partition looks for idle producers.
+    PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = millis("producer.id.expiration.check.interval.ms", "600000").at_least(1);
+    /// After how long a partition forgets an idle producer.
+    PRODUCER_ID_EXPIRATION_MS: i32 = millis("producer.id.expiration.ms", "86400000").at_least(1).live();
+    /// How many bytes of requests may wait before connections are no longer read.
+    QUEUED_MAX_REQUEST_BYTES: i64 = bytes("queued.max.request.bytes", "-1").at_least(-1).of_node();
+    /// How fast replicas are copied between the directories of a broker.
+    REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: i64 =
+        bytes_per_second("replica.alter.log.dirs.io.max.bytes.per.second", NO_LIMIT).at_least(1).live();
+    /// How long a follower waits before it follows again, after its leader refused.
+    REPLICA_FETCH_BACKOFF_MS: i32 = millis("replica.fetch.backoff.ms", "1000").at_least(0).of_node();
+    /// How often high watermarks are written down.
+    REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: i64 = millis("replica.high.watermark.checkpoint.interval.ms", "5000").at_least(1);
+    /// How long a follower may be behind before it leaves the in-sync replicas.
+    REPLICA_LAG_TIME_MAX_MS: i64 = millis("replica.lag.time.max.ms", "30000").at_least(1).of_node();
+    /// Which replica a consumer reads: the leader or, by the rack-aware selector, an in-sync one of its own rack.
+    REPLICA_SELECTOR_CLASS: String =
+        plain("replica.selector.class", UNSET).one_of(&["", "org.apache.kafka.common.replica.LeaderSelector", RACK_AWARE_SELECTOR]);
+    /// If any are named, Kafka clients must prove by one of them that they are a user.
+    SASL_ENABLED_MECHANISMS: Vec<String> =
+        plain("sasl.enabled.mechanisms", UNSET).one_of(&["SCRAM-SHA-256", "SCRAM-SHA-512"]).of_node();
+    /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
+    /// stops every reader.
+    SEMEL_COMPRESSED_VALIDATION: bool = plain("semel.compressed.validation", "true").live();
+    /// When a record counts as stored, for topics that do not say.
+    SEMEL_DURABILITY: String = plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live();
+    /// The shortest heartbeat interval that a small group of the consumer protocol is told; unless set, an interval that is set is kept
+    /// to.
+    SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: i32 =
+        millis("semel.group.consumer.min.heartbeat.interval.ms", "500").at_least(1).decided_by(GroupCoordinator);
+    /// Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.
+    SEMEL_GROUP_HELD_HEARTBEAT_CLIENTS: Vec<String> =
+        plain("semel.group.held.heartbeat.clients", "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet");
+    /// How often a broker reads all its closed segments to find damage; -1: never.
+    SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
+    /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused
+    /// until others expire.
+    SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 5_000_000).of_node();
+    /// How long a deleted topic can be restored, and so takes up disk; 0: not at all.
+    SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "60000").at_least(0).live();
+    /// Whether a request is refused that comes through an older connection than its producer's newest.
+    SEMEL_TRANSACTION_GUARD: bool = plain("semel.transaction.guard", "true").decided_by(TransactionCoordinator);
+    /// The transaction.version that clients are told: below 2 they add partitions themselves.
+    SEMEL_TRANSACTION_VERSION: i32 = plain("semel.transaction.version", "2").within(0, 2);
+    /// The largest request accepted.
+    SOCKET_REQUEST_MAX_BYTES: i32 = bytes("socket.request.max.bytes", "104857600").at_least(1).of_node();
+    /// Whether Kafka clients must show a certificate of a trusted CA.
+    SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "required"]).of_node();
+    /// The longest transaction timeout a producer may ask for.
+    TRANSACTION_MAX_TIMEOUT_MS: i32 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
+    /// Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).
+    TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool = plain("transaction.partition.verification.enable", "true").live();
+    /// How often expired transactional ids are looked for.
+    TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS: i32 =
+        millis("transaction.remove.expired.transaction.cleanup.interval.ms", "3600000").at_least(1).decided_by(TransactionCoordinator);
+    /// The min.insync.replicas that the topic of transactions is created with; unless set, 2 from three replicas on.
+    TRANSACTION_STATE_LOG_MIN_ISR: Option<i64> = plain("transaction.state.log.min.isr", UNSET).at_least(1).decided_by(Controller);
+    /// How many partitions the topic of transactions has.
+    TRANSACTION_STATE_LOG_NUM_PARTITIONS: i32 = plain("transaction.state.log.num.partitions", "50").at_least(1);
+    /// How many replicas the topic of transactions has.
+    TRANSACTION_STATE_LOG_REPLICATION_FACTOR: i32 = plain("transaction.state.log.replication.factor", "3").within(1, 32_767);
+    /// The segment size of the topic of transactions; less than 1 MiB counts as 1 MiB.
+    TRANSACTION_STATE_LOG_SEGMENT_BYTES: i32 = bytes("transaction.state.log.segment.bytes", "104857600").at_least(1);
+    /// Has no effect in Semel: as in Kafka 4.4, no served version of InitProducerId can ask for a two-phase commit.
+    TRANSACTION_TWO_PHASE_COMMIT_ENABLE: bool =
+        plain("transaction.two.phase.commit.enable", "false").decided_by(TransactionCoordinator).no_effect();
+    /// After how long an unused transactional id is forgotten.
+    TRANSACTIONAL_ID_EXPIRATION_MS: i64 =
+        millis("transactional.id.expiration.ms", "604800000").at_least(1).decided_by(TransactionCoordinator);
+    /// Whether a replica that is not in sync may lead when no other can: records may be lost.
+    UNCLEAN_LEADER_ELECTION_ENABLE: bool = plain("unclean.leader.election.enable", "false").live().decided_by(Controller);
 }
-
-/// Every broker setting, by name.
-pub const BROKER_CONFIGS: &[ConfigDef] = &[
-    read_only(
-        "advertised.listeners",
-        Kind::String,
-        "",
-        Bound::Any,
-        "Where Kafka clients are told to connect.",
-    ),
-    read_only(
-        "auto.create.topics.enable",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether a topic is created when a client asks for it.",
-    ),
-    read_only(
-        "auto.leader.rebalance.enable",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether leadership goes back to the preferred replica.",
-    ),
-    read_only(
-        "broker.heartbeat.interval.ms",
-        Kind::Int,
-        "2000",
-        Bound::Range(1, INT),
-        "How often a broker's heartbeat reaches the controller.",
-    ),
-    read_only("broker.id", Kind::Int, "-1", Bound::Any, "The broker's id: see node.id."),
-    read_only("broker.rack", Kind::String, "", Bound::Any, "Where the broker stands, for placement."),
-    read_only(
-        "broker.session.timeout.ms",
-        Kind::Int,
-        "9000",
-        Bound::Range(1, INT),
-        "After how long without a heartbeat a broker is fenced.",
-    ),
-    dynamic(
-        "compression.gzip.level",
-        Kind::Int,
-        "-1",
-        Bound::MinusOneOr(1, 9),
-        "The level used when the broker compresses with gzip.",
-    ),
-    dynamic(
-        "compression.lz4.level",
-        Kind::Int,
-        "9",
-        Bound::Range(1, 17),
-        "The level used when the broker compresses with lz4.",
-    ),
-    dynamic(
-        "compression.type",
-        Kind::String,
-        "producer",
-        Bound::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
-        "The codec batches are stored with; `producer` keeps what the producer chose.",
-    ),
-    dynamic(
-        "compression.zstd.level",
-        Kind::Int,
-        "3",
-        Bound::Range(-131_072, 22),
-        "The level used when the broker compresses with zstd.",
-    ),
-    read_only(
-        "connections.max.idle.ms",
-        Kind::Long,
-        "600000",
-        Bound::Any,
-        "After how long an idle connection is closed.",
-    ),
-    read_only(
-        "controlled.shutdown.enable",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether leaderships are handed over before a broker stops.",
-    ),
-    read_only(
-        "default.replication.factor",
-        Kind::Int,
-        "1",
-        Bound::Range(1, 32_767),
-        "How many replicas a topic gets when nothing else is said.",
-    ),
-    read_only("delete.topic.enable", Kind::Boolean, "true", Bound::Any, "Whether topics may be deleted."),
-    read_only(
-        "fetch.max.bytes",
-        Kind::Int,
-        "57671680",
-        Bound::Range(1024, INT),
-        "The most bytes in one fetch response.",
-    ),
-    dynamic(
-        "follower.replication.throttled.rate",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(0, MAX),
-        "Bytes a second that throttled replicas on this broker take from their leaders.",
-    ),
-    read_only(
-        "group.consumer.assignors",
-        Kind::List,
-        "uniform,range",
-        Bound::Any,
-        "The assignors of the consumer protocol, the preferred one first.",
-    ),
-    read_only(
-        "group.consumer.heartbeat.interval.ms",
-        Kind::Int,
-        "5000",
-        Bound::Range(1, INT),
-        "How often members of the consumer protocol are told to send heartbeats.",
-    ),
-    read_only(
-        "group.consumer.max.heartbeat.interval.ms",
-        Kind::Int,
-        "15000",
-        Bound::Range(1, INT),
-        "The longest heartbeat interval that may be configured for the consumer protocol.",
-    ),
-    read_only(
-        "group.consumer.max.session.timeout.ms",
-        Kind::Int,
-        "60000",
-        Bound::Range(1, INT),
-        "The longest session timeout that may be configured for the consumer protocol.",
-    ),
-    read_only(
-        "group.consumer.max.size",
-        Kind::Int,
-        "2147483647",
-        Bound::Range(1, INT),
-        "The most members a group of the consumer protocol has.",
-    ),
-    read_only(
-        "group.consumer.migration.policy",
-        Kind::String,
-        "bidirectional",
-        Bound::Any,
-        "Whether groups may move between the classic and the consumer protocol: disabled, upgrade, downgrade or bidirectional.",
-    ),
-    read_only(
-        "group.consumer.min.heartbeat.interval.ms",
-        Kind::Int,
-        "5000",
-        Bound::Range(1, INT),
-        "The shortest heartbeat interval that may be configured for the consumer protocol.",
-    ),
-    read_only(
-        "group.consumer.min.session.timeout.ms",
-        Kind::Int,
-        "45000",
-        Bound::Range(1, INT),
-        "The shortest session timeout that may be configured for the consumer protocol.",
-    ),
-    read_only(
-        "group.consumer.session.timeout.ms",
-        Kind::Int,
-        "45000",
-        Bound::Range(1, INT),
-        "After how long of silence a member of the consumer protocol is gone.",
-    ),
-    read_only(
-        "group.coordinator.append.linger.ms",
-        Kind::Int,
-        "-1",
-        Bound::Range(-1, INT),
-        "How long a change of a group waits for others to share its append; -1: only while another append is under way.",
-    ),
-    read_only(
-        "group.coordinator.rebalance.protocols",
-        Kind::List,
-        "classic,consumer,streams",
-        Bound::OneOf(&["classic", "consumer", "share", "streams"]),
-        "Whether Kafka clients may use the consumer and the streams protocol beside the classic one.",
-    ),
-    read_only(
-        "group.initial.rebalance.delay.ms",
-        Kind::Int,
-        "3000",
-        Bound::Range(0, INT),
-        "How long an empty classic group waits for more members before its first rebalance.",
-    ),
-    read_only(
-        "group.max.session.timeout.ms",
-        Kind::Int,
-        "1800000",
-        Bound::Range(1, INT),
-        "The longest session timeout of classic members.",
-    ),
-    read_only(
-        "group.max.size",
-        Kind::Int,
-        "2147483647",
-        Bound::Range(1, INT),
-        "The most members a classic group has.",
-    ),
-    read_only(
-        "group.min.session.timeout.ms",
-        Kind::Int,
-        "6000",
-        Bound::Range(0, INT),
-        "The shortest session timeout of classic members.",
-    ),
-    read_only(
-        "group.share.delivery.count.limit",
-        Kind::Int,
-        "5",
-        Bound::Range(2, 10),
-        "How often a share group is handed a record before it is given up.",
-    ),
-    read_only(
-        "group.share.heartbeat.interval.ms",
-        Kind::Int,
-        "5000",
-        Bound::Range(1, INT),
-        "How often members of share groups are told to send heartbeats.",
-    ),
-    read_only(
-        "group.share.max.record.lock.duration.ms",
-        Kind::Int,
-        "60000",
-        Bound::Range(1000, 3_600_000),
-        "The longest that a share group may have its records locked.",
-    ),
-    read_only(
-        "group.share.max.share.sessions",
-        Kind::Int,
-        "2000",
-        Bound::Range(1, INT),
-        "How many members of share groups may read at one broker.",
-    ),
-    read_only(
-        "group.share.max.size",
-        Kind::Int,
-        "200",
-        Bound::Range(1, INT),
-        "The most members a share group has.",
-    ),
-    read_only(
-        "group.share.min.record.lock.duration.ms",
-        Kind::Int,
-        "15000",
-        Bound::Range(1000, 3_600_000),
-        "The shortest that a share group may have its records locked.",
-    ),
-    read_only(
-        "group.share.partition.max.record.locks",
-        Kind::Int,
-        "2000",
-        Bound::Range(100, 10_000),
-        "How many records of a partition a share group may have in work.",
-    ),
-    read_only(
-        "group.share.record.lock.duration.ms",
-        Kind::Int,
-        "30000",
-        Bound::Range(1000, 3_600_000),
-        "How long a record belongs to the member of a share group that took it.",
-    ),
-    read_only(
-        "group.share.session.timeout.ms",
-        Kind::Int,
-        "45000",
-        Bound::Range(1, INT),
-        "After how long of silence a member of a share group is gone.",
-    ),
-    read_only(
-        "group.streams.heartbeat.interval.ms",
-        Kind::Int,
-        "5000",
-        Bound::Range(1, INT),
-        "How often members of streams groups are told to send heartbeats.",
-    ),
-    read_only(
-        "group.streams.initial.rebalance.delay.ms",
-        Kind::Int,
-        "3000",
-        Bound::Range(0, INT),
-        "How long the first member of a streams group waits for more.",
-    ),
-    read_only(
-        "group.streams.max.size",
-        Kind::Int,
-        "2147483647",
-        Bound::Range(1, INT),
-        "The most members a streams group has.",
-    ),
-    read_only(
-        "group.streams.num.standby.replicas",
-        Kind::Int,
-        "0",
-        Bound::Range(0, 10),
-        "How many further copies of each task's state a streams group keeps.",
-    ),
-    read_only(
-        "group.streams.session.timeout.ms",
-        Kind::Int,
-        "45000",
-        Bound::Range(1, INT),
-        "After how long of silence a member of a streams group is gone.",
-    ),
-    dynamic(
-        "leader.replication.throttled.rate",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(0, MAX),
-        "Bytes a second that this broker sends to throttled replicas of the partitions it leads.",
-    ),
-    read_only("listeners", Kind::String, "", Bound::Any, "Where the broker listens for Kafka clients."),
-    dynamic(
-        "log.cleaner.delete.retention.ms",
-        Kind::Long,
-        "86400000",
-        Bound::Range(0, MAX),
-        "How long tombstones stay in a compacted topic after they were cleaned.",
-    ),
-    dynamic(
-        "log.cleaner.max.compaction.lag.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(1, MAX),
-        "After how long a record must have been open to compaction.",
-    ),
-    dynamic(
-        "log.cleaner.min.cleanable.ratio",
-        Kind::Double,
-        "0.5",
-        Bound::Ratio(0.0, 1.0),
-        "Which part of a compacted log must be uncleaned before it is cleaned.",
-    ),
-    dynamic(
-        "log.cleaner.min.compaction.lag.ms",
-        Kind::Long,
-        "0",
-        Bound::Range(0, MAX),
-        "How long a record stays closed to compaction.",
-    ),
-    dynamic(
-        "log.cleanup.policy",
-        Kind::List,
-        "delete",
-        Bound::OneOf(&["compact", "delete"]),
-        "What happens to old segments of topics that do not say.",
-    ),
-    read_only("log.dirs", Kind::List, "", Bound::Any, "The directories that hold the log."),
-    dynamic(
-        "log.flush.interval.messages",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(1, MAX),
-        "With `semel.durability=interval`: after how many records a log is synced.",
-    ),
-    unset(
-        "log.flush.interval.ms",
-        Change::Dynamic,
-        "With `semel.durability=interval`: after how long a log is synced.",
-    ),
-    read_only(
-        "log.flush.scheduler.interval.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Any,
-        "The default of log.flush.interval.ms.",
-    ),
-    dynamic(
-        "log.index.interval.bytes",
-        Kind::Int,
-        "4096",
-        Bound::Range(0, INT),
-        "How many bytes of log lie between two index entries.",
-    ),
-    dynamic(
-        "log.index.size.max.bytes",
-        Kind::Int,
-        "10485760",
-        Bound::Range(4, INT),
-        "The largest size of a segment's offset index.",
-    ),
-    dynamic(
-        "log.message.timestamp.after.max.ms",
-        Kind::Long,
-        "3600000",
-        Bound::Range(0, MAX),
-        "How far a record's time may lie in the future of the broker's.",
-    ),
-    dynamic(
-        "log.message.timestamp.before.max.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(0, MAX),
-        "How far a record's time may lie in the past of the broker's.",
-    ),
-    dynamic(
-        "log.message.timestamp.type",
-        Kind::String,
-        "CreateTime",
-        Bound::OneOf(&["CreateTime", "LogAppendTime"]),
-        "Whether records carry the producer's time or the broker's.",
-    ),
-    dynamic(
-        "log.preallocate",
-        Kind::Boolean,
-        "false",
-        Bound::Any,
-        "Whether a new segment's file gets its full size at once.",
-    ),
-    dynamic(
-        "log.retention.bytes",
-        Kind::Long,
-        "-1",
-        Bound::Range(-1, MAX),
-        "How many bytes a partition keeps; -1 is no limit.",
-    ),
-    read_only(
-        "log.retention.check.interval.ms",
-        Kind::Long,
-        "300000",
-        Bound::Range(1, MAX),
-        "How often old segments are looked for.",
-    ),
-    read_only(
-        "log.retention.hours",
-        Kind::Int,
-        "168",
-        Bound::Range(-1, INT),
-        "How long a partition keeps records; weaker than log.retention.minutes and .ms.",
-    ),
-    unset(
-        "log.retention.minutes",
-        Change::ReadOnly,
-        "How long a partition keeps records; weaker than log.retention.ms.",
-    ),
-    unset("log.retention.ms", Change::Dynamic, "How long a partition keeps records; -1 is no limit."),
-    read_only(
-        "log.roll.hours",
-        Kind::Int,
-        "168",
-        Bound::Range(1, INT),
-        "After how long a new segment is begun; weaker than log.roll.ms.",
-    ),
-    read_only(
-        "log.roll.jitter.hours",
-        Kind::Int,
-        "0",
-        Bound::Range(0, INT),
-        "What is taken off the roll time at random; weaker than log.roll.jitter.ms.",
-    ),
-    unset("log.roll.jitter.ms", Change::Dynamic, "What is taken off the roll time at random."),
-    unset("log.roll.ms", Change::Dynamic, "After how long a new segment is begun, full or not."),
-    dynamic(
-        "log.segment.bytes",
-        Kind::Int,
-        "1073741824",
-        Bound::Range(1_048_576, INT),
-        "At which size a new segment is begun.",
-    ),
-    dynamic(
-        "log.segment.delete.delay.ms",
-        Kind::Long,
-        "60000",
-        Bound::Range(0, MAX),
-        "How long a removed segment's file stays on disk.",
-    ),
-    read_only(
-        "max.connections",
-        Kind::Int,
-        "2147483647",
-        Bound::Range(0, INT),
-        "How many Kafka connections the broker keeps.",
-    ),
-    read_only(
-        "max.connections.per.ip",
-        Kind::Int,
-        "2147483647",
-        Bound::Range(0, INT),
-        "How many Kafka connections one address may have.",
-    ),
-    dynamic(
-        "max.decompressed.message.bytes",
-        Kind::Int,
-        "2147483639",
-        Bound::Range(1, INT),
-        "The largest record of a compressed batch, once it is decompressed.",
-    ),
-    read_only(
-        "max.incremental.fetch.session.cache.slots",
-        Kind::Int,
-        "1000",
-        Bound::Range(0, INT),
-        "How many incremental fetch sessions are kept.",
-    ),
-    dynamic(
-        "message.max.bytes",
-        Kind::Int,
-        "1048588",
-        Bound::Range(0, INT),
-        "The largest record batch accepted, after compression.",
-    ),
-    dynamic(
-        "min.insync.replicas",
-        Kind::Int,
-        "1",
-        Bound::Range(1, INT),
-        "How many replicas must be in sync for acks=all to be accepted.",
-    ),
-    read_only("node.id", Kind::Int, "-1", Bound::Any, "The node's id."),
-    read_only(
-        "num.partitions",
-        Kind::Int,
-        "1",
-        Bound::Range(1, INT),
-        "How many partitions a topic gets when nothing else is said.",
-    ),
-    read_only(
-        "num.replica.fetchers",
-        Kind::Int,
-        "1",
-        Bound::Range(1, 64),
-        "How many streams a broker follows each other broker by.",
-    ),
-    read_only(
-        "offset.metadata.max.bytes",
-        Kind::Int,
-        "4096",
-        Bound::Range(0, INT),
-        "The longest text that is kept with a committed offset.",
-    ),
-    read_only(
-        "offsets.retention.check.interval.ms",
-        Kind::Long,
-        "600000",
-        Bound::Range(1, MAX),
-        "How often expired offsets are looked for.",
-    ),
-    read_only(
-        "offsets.retention.minutes",
-        Kind::Int,
-        "10080",
-        Bound::Range(1, INT),
-        "How long offsets outlive the last member of their group.",
-    ),
-    read_only(
-        "offsets.topic.num.partitions",
-        Kind::Int,
-        "50",
-        Bound::Range(1, INT),
-        "How many partitions the topic of committed offsets has.",
-    ),
-    read_only(
-        "offsets.topic.replication.factor",
-        Kind::Int,
-        "3",
-        Bound::Range(1, 32_767),
-        "How many replicas the topic of committed offsets has.",
-    ),
-    read_only(
-        "offsets.topic.segment.bytes",
-        Kind::Int,
-        "104857600",
-        Bound::Range(1, INT),
-        "The segment size of the topic of committed offsets.",
-    ),
-    read_only("process.roles", Kind::List, "broker", Bound::Any, "What this node is."),
-    read_only(
-        "producer.id.expiration.check.interval.ms",
-        Kind::Int,
-        "600000",
-        Bound::Range(1, INT),
-        "How often a partition looks for idle producers.",
-    ),
-    dynamic(
-        "producer.id.expiration.ms",
-        Kind::Int,
-        "86400000",
-        Bound::Range(1, INT),
-        "After how long a partition forgets an idle producer.",
-    ),
-    read_only(
-        "queued.max.request.bytes",
-        Kind::Long,
-        "-1",
-        Bound::Range(-1, MAX),
-        "How many bytes of requests may wait before connections are no longer read.",
-    ),
-    dynamic(
-        "replica.alter.log.dirs.io.max.bytes.per.second",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(1, MAX),
-        "How fast replicas are copied between the directories of a broker.",
-    ),
-    read_only(
-        "replica.fetch.backoff.ms",
-        Kind::Int,
-        "1000",
-        Bound::Range(0, INT),
-        "How long a follower waits before it follows again, after its leader refused.",
-    ),
-    read_only(
-        "replica.high.watermark.checkpoint.interval.ms",
-        Kind::Long,
-        "5000",
-        Bound::Range(1, MAX),
-        "How often high watermarks are written down.",
-    ),
-    read_only(
-        "replica.lag.time.max.ms",
-        Kind::Long,
-        "30000",
-        Bound::Range(1, MAX),
-        "How long a follower may be behind before it leaves the in-sync replicas.",
-    ),
-    read_only(
-        "replica.selector.class",
-        Kind::String,
-        "",
-        Bound::OneOf(&["", "org.apache.kafka.common.replica.LeaderSelector", RACK_AWARE_SELECTOR]),
-        "Which replica a consumer reads: the leader or, by the rack-aware selector, an in-sync one of its own rack.",
-    ),
-    read_only(
-        "sasl.enabled.mechanisms",
-        Kind::List,
-        "",
-        Bound::OneOf(&["SCRAM-SHA-256", "SCRAM-SHA-512"]),
-        "If any are named, Kafka clients must prove by one of them that they are a user.",
-    ),
-    dynamic(
-        "semel.compressed.validation",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that stops every reader.",
-    ),
-    dynamic(
-        "semel.durability",
-        Kind::String,
-        "fsync",
-        Bound::OneOf(&["fsync", "interval", "os"]),
-        "When a record counts as stored, for topics that do not say.",
-    ),
-    read_only(
-        "semel.group.consumer.min.heartbeat.interval.ms",
-        Kind::Int,
-        "500",
-        Bound::Range(1, INT),
-        "The shortest heartbeat interval that a small group of the consumer protocol is told; unless set, an interval that is set is kept to.",
-    ),
-    read_only(
-        "semel.group.held.heartbeat.clients",
-        Kind::List,
-        "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet",
-        Bound::Any,
-        "Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.",
-    ),
-    dynamic(
-        "semel.log.scrub.interval.ms",
-        Kind::Long,
-        "604800000",
-        Bound::MinusOneOr(1, MAX),
-        "How often a broker reads all its closed segments to find damage; -1: never.",
-    ),
-    read_only(
-        "semel.producer.state.max.entries",
-        Kind::Int,
-        "1000000",
-        Bound::Range(1, 5_000_000),
-        "How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused until others expire.",
-    ),
-    dynamic(
-        "semel.topic.restore.window.ms",
-        Kind::Long,
-        "60000",
-        Bound::Range(0, MAX),
-        "How long a deleted topic can be restored, and so takes up disk; 0: not at all.",
-    ),
-    read_only(
-        "semel.transaction.guard",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether a request is refused that comes through an older connection than its producer's newest.",
-    ),
-    read_only(
-        "semel.transaction.version",
-        Kind::Int,
-        "2",
-        Bound::Range(0, 2),
-        "The transaction.version that clients are told: below 2 they add partitions themselves.",
-    ),
-    read_only(
-        "socket.request.max.bytes",
-        Kind::Int,
-        "104857600",
-        Bound::Range(1, INT),
-        "The largest request accepted.",
-    ),
-    read_only(
-        "ssl.client.auth",
-        Kind::String,
-        "none",
-        Bound::OneOf(&["none", "required"]),
-        "Whether Kafka clients must show a certificate of a trusted authority.",
-    ),
-    read_only(
-        "transaction.max.timeout.ms",
-        Kind::Int,
-        "900000",
-        Bound::Range(1, INT),
-        "The longest transaction timeout a producer may ask for.",
-    ),
-    read_only(
-        "transaction.partition.verification.enable",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        "Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).",
-    ),
-    read_only(
-        "transaction.remove.expired.transaction.cleanup.interval.ms",
-        Kind::Int,
-        "3600000",
-        Bound::Range(1, INT),
-        "How often expired transactional ids are looked for.",
-    ),
-    read_only(
-        "transaction.state.log.num.partitions",
-        Kind::Int,
-        "50",
-        Bound::Range(1, INT),
-        "How many partitions the topic of transactions has.",
-    ),
-    read_only(
-        "transaction.state.log.replication.factor",
-        Kind::Int,
-        "3",
-        Bound::Range(1, 32_767),
-        "How many replicas the topic of transactions has.",
-    ),
-    read_only(
-        "transaction.state.log.segment.bytes",
-        Kind::Int,
-        "104857600",
-        Bound::Range(1, INT),
-        "The segment size of the topic of transactions.",
-    ),
-    read_only(
-        "transaction.two.phase.commit.enable",
-        Kind::Boolean,
-        "false",
-        Bound::Any,
-        "Whether producers may take part in two-phase commits.",
-    ),
-    read_only(
-        "transactional.id.expiration.ms",
-        Kind::Int,
-        "604800000",
-        Bound::Range(1, INT),
-        "After how long an unused transactional id is forgotten.",
-    ),
-    dynamic(
-        "unclean.leader.election.enable",
-        Kind::Boolean,
-        "false",
-        Bound::Any,
-        "Whether a replica that is not in sync may lead when no other can: records may be lost.",
-    ),
-];

@@ -1,21 +1,38 @@
-//! The table of Kafka's topic and broker configurations: names, types, defaults, bounds, and which of them may
-//! change at run time.
+//! The table of settings. Each of Kafka's topic, group and broker settings is declared once, as a [`Setting`], and read by its
+//! [`Key`]: `effective.value(broker::NUM_PARTITIONS)`.
 //!
-//! [`topic_def`] and [`broker_def`] find an entry, [`ConfigDef::validate`] checks a value, and [`resolve`] finds
-//! the value that counts for a topic or broker, with where it came from.
+//! [`validate`] checks a change at run time and [`review`] a node's file; [`resolve`] finds the value in force, and where it came from.
 
-mod broker;
-mod group;
+pub mod broker;
+pub mod files;
+pub mod group;
+mod kafka_only;
 pub mod quota;
 pub mod resolve;
+mod review;
+mod setting;
+mod share;
 mod throttled;
-mod topic;
+pub mod topic;
+pub mod validate;
 
-pub use broker::{BROKER_CONFIGS, RACK_AWARE_SELECTOR};
-pub use group::{STREAMS_INITIAL_DELAY, STREAMS_STANDBY_REPLICAS, ShareReset, ShareSettings, validate_group};
-pub use resolve::{Effective, Resolved, Source, StaticConfigs, resolve_broker, resolve_group, resolve_topic};
+pub use broker::{BROKER_CONFIGS, BROKER_SETTINGS, RACK_AWARE_SELECTOR};
+pub use files::FileOwner;
+pub use resolve::{
+    Derived, Effective, Resolved, Source, StaticConfigs, resolve_broker, resolve_group, resolve_role,
+    resolve_topic,
+};
+pub use review::{Reviewed, review};
+pub use setting::{Key, Role, Scope, Setting, Support, Unit, Value};
+pub use share::{ShareReset, ShareSettings};
 pub use throttled::{FOLLOWER_RATE, LEADER_RATE, ThrottledReplicas, throttled_rate};
-pub use topic::TOPIC_CONFIGS;
+pub use topic::{TOPIC_CONFIGS, TOPIC_SETTINGS};
+pub use validate::{validate_broker, validate_group, validate_topic, validate_topic_together};
+
+/// How long the first member of a streams group waits for more, in ms.
+pub const STREAMS_INITIAL_DELAY: &str = group::STREAMS_INITIAL_REBALANCE_DELAY_MS.name();
+/// How many further copies of each task's state a streams group keeps.
+pub const STREAMS_STANDBY_REPLICAS: &str = group::STREAMS_NUM_STANDBY_REPLICAS.name();
 
 /// How a value is written; the names are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +120,7 @@ pub struct ConfigDef {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfig {
     /// There is no such setting.
-    #[error("unknown {what} config name: {name}")]
+    #[error("unknown {what} config name: {name}{}", suggestion(what, name))]
     UnknownName {
         /// "topic", "broker", "group" or "quota".
         what: &'static str,
@@ -150,6 +167,24 @@ pub enum InvalidConfig {
         /// Of the setting.
         name: &'static str,
     },
+    /// The setting is not a broker's to decide.
+    #[error(
+        "cannot update configuration {name} for one broker: the {role} decides by it, so set it for all brokers"
+    )]
+    ClusterWideOnly {
+        /// Of the setting.
+        name: &'static str,
+        /// The role that acts on it.
+        role: Role,
+    },
+    /// Safety or security rests on a setting that Semel does not support.
+    #[error("{name} cannot be passed over. {why} Remove it to start without it")]
+    Critical {
+        /// As given.
+        name: String,
+        /// The setting's sentence.
+        why: &'static str,
+    },
     /// Two settings that disagree.
     #[error("configurations {first} and {second} disagree: {reason}")]
     Conflict {
@@ -164,57 +199,55 @@ pub enum InvalidConfig {
 
 /// The topic setting of this name.
 #[must_use]
-pub fn topic_def(name: &str) -> Option<&'static ConfigDef> {
-    find(TOPIC_CONFIGS, name)
+pub fn topic_setting(name: &str) -> Option<&'static Setting> {
+    find(TOPIC_SETTINGS, name)
 }
 
-/// The broker setting of this name.
+/// The group setting of this name.
+#[must_use]
+pub fn group_setting(name: &str) -> Option<&'static Setting> {
+    find(group::GROUP_SETTINGS, name)
+}
+
+/// The broker setting of this name, whether Semel acts on it or not.
+#[must_use]
+pub fn broker_setting(name: &str) -> Option<&'static Setting> {
+    find(BROKER_SETTINGS, name).or_else(|| kafka_only::KAFKA_ONLY.get(name))
+}
+
+/// The definition of [`topic_setting`].
+#[must_use]
+pub fn topic_def(name: &str) -> Option<&'static ConfigDef> {
+    topic_setting(name).map(|setting| &setting.def)
+}
+
+/// The definition of [`broker_setting`].
 #[must_use]
 pub fn broker_def(name: &str) -> Option<&'static ConfigDef> {
-    find(BROKER_CONFIGS, name)
+    broker_setting(name).map(|setting| &setting.def)
 }
 
-/// Checks one entry of a topic's configuration.
-pub fn validate_topic(name: &str, value: &str) -> Result<(), InvalidConfig> {
-    let def =
-        topic_def(name).ok_or_else(|| InvalidConfig::UnknownName { what: "topic", name: name.to_owned() })?;
-    def.validate(value)
-}
-
-/// Checks one entry of a broker's configuration (`cluster_wide`: of all brokers') that is to change at run time.
-pub fn validate_broker(name: &str, value: &str, cluster_wide: bool) -> Result<(), InvalidConfig> {
-    let def = broker_def(name)
-        .ok_or_else(|| InvalidConfig::UnknownName { what: "broker", name: name.to_owned() })?;
-    match def.change {
-        Change::ReadOnly => Err(InvalidConfig::ReadOnly { name: def.name }),
-        Change::PerBroker if cluster_wide => Err(InvalidConfig::PerBrokerOnly { name: def.name }),
-        Change::Dynamic | Change::PerBroker | Change::DefaultOnly => def.validate(value),
-    }
-}
-
-/// Checks the entries of a topic's configuration together. `get` answers the value that would count.
-pub fn validate_topic_together<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<(), InvalidConfig> {
-    let long = |name| {
-        get(name)
-            .or_else(|| topic_def(name).map(|def| def.default))
-            .and_then(|v| v.trim().parse::<i64>().ok())
+/// `; did you mean NAME?`, or nothing. `what` is `topic`, `group` or `broker`.
+#[must_use]
+pub fn suggestion(what: &str, name: &str) -> String {
+    let names = |table: &'static [&Setting]| table.iter().map(|setting| setting.def.name);
+    let nearest = match what {
+        "topic" => semel_input::nearest(name, names(TOPIC_SETTINGS)),
+        "group" => semel_input::nearest(name, names(group::GROUP_SETTINGS)),
+        "broker" => {
+            semel_input::nearest(name, names(BROKER_SETTINGS).chain(kafka_only::KAFKA_ONLY.keys().copied()))
+        }
+        _ => None,
     };
-    if long("min.compaction.lag.ms") > long("max.compaction.lag.ms") {
-        return Err(InvalidConfig::Conflict {
-            first: "min.compaction.lag.ms",
-            second: "max.compaction.lag.ms",
-            reason: "the smallest lag exceeds the largest",
-        });
-    }
-    Ok(())
+    nearest.map(|nearest| format!("; did you mean {nearest}?")).unwrap_or_default()
 }
 
-fn find(table: &'static [ConfigDef], name: &str) -> Option<&'static ConfigDef> {
-    table.binary_search_by(|def| def.name.cmp(name)).ok().map(|at| &table[at])
+fn find(table: &'static [&'static Setting], name: &str) -> Option<&'static Setting> {
+    table.binary_search_by(|setting| setting.def.name.cmp(name)).ok().map(|at| table[at])
 }
 
 impl ConfigDef {
-    /// Checks a value's type and bounds.
+    /// Checks the type and bounds of a value without a unit; [`Setting::canonical`] takes what people type.
     pub fn validate(&self, value: &str) -> Result<(), InvalidConfig> {
         let value = value.trim();
         if self.change == Change::DefaultOnly && value != self.default {
@@ -309,72 +342,53 @@ mod tests {
 
     #[test]
     fn tables_are_sorted_and_their_defaults_are_valid() {
-        for table in [TOPIC_CONFIGS, BROKER_CONFIGS, group::GROUP_CONFIGS] {
-            assert!(table.is_sorted_by(|a, b| a.name < b.name));
-            for def in table {
-                assert_eq!(def.validate(def.default), Ok(()), "{}", def.name);
-                assert!(!def.doc.is_empty());
-            }
+        for table in [TOPIC_SETTINGS, BROKER_SETTINGS, group::GROUP_SETTINGS] {
+            assert!(table.is_sorted_by(|a, b| a.def.name < b.def.name));
         }
+        let tables = [TOPIC_SETTINGS, BROKER_SETTINGS, group::GROUP_SETTINGS].concat();
+        for setting @ Setting { def, .. } in tables.into_iter().chain(kafka_only::KAFKA_ONLY.values()) {
+            assert_eq!(setting.canonical(def.default).as_deref(), Ok(def.default), "{}", def.name);
+            let said = match def.doc.split_once(':') {
+                Some(("Has no effect in Semel", _)) => &[Support::NoEffect][..],
+                Some(("Not supported by Semel", _)) => &[Support::Unsupported, Support::Critical],
+                _ => &[Support::Acts],
+            };
+            assert!(said.contains(&setting.support) && def.doc.ends_with('.'), "{}", def.name);
+        }
+        assert!(BROKER_CONFIGS.iter().all(|def| !kafka_only::KAFKA_ONLY.contains_key(def.name)));
     }
 
     #[test]
-    fn the_broker_defaults_of_topic_settings_agree_with_them() {
-        for def in TOPIC_CONFIGS.iter().chain(group::GROUP_CONFIGS) {
+    fn the_broker_defaults_of_topic_and_group_settings_agree_with_them() {
+        for setting @ Setting { def, .. } in [TOPIC_SETTINGS, group::GROUP_SETTINGS].concat() {
             for (at, (name, factor)) in def.broker_defaults.iter().enumerate() {
-                let broker = broker_def(name).unwrap_or_else(|| panic!("{name} is missing"));
-                if at == 0 && *factor == 1 && !broker.default.is_empty() {
-                    assert_eq!(broker.default, def.default, "{name}");
+                let broker = broker_setting(name).unwrap_or_else(|| panic!("{name} is missing"));
+                assert_eq!((broker.role, broker.support), (setting.role, setting.support), "{name}");
+                if at == 0 && *factor == 1 && !broker.def.default.is_empty() {
+                    assert_eq!(broker.def.default, def.default, "{name}");
                 }
             }
         }
     }
 
     #[test]
-    fn values_are_checked() {
-        let check = |name: &str, value: &str| {
-            validate_topic(name, value).map_or_else(|error| error.to_string(), |()| "ok".to_owned())
-        };
-        assert_eq!(check("retention.ms", "-1"), "ok");
-        assert_eq!(
-            check("retention.ms", "-2"),
-            "invalid value -2 for configuration retention.ms: must be at least -1"
-        );
-        assert_eq!(
-            check("retention.ms", "week"),
-            "invalid value week for configuration retention.ms: not a 64-bit number"
-        );
-        assert_eq!(check("cleanup.policy", "compact, delete"), "ok");
-        assert!(check("cleanup.policy", "compact,shred").contains("must be one of"));
-        assert_eq!(check("min.cleanable.dirty.ratio", "0.25"), "ok");
-        assert!(check("min.cleanable.dirty.ratio", "NaN").contains("from 0 to 1"));
-        assert_eq!(check("compression.gzip.level", "-1"), "ok");
-        assert!(check("compression.gzip.level", "0").contains("from 1 to 9, or -1"));
-        assert_eq!(check("preallocate", "TRUE"), "ok");
-        assert_eq!(check("semel.durability", "interval"), "ok");
-        assert!(check("semel.durability", "maybe").contains("fsync, interval, os"));
-        assert!(check("remote.storage.enable", "true").contains("not supported"));
-        assert_eq!(check("leader.replication.throttled.replicas", "0:1,1:2"), "ok");
-        assert!(check("leader.replication.throttled.replicas", "all").contains("PARTITION:BROKER"));
-        assert_eq!(check("nonsense", "1"), "unknown topic config name: nonsense");
-    }
-
-    #[test]
-    fn broker_settings_know_when_they_may_change() {
-        assert_eq!(validate_broker("log.retention.ms", "1000", true), Ok(()));
-        assert!(matches!(validate_broker("log.dirs", "/x", false), Err(InvalidConfig::ReadOnly { .. })));
-        assert!(matches!(validate_broker("nope", "", false), Err(InvalidConfig::UnknownName { .. })));
-    }
-
-    #[test]
-    fn lags_must_agree() {
-        let get = |name: &str| (name == "max.compaction.lag.ms").then_some("5");
-        assert_eq!(validate_topic_together(get), Ok(()));
-        let get = |name: &str| match name {
-            "min.compaction.lag.ms" => Some("6"),
-            "max.compaction.lag.ms" => Some("5"),
-            _ => None,
-        };
-        assert!(validate_topic_together(get).is_err());
+    fn every_setting_of_kafka_is_known_and_changes_while_running_where_it_does_there() {
+        let mut fixed = Vec::new();
+        for line in
+            include_str!("../../tests/kafka-settings.txt").lines().filter(|line| !line.starts_with('#'))
+        {
+            let words: Vec<&str> = line.split(' ').collect();
+            let setting = match words[0] {
+                "topic" => topic_setting(words[1]),
+                "group" => group_setting(words[1]),
+                _ => broker_setting(words[1]),
+            };
+            let setting = setting.unwrap_or_else(|| panic!("{line} is not known"));
+            if words.len() == 3 && setting.def.change == Change::ReadOnly {
+                fixed.push(setting.def.name);
+            }
+        }
+        // Kafka changes these for a named listener, and a broker has one listener.
+        assert_eq!(fixed, ["listeners", "sasl.enabled.mechanisms", "ssl.client.auth"]);
     }
 }

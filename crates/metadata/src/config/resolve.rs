@@ -1,15 +1,19 @@
-//! Which value counts, and where it came from: topic, broker, cluster, the broker's file, built in (KIP-226).
+//! The value in force, and where it came from: the topic or group, the broker, the cluster, a node's file, built in (KIP-226).
+//!
+//! Among files, that of the node that decides comes first, then the others in the order of [`FileOwner`]. What a broker decides for
+//! itself it never takes from another broker's file.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use semel_model::BrokerId;
+use semel_model::{BrokerId, Millis};
 
 use super::{
-    BROKER_CONFIGS, ConfigDef, TOPIC_CONFIGS, broker_def, group::GROUP_CONFIGS, parse_boolean, split_list,
+    BROKER_SETTINGS, ConfigDef, FileOwner, Key, Kind, Role, Scope, Setting, TOPIC_SETTINGS, Value,
+    broker_setting, group::GROUP_SETTINGS, kafka_only::KAFKA_ONLY, parse_boolean, split_list,
 };
 use crate::image::{ClusterImage, Configs};
 
-/// What a broker's own file says, by Kafka's names.
+/// What a node's own file says, by Kafka's names.
 pub type StaticConfigs = BTreeMap<String, String>;
 
 /// Where a value came from, the strongest first. The numbers are Kafka's.
@@ -21,7 +25,7 @@ pub enum Source {
     DynamicBroker = 2,
     /// Set for all brokers at run time.
     DynamicDefaultBroker = 3,
-    /// In the broker's file.
+    /// In a node's file.
     StaticBroker = 4,
     /// Built in.
     Default = 5,
@@ -58,9 +62,42 @@ pub struct Synonym {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Effective {
     entries: BTreeMap<&'static str, Resolved>,
+    /// Of the values that come from a file.
+    files: BTreeMap<&'static str, FileOwner>,
 }
 
 impl Effective {
+    /// The value of a setting.
+    #[must_use]
+    pub fn value<T: Value>(&self, key: Key<T>) -> T {
+        debug_assert!(self.entries.contains_key(key.name()), "{} is of another table", key.name());
+        self.parsed(key.name(), T::read).unwrap_or_default()
+    }
+
+    /// The value of a setting in milliseconds.
+    #[must_use]
+    pub fn millis<T: Value + Into<i64>>(&self, key: Key<T>) -> Millis {
+        Millis(self.value(key).into())
+    }
+
+    /// The value of a count or size; 0 if it is negative.
+    #[must_use]
+    pub fn size<T: Value + Into<i64>>(&self, key: Key<T>) -> usize {
+        usize::try_from(self.value(key).into().max(0)).unwrap_or(usize::MAX)
+    }
+
+    /// Whether somebody has given a setting a value, be it the default.
+    #[must_use]
+    pub fn is_given<T>(&self, key: Key<T>) -> bool {
+        self.get(key.name()).is_some_and(|entry| entry.source != Source::Default)
+    }
+
+    /// The node in whose file a setting's value stands, if it comes from a file.
+    #[must_use]
+    pub fn file_of(&self, name: &str) -> Option<FileOwner> {
+        self.files.get(name).copied()
+    }
+
     /// Every setting, by name.
     pub fn iter(&self) -> impl Iterator<Item = &Resolved> {
         self.entries.values()
@@ -123,49 +160,30 @@ pub fn resolve_topic(
     statics: &StaticConfigs,
     topic: &Configs,
 ) -> Effective {
-    resolve_own(image, broker, statics, TOPIC_CONFIGS, topic, Source::Topic)
+    View::of(image, FileOwner::Broker(broker), statics).all(TOPIC_SETTINGS, Some((topic, Source::Topic)))
 }
 
 /// The settings of a group as `broker` sees them.
 #[must_use]
 pub fn resolve_group(image: &ClusterImage, broker: BrokerId, statics: &StaticConfigs, id: &str) -> Effective {
-    resolve_own(image, broker, statics, GROUP_CONFIGS, image.group_configs(id), Source::Group)
+    let own = (image.group_configs(id), Source::Group);
+    View::of(image, FileOwner::Broker(broker), statics).all(GROUP_SETTINGS, Some(own))
 }
 
-/// What was set for something, over the broker's defaults for it.
-fn resolve_own(
-    image: &ClusterImage,
-    broker: BrokerId,
-    statics: &StaticConfigs,
-    table: &'static [ConfigDef],
-    own: &Configs,
-    source: Source,
-) -> Effective {
-    let entries = table.iter().map(|def| {
-        let mut found = Vec::new();
-        if let Some(value) = own.get(def.name) {
-            found.push((value.to_string(), synonym(def.name, value, source)));
-        }
-        for (name, factor) in def.broker_defaults {
-            let Some(broker_setting) = broker_def(name) else { continue };
-            broker_values(image, broker, statics, broker_setting, |value, entry| {
-                found.push((scaled(value, *factor), entry));
-            });
-        }
-        (def.name, pick(def, found))
-    });
-    Effective { entries: entries.collect() }
-}
-
-/// The settings of a broker.
+/// The settings of a broker. Those that another role decides by have the values that they have there.
 #[must_use]
 pub fn resolve_broker(image: &ClusterImage, broker: BrokerId, statics: &StaticConfigs) -> Effective {
-    let entries = BROKER_CONFIGS.iter().map(|def| {
-        let mut found = Vec::new();
-        broker_values(image, broker, statics, def, |value, entry| found.push((value.to_owned(), entry)));
-        (def.name, pick(def, found))
-    });
-    Effective { entries: entries.collect() }
+    resolve_role(image, FileOwner::Broker(broker), statics)
+}
+
+/// The broker settings as any node sees them, whose own file says `statics`.
+#[must_use]
+pub fn resolve_role(image: &ClusterImage, node: FileOwner, statics: &StaticConfigs) -> Effective {
+    let view = View::of(image, node, statics);
+    // Those that only Kafka acts on are shown while they are set, so that they can be found and removed.
+    let set =
+        view.dynamic().flat_map(|(configs, _)| configs.keys()).filter_map(|name| KAFKA_ONLY.get(&**name));
+    view.all(&BROKER_SETTINGS.iter().copied().chain(set).collect::<Vec<_>>(), None)
 }
 
 /// The settings every broker has that was not told otherwise: what was set for all of them, and the built-in.
@@ -174,39 +192,154 @@ pub fn resolve_cluster_default(image: &ClusterImage) -> Effective {
     resolve_broker(image, BrokerId::NONE, &StaticConfigs::new())
 }
 
-fn broker_values(
+/// The value that somebody has given a broker setting, as `node` sees it. `own` is what its file says, where that may be newer than
+/// what the image has of it.
+#[must_use]
+pub fn given<T: Value>(
     image: &ClusterImage,
-    broker: BrokerId,
-    statics: &StaticConfigs,
-    def: &'static ConfigDef,
-    mut found: impl FnMut(&str, Synonym),
-) {
-    if let Some(value) = image.broker_configs(broker).get(def.name) {
-        found(value, synonym(def.name, value, Source::DynamicBroker));
+    node: FileOwner,
+    own: Option<&StaticConfigs>,
+    key: Key<T>,
+) -> Option<T> {
+    let view = View { image, node, own };
+    let mut values = view.values(key.setting);
+    values.find_map(|(text, ..)| T::read(&readable(key.setting, text)?))
+}
+
+/// A coordinator's configuration, which follows the settings that other nodes' files give.
+#[derive(Clone, Debug)]
+pub struct Derived<C> {
+    node: FileOwner,
+    own: Arc<StaticConfigs>,
+    derive: fn(&Effective) -> Result<C, String>,
+}
+
+impl<C> Derived<C> {
+    /// For a node whose own file says `own`. `derive` fails with a sentence that names the settings that disagree.
+    #[must_use]
+    pub fn new(node: FileOwner, own: StaticConfigs, derive: fn(&Effective) -> Result<C, String>) -> Self {
+        Self { node, own: Arc::new(own), derive }
     }
-    if let Some(value) = image.cluster_configs().get(def.name) {
-        found(value, synonym(def.name, value, Source::DynamicDefaultBroker));
-    }
-    if let Some(value) = statics.get(def.name) {
-        found(value, synonym(def.name, value, Source::StaticBroker));
-    }
-    if !def.default.is_empty() {
-        found(def.default, synonym(def.name, def.default, Source::Default));
+
+    /// The configuration in a cluster; in an empty one, that of the own file alone.
+    pub fn of(&self, image: &ClusterImage) -> Result<C, String> {
+        (self.derive)(&resolve_role(image, self.node, &self.own))
     }
 }
 
-/// The strongest source wins; within one source the stronger name, which was found first.
-fn pick(def: &'static ConfigDef, mut found: Vec<(String, Synonym)>) -> Resolved {
-    found.sort_by_key(|(_, entry)| (entry.source != Source::Group, entry.source));
-    let (value, source) = found.first().map_or_else(
-        || (def.default.to_owned(), Source::Default),
-        |(value, entry)| (value.clone(), entry.source),
-    );
-    Resolved { def, value, source, synonyms: found.into_iter().map(|(_, entry)| entry).collect() }
+/// The sources of settings, as one node sees them.
+struct View<'a> {
+    image: &'a ClusterImage,
+    node: FileOwner,
+    own: Option<&'a StaticConfigs>,
 }
 
-fn synonym(name: &'static str, value: &str, source: Source) -> Synonym {
-    Synonym { name, value: value.to_owned(), source }
+/// A value that a setting may take.
+struct Candidate {
+    value: String,
+    synonym: Synonym,
+    file: Option<FileOwner>,
+}
+
+impl<'a> View<'a> {
+    const fn of(image: &'a ClusterImage, node: FileOwner, own: &'a StaticConfigs) -> Self {
+        Self { image, node, own: Some(own) }
+    }
+
+    /// `specific` is what was set for a topic or group; without it the table is the brokers'.
+    fn all(&self, table: &[&'static Setting], specific: Option<(&Configs, Source)>) -> Effective {
+        let mut effective = Effective::default();
+        for setting @ Setting { def, .. } in table.iter().copied() {
+            let mut found = Vec::new();
+            if let Some((configs, source)) = specific {
+                found
+                    .extend(configs.get(def.name).and_then(|text| candidate(setting, text, 1, source, None)));
+                for (name, factor) in def.broker_defaults {
+                    found
+                        .extend(broker_setting(name).into_iter().flat_map(|of| self.candidates(of, *factor)));
+                }
+            } else {
+                found.extend(self.candidates(setting, 1));
+            }
+            // The sort is stable: within one source the stronger name wins, which was found first.
+            found.sort_by_key(|Candidate { synonym, file, .. }| {
+                (synonym.source != Source::Group, synonym.source, file.map(|file| rank(setting, file)))
+            });
+            let (value, source) = found.first().map_or_else(
+                || (def.default.to_owned(), Source::Default),
+                |first| (first.value.clone(), first.synonym.source),
+            );
+            effective.files.extend(found.first().and_then(|first| Some((def.name, first.file?))));
+            let synonyms = found.into_iter().map(|one| one.synonym).collect();
+            effective.entries.insert(def.name, Resolved { def, value, source, synonyms });
+        }
+        effective
+    }
+
+    fn candidates(&self, setting: &'static Setting, factor: i64) -> impl Iterator<Item = Candidate> {
+        let default =
+            Some((setting.def.default, Source::Default, None)).filter(|(text, ..)| !text.is_empty());
+        let values = self.values(setting).chain(default);
+        values.filter_map(move |(text, source, file)| candidate(setting, text, factor, source, file))
+    }
+
+    /// Every value that was given to a broker setting, the strongest first.
+    fn values(
+        &self,
+        setting: &'static Setting,
+    ) -> impl Iterator<Item = (&'a str, Source, Option<FileOwner>)> {
+        let (name, node) = (setting.def.name, self.node);
+        let counts = move |source: Source| source != Source::DynamicBroker || setting.role == Role::Broker;
+        let dynamic = self.dynamic().filter(move |(_, source)| counts(*source));
+        let dynamic =
+            dynamic.filter_map(move |(configs, source)| Some((&**configs.get(name)?, source, None)));
+        let others = self.image.files().filter(|(owner, _)| match owner {
+            _ if *owner == node => self.own.is_none(),
+            FileOwner::Broker(_) if setting.role == Role::Broker => false,
+            _ => setting.scope == Scope::Cluster,
+        });
+        let mut files: Vec<_> =
+            others.filter_map(|(owner, file)| Some((owner, &**file.get(name)?))).collect();
+        files.extend(self.own.and_then(|own| Some((node, own.get(name)?.as_str()))));
+        files.sort_by_key(|(owner, _)| rank(setting, *owner));
+        dynamic.chain(files.into_iter().map(|(owner, text)| (text, Source::StaticBroker, Some(owner))))
+    }
+
+    fn dynamic(&self) -> impl Iterator<Item = (&'a Configs, Source)> + use<'a> {
+        let own = match self.node {
+            FileOwner::Broker(id) => Some((self.image.broker_configs(id), Source::DynamicBroker)),
+            FileOwner::Controller | FileOwner::Coordinator(_) => None,
+        };
+        own.into_iter().chain([(self.image.cluster_configs(), Source::DynamicDefaultBroker)])
+    }
+}
+
+fn rank(setting: &Setting, file: FileOwner) -> (bool, FileOwner) {
+    (file.role() != setting.role, file)
+}
+
+fn candidate(
+    setting: &Setting,
+    text: &str,
+    factor: i64,
+    source: Source,
+    file: Option<FileOwner>,
+) -> Option<Candidate> {
+    let value = if source == Source::Default { text.to_owned() } else { readable(setting, text)? };
+    Some(Candidate {
+        value: scaled(&value, factor),
+        synonym: Synonym { name: setting.def.name, value, source },
+        file,
+    })
+}
+
+/// A stored value in canonical form; `None` if it counts as not given. An earlier version has stored any text for some numbers.
+fn readable(setting: &Setting, text: &str) -> Option<String> {
+    match setting.normalized(text) {
+        Ok(value) => Some(value)
+            .filter(|value| !value.is_empty() || !matches!(setting.def.kind, Kind::Int | Kind::Long)),
+        Err(_) => setting.safe_value().map(str::to_owned),
+    }
 }
 
 /// A number in its topic setting's unit. -1 stays "no limit".
@@ -222,10 +355,8 @@ fn scaled(value: &str, factor: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
-    use crate::record::{ConfigResource, Record};
+    use crate::{ConfigResource, CoordinatorKind, Record, config::broker};
     use semel_model::MetadataIndex;
 
     fn set(image: &mut ClusterImage, resource: ConfigResource, key: &str, value: &str) {
@@ -268,6 +399,59 @@ mod tests {
                 "log.retention.hours"
             ]
         );
+    }
+
+    fn with_files(files: &[(FileOwner, &str, &str)]) -> ClusterImage {
+        let mut image = ClusterImage::new();
+        for (owner, name, value) in files {
+            image.files.entry(*owner).or_default().insert((*name).into(), (*value).into());
+        }
+        image
+    }
+
+    #[test]
+    fn every_node_sees_the_value_of_the_role_that_decides() {
+        const NAME: &str = "num.partitions";
+        let [one, two] = [1, 2].map(|id| FileOwner::Broker(BrokerId(id)));
+        let groups = FileOwner::Coordinator(CoordinatorKind::Group);
+        let weakest_first =
+            [(groups, NAME, "2"), (two, NAME, "3"), (one, NAME, "4"), (FileOwner::Controller, NAME, "5")];
+        for (count, expected) in (1..=4).zip(2..) {
+            let image = with_files(&weakest_first[..count]);
+            assert_eq!(given(&image, FileOwner::Controller, None, broker::NUM_PARTITIONS), Some(expected));
+            let own = image
+                .file(two)
+                .into_iter()
+                .flatten()
+                .map(|(name, value)| (name.to_string(), value.to_string()));
+            let seen = resolve_role(&image, two, &own.collect());
+            assert_eq!(
+                (seen.value(broker::NUM_PARTITIONS), seen.file_of(NAME)),
+                (expected, Some(weakest_first[count - 1].0))
+            );
+        }
+    }
+
+    #[test]
+    fn a_brokers_own_file_comes_before_a_stronger_name_in_another() {
+        let (statics, topic) = (StaticConfigs::new(), Configs::new());
+        let image = with_files(&[(FileOwner::Broker(BrokerId(2)), "log.retention.ms", "5")]);
+        assert_eq!(retention(&image, &statics, &topic), (604_800_000, Source::Default));
+        let image = with_files(&[(FileOwner::Controller, "log.retention.ms", "5")]);
+        assert_eq!(retention(&image, &statics, &topic), (5, Source::StaticBroker));
+        let statics = StaticConfigs::from([("log.retention.hours".into(), "1".into())]);
+        assert_eq!(retention(&image, &statics, &topic), (3_600_000, Source::StaticBroker));
+    }
+
+    #[test]
+    fn a_stored_retention_that_cannot_be_read_deletes_nothing() {
+        for (stored, expected) in
+            [("30d", 2_592_000_000), ("2_000", 2000), ("a month", -1), ("", 604_800_000)]
+        {
+            let mut image = ClusterImage::new();
+            set(&mut image, ConfigResource::Cluster, "log.retention.ms", stored);
+            assert_eq!(retention(&image, &StaticConfigs::new(), &Configs::new()).0, expected, "{stored}");
+        }
     }
 
     #[test]

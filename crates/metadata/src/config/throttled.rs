@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use semel_model::{BrokerId, PartitionIndex};
 
-use super::split_list;
+use super::{FileOwner, broker, resolve::given, split_list};
 use crate::image::ClusterImage;
 
 /// The setting of a broker: bytes a second that it sends, as a leader, to throttled replicas.
-pub const LEADER_RATE: &str = "leader.replication.throttled.rate";
+pub const LEADER_RATE: &str = broker::LEADER_REPLICATION_THROTTLED_RATE.name();
 /// The setting of a broker: bytes a second that it takes, as a follower, for throttled replicas.
-pub const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+pub const FOLLOWER_RATE: &str = broker::FOLLOWER_REPLICATION_THROTTLED_RATE.name();
 
 /// The value of `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas` of a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,13 +54,10 @@ impl ThrottledReplicas {
 /// A broker's [`LEADER_RATE`] or [`FOLLOWER_RATE`], in bytes a second; `None`: no limit.
 #[must_use]
 pub fn throttled_rate(image: &ClusterImage, broker: BrokerId, name: &str) -> Option<u64> {
-    let value = image.broker_configs(broker).get(name).or_else(|| image.cluster_configs().get(name))?;
-    value
-        .trim()
-        .parse::<i64>()
-        .ok()
-        .filter(|rate| *rate != i64::MAX)
-        .and_then(|rate| u64::try_from(rate).ok())
+    let keys = [broker::LEADER_REPLICATION_THROTTLED_RATE, broker::FOLLOWER_REPLICATION_THROTTLED_RATE];
+    let rate =
+        given(image, FileOwner::Broker(broker), None, keys.into_iter().find(|key| key.name() == name)?)?;
+    u64::try_from(rate).ok().filter(|_| rate != i64::MAX)
 }
 
 #[cfg(test)]

@@ -1,293 +1,133 @@
-//! Kafka's topic settings, with the defaults of Kafka 4, and Semel's own.
+//! The settings of a topic: Kafka's, with the defaults of Kafka 4, and Semel's own.
 
-use super::{Bound, Change, ConfigDef, Kind};
+use super::{
+    Bound,
+    Role::Controller,
+    setting::{NO_LIMIT, UNSET, bytes, millis, plain, settings},
+};
 
-const MAX: i64 = i64::MAX;
-const INT: i64 = i32::MAX as i64;
 const HOUR: i64 = 3_600_000;
 const MINUTE: i64 = 60_000;
 
-const fn def(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    bound: Bound,
-    broker_defaults: &'static [(&'static str, i64)],
-    doc: &'static str,
-) -> ConfigDef {
-    ConfigDef { name, kind, default, bound, change: Change::Dynamic, broker_defaults, doc }
-}
+settings! {
+    TOPIC_SETTINGS, TOPIC_CONFIGS;
 
-const fn unsupported(name: &'static str, kind: Kind, default: &'static str, doc: &'static str) -> ConfigDef {
-    ConfigDef {
-        name,
-        kind,
-        default,
-        bound: Bound::Any,
-        change: Change::DefaultOnly,
-        broker_defaults: &[],
-        doc,
-    }
+    /// What happens to old segments: `delete` removes them by time or size, `compact` keeps the last value of each key; both may be
+    /// given.
+    CLEANUP_POLICY: Vec<String> =
+        plain("cleanup.policy", "delete").one_of(&["compact", "delete"]).live().or_broker(&[("log.cleanup.policy", 1)]);
+    /// The level used when the broker compresses with gzip.
+    COMPRESSION_GZIP_LEVEL: i32 =
+        plain("compression.gzip.level", "-1").bound(Bound::MinusOneOr(1, 9)).live().or_broker(&[("compression.gzip.level", 1)]);
+    /// Has no effect in Semel: its lz4 encoder has one level.
+    COMPRESSION_LZ4_LEVEL: i32 =
+        plain("compression.lz4.level", "9").within(1, 17).live().or_broker(&[("compression.lz4.level", 1)]).no_effect();
+    /// The codec batches are stored with; `producer` keeps what the producer chose.
+    COMPRESSION_TYPE: String = plain("compression.type", "producer")
+        .one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])
+        .live()
+        .or_broker(&[("compression.type", 1)]);
+    /// The level used when the broker compresses with zstd.
+    COMPRESSION_ZSTD_LEVEL: i32 =
+        plain("compression.zstd.level", "3").within(-131_072, 22).live().or_broker(&[("compression.zstd.level", 1)]);
+    /// How long tombstones stay in a compacted topic after they were cleaned.
+    DELETE_RETENTION_MS: i64 =
+        millis("delete.retention.ms", "86400000").at_least(0).live().or_broker(&[("log.cleaner.delete.retention.ms", 1)]);
+    /// Not supported by Semel: share groups have no dead-letter topics.
+    ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool = plain("errors.deadletterqueue.group.enable", "false").live().unsupported();
+    /// How long a removed segment's file stays on disk.
+    FILE_DELETE_DELAY_MS: i64 =
+        millis("file.delete.delay.ms", "60000").at_least(0).live().or_broker(&[("log.segment.delete.delay.ms", 1)]);
+    /// With `semel.durability=interval`: after how many records the log is synced.
+    FLUSH_MESSAGES: i64 = plain("flush.messages", NO_LIMIT).at_least(1).live().or_broker(&[("log.flush.interval.messages", 1)]);
+    /// With `semel.durability=interval`: after how long the log is synced.
+    FLUSH_MS: i64 = millis("flush.ms", NO_LIMIT)
+        .at_least(0)
+        .live()
+        .or_broker(&[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)]);
+    /// Replicas whose replication is throttled on the follower's side, as partition:broker, or *.
+    FOLLOWER_REPLICATION_THROTTLED_REPLICAS: Vec<String> =
+        plain("follower.replication.throttled.replicas", UNSET).bound(Bound::Replicas).live().or_broker(&[]);
+    /// How many bytes of log lie between two index entries.
+    INDEX_INTERVAL_BYTES: i32 = bytes("index.interval.bytes", "4096").at_least(0).live().or_broker(&[("log.index.interval.bytes", 1)]);
+    /// Not supported by Semel: use segment.bytes.
+    INTERNAL_SEGMENT_BYTES: Option<i64> = bytes("internal.segment.bytes", UNSET).live().unsupported();
+    /// Replicas whose replication is throttled on the leader's side, as partition:broker, or *.
+    LEADER_REPLICATION_THROTTLED_REPLICAS: Vec<String> =
+        plain("leader.replication.throttled.replicas", UNSET).bound(Bound::Replicas).live().or_broker(&[]);
+    /// Has no effect in Semel: it has no tiered storage.
+    LOCAL_RETENTION_BYTES: i64 = bytes("local.retention.bytes", "-2").live().no_effect();
+    /// Has no effect in Semel: it has no tiered storage.
+    LOCAL_RETENTION_MS: i64 = millis("local.retention.ms", "-2").live().no_effect();
+    /// After how long a record must have been open to compaction.
+    MAX_COMPACTION_LAG_MS: i64 =
+        millis("max.compaction.lag.ms", NO_LIMIT).at_least(1).live().or_broker(&[("log.cleaner.max.compaction.lag.ms", 1)]);
+    /// The largest record of a compressed batch, once it is decompressed.
+    MAX_DECOMPRESSED_MESSAGE_BYTES: i32 =
+        bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live().or_broker(&[("max.decompressed.message.bytes", 1)]);
+    /// The largest record batch accepted, after compression.
+    MAX_MESSAGE_BYTES: i32 = bytes("max.message.bytes", "1048588").at_least(0).live().or_broker(&[("message.max.bytes", 1)]);
+    /// How far a record's time may lie in the future of the broker's.
+    MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 =
+        millis("message.timestamp.after.max.ms", "3600000").at_least(0).live().or_broker(&[("log.message.timestamp.after.max.ms", 1)]);
+    /// How far a record's time may lie in the past of the broker's.
+    MESSAGE_TIMESTAMP_BEFORE_MAX_MS: i64 =
+        millis("message.timestamp.before.max.ms", NO_LIMIT).at_least(0).live().or_broker(&[("log.message.timestamp.before.max.ms", 1)]);
+    /// Whether records carry the producer's time or the broker's.
+    MESSAGE_TIMESTAMP_TYPE: String = plain("message.timestamp.type", "CreateTime")
+        .one_of(&["CreateTime", "LogAppendTime"])
+        .live()
+        .or_broker(&[("log.message.timestamp.type", 1)]);
+    /// Which part of a compacted log must be uncleaned before it is cleaned.
+    MIN_CLEANABLE_DIRTY_RATIO: f64 = plain("min.cleanable.dirty.ratio", "0.5")
+        .bound(Bound::Ratio(0.0, 1.0))
+        .live()
+        .or_broker(&[("log.cleaner.min.cleanable.ratio", 1)]);
+    /// How long a record stays closed to compaction.
+    MIN_COMPACTION_LAG_MS: i64 =
+        millis("min.compaction.lag.ms", "0").at_least(0).live().or_broker(&[("log.cleaner.min.compaction.lag.ms", 1)]);
+    /// How many replicas must be in sync for acks=all to be accepted.
+    MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live().or_broker(&[("min.insync.replicas", 1)]);
+    /// Has no effect in Semel: it always reserves disk space ahead of the writes.
+    PREALLOCATE: bool = plain("preallocate", "false").live().or_broker(&[("log.preallocate", 1)]).no_effect();
+    /// Has no effect in Semel: it has no tiered storage.
+    REMOTE_COPY_LAG_BYTES: i64 = bytes("remote.copy.lag.bytes", "-1").live().no_effect();
+    /// Has no effect in Semel: it has no tiered storage.
+    REMOTE_COPY_LAG_MS: i64 = millis("remote.copy.lag.ms", "0").live().no_effect();
+    /// Has no effect in Semel: it has no tiered storage.
+    REMOTE_LOG_COPY_DISABLE: bool = plain("remote.log.copy.disable", "false").live().no_effect();
+    /// Has no effect in Semel: it has no tiered storage.
+    REMOTE_LOG_DELETE_ON_DISABLE: bool = plain("remote.log.delete.on.disable", "false").live().no_effect();
+    /// Not supported by Semel: it has no tiered storage.
+    REMOTE_STORAGE_ENABLE: bool = plain("remote.storage.enable", "false").live().unsupported();
+    /// How many bytes a partition keeps; -1 is no limit.
+    RETENTION_BYTES: i64 = bytes("retention.bytes", "-1").at_least(-1).live().or_broker(&[("log.retention.bytes", 1)]);
+    /// How long a partition keeps records; -1 is no limit.
+    RETENTION_MS: i64 = millis("retention.ms", "604800000")
+        .at_least(-1)
+        .live()
+        .or_broker(&[("log.retention.ms", 1), ("log.retention.minutes", MINUTE), ("log.retention.hours", HOUR)]);
+    /// At which size a new segment is begun.
+    SEGMENT_BYTES: i32 = bytes("segment.bytes", "1073741824").at_least(1_048_576).live().or_broker(&[("log.segment.bytes", 1)]);
+    /// The largest size of a segment's offset index.
+    SEGMENT_INDEX_BYTES: i32 =
+        bytes("segment.index.bytes", "10485760").at_least(4).live().or_broker(&[("log.index.size.max.bytes", 1)]);
+    /// What is taken off segment.ms at random, so that segments don't all roll at once.
+    SEGMENT_JITTER_MS: i64 =
+        millis("segment.jitter.ms", "0").at_least(0).live().or_broker(&[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR)]);
+    /// After how long a new segment is begun, full or not.
+    SEGMENT_MS: i64 = millis("segment.ms", "604800000").at_least(1).live().or_broker(&[("log.roll.ms", 1), ("log.roll.hours", HOUR)]);
+    /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
+    /// stops every reader.
+    SEMEL_COMPRESSED_VALIDATION: bool =
+        plain("semel.compressed.validation", "true").live().or_broker(&[("semel.compressed.validation", 1)]);
+    /// When a record counts as stored: `fsync` on stable storage, `interval` after flush.messages or flush.ms, `os` in the page cache
+    /// (Kafka's way).
+    SEMEL_DURABILITY: String =
+        plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live().or_broker(&[("semel.durability", 1)]);
+    /// Whether a replica that is not in sync may lead when no other can: records may be lost.
+    UNCLEAN_LEADER_ELECTION_ENABLE: bool = plain("unclean.leader.election.enable", "false")
+        .live()
+        .or_broker(&[("unclean.leader.election.enable", 1)])
+        .decided_by(Controller);
 }
-
-/// Every topic setting, by name.
-pub const TOPIC_CONFIGS: &[ConfigDef] = &[
-    def(
-        "cleanup.policy",
-        Kind::List,
-        "delete",
-        Bound::OneOf(&["compact", "delete"]),
-        &[("log.cleanup.policy", 1)],
-        "What happens to old segments: `delete` removes them by time or size, `compact` keeps the last value of each key; both may be given.",
-    ),
-    def(
-        "compression.gzip.level",
-        Kind::Int,
-        "-1",
-        Bound::MinusOneOr(1, 9),
-        &[("compression.gzip.level", 1)],
-        "The level used when the broker compresses with gzip.",
-    ),
-    def(
-        "compression.lz4.level",
-        Kind::Int,
-        "9",
-        Bound::Range(1, 17),
-        &[("compression.lz4.level", 1)],
-        "The level used when the broker compresses with lz4.",
-    ),
-    def(
-        "compression.type",
-        Kind::String,
-        "producer",
-        Bound::OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]),
-        &[("compression.type", 1)],
-        "The codec batches are stored with; `producer` keeps what the producer chose.",
-    ),
-    def(
-        "compression.zstd.level",
-        Kind::Int,
-        "3",
-        Bound::Range(-131_072, 22),
-        &[("compression.zstd.level", 1)],
-        "The level used when the broker compresses with zstd.",
-    ),
-    def(
-        "delete.retention.ms",
-        Kind::Long,
-        "86400000",
-        Bound::Range(0, MAX),
-        &[("log.cleaner.delete.retention.ms", 1)],
-        "How long tombstones stay in a compacted topic after they were cleaned.",
-    ),
-    def(
-        "file.delete.delay.ms",
-        Kind::Long,
-        "60000",
-        Bound::Range(0, MAX),
-        &[("log.segment.delete.delay.ms", 1)],
-        "How long a removed segment's file stays on disk.",
-    ),
-    def(
-        "flush.messages",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(1, MAX),
-        &[("log.flush.interval.messages", 1)],
-        "With `semel.durability=interval`: after how many records the log is synced.",
-    ),
-    def(
-        "flush.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(0, MAX),
-        &[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)],
-        "With `semel.durability=interval`: after how long the log is synced.",
-    ),
-    def(
-        "follower.replication.throttled.replicas",
-        Kind::List,
-        "",
-        Bound::Replicas,
-        &[],
-        "Replicas whose replication is throttled on the follower's side, as partition:broker, or *.",
-    ),
-    def(
-        "index.interval.bytes",
-        Kind::Int,
-        "4096",
-        Bound::Range(0, INT),
-        &[("log.index.interval.bytes", 1)],
-        "How many bytes of log lie between two index entries.",
-    ),
-    def(
-        "leader.replication.throttled.replicas",
-        Kind::List,
-        "",
-        Bound::Replicas,
-        &[],
-        "Replicas whose replication is throttled on the leader's side, as partition:broker, or *.",
-    ),
-    unsupported("local.retention.bytes", Kind::Long, "-2", "Tiered storage: bytes kept on the broker."),
-    unsupported("local.retention.ms", Kind::Long, "-2", "Tiered storage: time kept on the broker."),
-    def(
-        "max.compaction.lag.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(1, MAX),
-        &[("log.cleaner.max.compaction.lag.ms", 1)],
-        "After how long a record must have been open to compaction.",
-    ),
-    def(
-        "max.decompressed.message.bytes",
-        Kind::Int,
-        "2147483639",
-        Bound::Range(1, INT),
-        &[("max.decompressed.message.bytes", 1)],
-        "The largest record of a compressed batch, once it is decompressed.",
-    ),
-    def(
-        "max.message.bytes",
-        Kind::Int,
-        "1048588",
-        Bound::Range(0, INT),
-        &[("message.max.bytes", 1)],
-        "The largest record batch accepted, after compression.",
-    ),
-    def(
-        "message.timestamp.after.max.ms",
-        Kind::Long,
-        "3600000",
-        Bound::Range(0, MAX),
-        &[("log.message.timestamp.after.max.ms", 1)],
-        "How far a record's time may lie in the future of the broker's.",
-    ),
-    def(
-        "message.timestamp.before.max.ms",
-        Kind::Long,
-        "9223372036854775807",
-        Bound::Range(0, MAX),
-        &[("log.message.timestamp.before.max.ms", 1)],
-        "How far a record's time may lie in the past of the broker's.",
-    ),
-    def(
-        "message.timestamp.type",
-        Kind::String,
-        "CreateTime",
-        Bound::OneOf(&["CreateTime", "LogAppendTime"]),
-        &[("log.message.timestamp.type", 1)],
-        "Whether records carry the producer's time or the broker's.",
-    ),
-    def(
-        "min.cleanable.dirty.ratio",
-        Kind::Double,
-        "0.5",
-        Bound::Ratio(0.0, 1.0),
-        &[("log.cleaner.min.cleanable.ratio", 1)],
-        "Which part of a compacted log must be uncleaned before it is cleaned.",
-    ),
-    def(
-        "min.compaction.lag.ms",
-        Kind::Long,
-        "0",
-        Bound::Range(0, MAX),
-        &[("log.cleaner.min.compaction.lag.ms", 1)],
-        "How long a record stays closed to compaction.",
-    ),
-    def(
-        "min.insync.replicas",
-        Kind::Int,
-        "1",
-        Bound::Range(1, INT),
-        &[("min.insync.replicas", 1)],
-        "How many replicas must be in sync for acks=all to be accepted.",
-    ),
-    def(
-        "preallocate",
-        Kind::Boolean,
-        "false",
-        Bound::Any,
-        &[("log.preallocate", 1)],
-        "Whether a new segment's file gets its full size at once.",
-    ),
-    unsupported("remote.log.copy.disable", Kind::Boolean, "false", "Tiered storage: stop copying."),
-    unsupported(
-        "remote.log.delete.on.disable",
-        Kind::Boolean,
-        "false",
-        "Tiered storage: delete when disabled.",
-    ),
-    unsupported("remote.storage.enable", Kind::Boolean, "false", "Tiered storage."),
-    def(
-        "retention.bytes",
-        Kind::Long,
-        "-1",
-        Bound::Range(-1, MAX),
-        &[("log.retention.bytes", 1)],
-        "How many bytes a partition keeps; -1 is no limit.",
-    ),
-    def(
-        "retention.ms",
-        Kind::Long,
-        "604800000",
-        Bound::Range(-1, MAX),
-        &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE), ("log.retention.hours", HOUR)],
-        "How long a partition keeps records; -1 is no limit.",
-    ),
-    def(
-        "segment.bytes",
-        Kind::Int,
-        "1073741824",
-        Bound::Range(1_048_576, INT),
-        &[("log.segment.bytes", 1)],
-        "At which size a new segment is begun.",
-    ),
-    def(
-        "segment.index.bytes",
-        Kind::Int,
-        "10485760",
-        Bound::Range(4, INT),
-        &[("log.index.size.max.bytes", 1)],
-        "The largest size of a segment's offset index.",
-    ),
-    def(
-        "segment.jitter.ms",
-        Kind::Long,
-        "0",
-        Bound::Range(0, MAX),
-        &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR)],
-        "What is taken off segment.ms at random, so that segments don't all roll at once.",
-    ),
-    def(
-        "segment.ms",
-        Kind::Long,
-        "604800000",
-        Bound::Range(1, MAX),
-        &[("log.roll.ms", 1), ("log.roll.hours", HOUR)],
-        "After how long a new segment is begun, full or not.",
-    ),
-    def(
-        "semel.compressed.validation",
-        Kind::Boolean,
-        "true",
-        Bound::Any,
-        &[("semel.compressed.validation", 1)],
-        "Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that stops every reader.",
-    ),
-    def(
-        "semel.durability",
-        Kind::String,
-        "fsync",
-        Bound::OneOf(&["fsync", "interval", "os"]),
-        &[("semel.durability", 1)],
-        "When a record counts as stored: `fsync` on stable storage, `interval` after flush.messages or flush.ms, `os` in the page cache (Kafka's way).",
-    ),
-    def(
-        "unclean.leader.election.enable",
-        Kind::Boolean,
-        "false",
-        Bound::Any,
-        &[("unclean.leader.election.enable", 1)],
-        "Whether a replica that is not in sync may lead when no other can: records may be lost.",
-    ),
-];

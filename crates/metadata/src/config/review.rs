@@ -1,0 +1,158 @@
+//! The settings in a node's file: which of them act, and what its operator is to be told of the others.
+
+use std::collections::BTreeMap;
+
+use super::{
+    InvalidConfig, Role, Scope, Setting, StaticConfigs, Support, broker, broker_setting, suggestion,
+};
+
+/// The result of [`review`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reviewed {
+    /// The settings that act, with canonical values.
+    pub settings: StaticConfigs,
+    /// A sentence for each that does not act as it is written. None shows a value that may be a secret.
+    pub warnings: Vec<String>,
+}
+
+/// Reviews the settings in the file of a node. What a released version started with is at most a warning.
+///
+/// Errors: [`InvalidConfig`] for an unknown name, a wrong value or a [critical](Support::Critical) setting; from a coordinator only
+/// for a value of its own that cannot be read.
+pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfig> {
+    let is_strict = matches!(role, Role::Broker | Role::Controller);
+    let mut reviewed = Reviewed::default();
+    let mut passed_over: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (name, value) in file {
+        let setting = match find(name) {
+            Ok(setting) => setting,
+            Err(error) if is_strict => return Err(error),
+            Err(_) => {
+                let name = semel_input::escaped(name);
+                reviewed.warnings.push(format!(
+                    "{name} is ignored: there is no such setting{}",
+                    suggestion("broker", &name)
+                ));
+                continue;
+            }
+        };
+        let is_default = value.trim().eq_ignore_ascii_case(setting.def.default);
+        match setting.support {
+            Support::Critical if is_strict && !is_default => {
+                return Err(InvalidConfig::Critical { name: name.clone(), why: setting.def.doc });
+            }
+            Support::Unsupported | Support::Critical if is_default => {}
+            Support::NoEffect | Support::Unsupported | Support::Critical => {
+                passed_over.entry(setting.def.doc).or_default().push(name);
+            }
+            Support::Acts if setting.scope == Scope::Node && role != Role::Broker => {
+                passed_over.entry("Acts only in a broker's own file.").or_default().push(name);
+            }
+            Support::Acts => reviewed.take(role, setting, value)?,
+        }
+    }
+    let passed_over =
+        passed_over.into_iter().map(|(why, names)| format!("ignored: {}. {why}", names.join(", ")));
+    reviewed.warnings.extend(passed_over);
+    if role == Role::Broker {
+        reviewed.keep_sessions_alive();
+    }
+    Ok(reviewed)
+}
+
+fn find(name: &str) -> Result<&'static Setting, InvalidConfig> {
+    if let Some(setting) = broker_setting(name) {
+        return Ok(setting);
+    }
+    if name.starts_with("listener.name.") {
+        let why = "Not supported by Semel: a broker has one Kafka listener, without settings of its own.";
+        return Err(InvalidConfig::Critical { name: name.to_owned(), why });
+    }
+    Err(InvalidConfig::UnknownName { what: "broker", name: name.to_owned() })
+}
+
+impl Reviewed {
+    fn take(&mut self, role: Role, setting: &Setting, value: &str) -> Result<(), InvalidConfig> {
+        let is_coordinator = matches!(role, Role::GroupCoordinator | Role::TransactionCoordinator);
+        let value = match setting.canonical(value) {
+            Ok(value) => Some(value),
+            // It checks its own bounds, which are wider for some.
+            Err(_) if is_coordinator && setting.role == role => Some(setting.normalized(value)?),
+            Err(error) if is_coordinator || role == Role::Broker && setting.is_lenient => {
+                let safe = setting.safe_value();
+                let outcome = if safe.is_some() {
+                    "no record is deleted by age until it is corrected"
+                } else {
+                    "it is ignored"
+                };
+                self.warnings.push(format!("{}; {outcome}", semel_input::escaped(&error.to_string())));
+                safe.map(str::to_owned)
+            }
+            Err(error) => return Err(error),
+        };
+        self.settings.extend(value.map(|value| (setting.def.name.to_owned(), value)));
+        Ok(())
+    }
+
+    /// A session that ends between two heartbeats would have the broker fenced over and over.
+    fn keep_sessions_alive(&mut self) {
+        let (timeout, interval) = (broker::BROKER_SESSION_TIMEOUT_MS, broker::BROKER_HEARTBEAT_INTERVAL_MS);
+        let number = |text: &str| text.parse::<i64>().ok();
+        let beats =
+            number(self.settings.get(interval.name()).map_or(interval.setting.def.default, String::as_str));
+        if self.settings.get(timeout.name()).is_some_and(|session| number(session) <= beats) {
+            self.settings.remove(timeout.name());
+            self.warnings.push(format!(
+                "{} is ignored: it must be longer than {}",
+                timeout.name(),
+                interval.name()
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    fn said(role: Role, lines: &str) -> String {
+        let pairs = lines.split_whitespace().filter_map(|line| line.split_once('='));
+        let file = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        match review(role, &file) {
+            Ok(Reviewed { settings, warnings }) => {
+                let settings = settings.iter().map(|(name, value)| format!("{name}={value}"));
+                settings.chain(warnings).collect::<Vec<_>>().join("\n")
+            }
+            Err(error) => format!("refused: {error}"),
+        }
+    }
+
+    #[test]
+    fn a_broker_names_what_does_not_act() {
+        let file = "log.retention.hours=30d num.network.threads=3 num.io.threads=8 ssl.key.password=hunter2 log.cleaner.enable=true \
+                    max.connection.creation.rate=5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s";
+        expect![[r#""#]].assert_eq(&said(Role::Broker, file));
+    }
+
+    #[test]
+    fn a_broker_does_not_start_on_what_is_unknown_wrong_or_unsafe() {
+        let files = [
+            "min.insync.replica=2",
+            "num.partitions=0",
+            "authorizer.class.name=x",
+            "log.cleaner.enable=false",
+            "listener.name.a.sasl.jaas.config=hunter2",
+        ];
+        expect![[r#""#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
+    }
+
+    #[test]
+    fn a_coordinator_starts_on_all_but_its_own_unreadable_values() {
+        let file = "ofsets.retention.minutes=5 num.partitions=0 node.id=1 authorizer.class.name=x log.retention.hours=x \
+                    group.max.size=4000000000 offsets.retention.minutes=14d";
+        expect![[r#""#]].assert_eq(&said(Role::GroupCoordinator, file));
+        assert!(said(Role::GroupCoordinator, "group.max.size=many").starts_with("refused"));
+    }
+}
