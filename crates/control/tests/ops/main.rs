@@ -263,7 +263,7 @@ fn topics_are_checked_as_kafka_checks_them() {
             many: PolicyViolation: 10001 partitions are more than the 9999 that may be added
             f0: InvalidReplicationFactor: replication factor 0: must be from 1 to 32767
             f3: InvalidReplicationFactor: replication factor 3 is larger than the number of registered brokers, 2
-            c1: InvalidConfig: invalid value soon for configuration retention.ms: not a 64-bit number
+            c1: InvalidConfig: invalid value soon for configuration retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d
             c2: InvalidConfig: unknown topic config name: nonsense
             c3: ok
             m1: ok

@@ -133,7 +133,15 @@ mod tests {
     fn a_broker_names_what_does_not_act() {
         let file = "log.retention.hours=30d num.network.threads=3 num.io.threads=8 ssl.key.password=hunter2 log.cleaner.enable=true \
                     max.connection.creation.rate=5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s";
-        expect![[r#""#]].assert_eq(&said(Role::Broker, file));
+        expect![[r#"
+            log.retention.hours=720
+            log.retention.ms=-1
+            invalid value soon for configuration log.retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; no record is deleted by age until it is corrected
+            invalid value 0 for configuration log.roll.ms: must be at least 1; it is ignored
+            ignored: ssl.key.password. Has no effect in Semel: TLS is set up by PEM files in tls.dir.
+            ignored: num.io.threads, num.network.threads. Has no effect in Semel: it sizes its threads, queues and buffers itself.
+            ignored: max.connection.creation.rate. Not supported by Semel: connections are limited by max.connections and max.connections.per.ip only.
+            broker.session.timeout.ms is ignored: it must be longer than broker.heartbeat.interval.ms"#]].assert_eq(&said(Role::Broker, file));
     }
 
     #[test]
@@ -145,14 +153,27 @@ mod tests {
             "log.cleaner.enable=false",
             "listener.name.a.sasl.jaas.config=hunter2",
         ];
-        expect![[r#""#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
+        expect![[r#"
+            refused: unknown broker config name: min.insync.replica; did you mean min.insync.replicas?
+            refused: invalid value 0 for configuration num.partitions: must be at least 1
+            refused: authorizer.class.name cannot be passed over. Not supported by Semel: it has no ACLs, so every client could do everything. Remove it to start without it
+            refused: log.cleaner.enable cannot be passed over. Not supported by Semel: compacted topics are always compacted. Remove it to start without it
+            refused: listener.name.a.sasl.jaas.config cannot be passed over. Not supported by Semel: a broker has one Kafka listener, without settings of its own. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
     }
 
     #[test]
     fn a_coordinator_starts_on_all_but_its_own_unreadable_values() {
         let file = "ofsets.retention.minutes=5 num.partitions=0 node.id=1 authorizer.class.name=x log.retention.hours=x \
                     group.max.size=4000000000 offsets.retention.minutes=14d";
-        expect![[r#""#]].assert_eq(&said(Role::GroupCoordinator, file));
+        expect![[r#"
+            group.max.size=4000000000
+            log.retention.hours=-1
+            offsets.retention.minutes=20160
+            invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; no record is deleted by age until it is corrected
+            invalid value 0 for configuration num.partitions: must be at least 1; it is ignored
+            ofsets.retention.minutes is ignored: there is no such setting; did you mean offsets.retention.minutes?
+            ignored: node.id. Acts only in a broker's own file.
+            ignored: authorizer.class.name. Not supported by Semel: it has no ACLs, so every client could do everything."#]].assert_eq(&said(Role::GroupCoordinator, file));
         assert!(said(Role::GroupCoordinator, "group.max.size=many").starts_with("refused"));
     }
 }
