@@ -7,6 +7,7 @@
 mod bad_input;
 mod bank;
 mod cli;
+mod cli_input;
 mod clients;
 mod cluster;
 mod consumers;

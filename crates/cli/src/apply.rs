@@ -4,11 +4,14 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use clap::Args;
 use semel_client::{Cluster, ConfigChange, Resource, v1};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 use serde_json::{Value, json};
 
 use crate::{
+    confirm,
     failure::Failure,
+    flags::setting_number,
+    json::whole_number,
     output::{Io, many},
     reassign,
 };
@@ -16,7 +19,7 @@ use crate::{
 /// What `apply` takes.
 #[derive(Args, Debug)]
 pub struct ApplyArgs {
-    /// JSON: [{"name": "orders", "partitions": 6, "replicationFactor": 3, "config": {"retention.ms": "3600000"}}, …]; - is
+    /// JSON: [{"name": "orders", "partitions": 6, "replicationFactor": 3, "config": {"retention.ms": "7d"}}, …]; - is
     /// standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -27,10 +30,41 @@ pub struct ApplyArgs {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Wanted {
     name: String,
+    #[serde(default, deserialize_with = "count")]
     partitions: Option<i32>,
+    #[serde(default, deserialize_with = "count", alias = "replication_factor", alias = "replication-factor")]
     replication_factor: Option<u16>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "settings", alias = "configs")]
     config: BTreeMap<String, String>,
+}
+
+fn count<'de, D: Deserializer<'de>, T: TryFrom<i64>>(from: D) -> Result<Option<T>, D::Error> {
+    let read =
+        |value| whole_number(&value).ok_or_else(|| D::Error::custom(format!("{value} is not a count")));
+    Option::<Value>::deserialize(from)?.map(read).transpose()
+}
+
+/// Values as `--set` takes them, from strings, numbers, booleans and lists.
+fn settings<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
+    fn text(value: &Value) -> Option<String> {
+        match value {
+            Value::String(text) => Some(text.clone()),
+            // Templates and YAML converters write 3600000 as 3.6e+06.
+            Value::Number(number) => {
+                Some(whole_number::<i64>(value).map_or_else(|| number.to_string(), |n| n.to_string()))
+            }
+            Value::Bool(flag) => Some(flag.to_string()),
+            Value::Array(list) => Some(list.iter().map(text).collect::<Option<Vec<_>>>()?.join(",")),
+            Value::Null | Value::Object(_) => None,
+        }
+    }
+    let setting = |(name, value): (String, Value)| match text(&value) {
+        Some(text) => Ok((name, text)),
+        None => Err(D::Error::custom(format!(
+            "{name} must be a string, a number, a boolean or a list, not {value}"
+        ))),
+    };
+    Option::<BTreeMap<String, Value>>::deserialize(from)?.into_iter().flatten().map(setting).collect()
 }
 
 pub(crate) async fn apply(
@@ -39,21 +73,53 @@ pub(crate) async fn apply(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let wanted: Vec<Wanted> = serde_json::from_str(&io.read(&args.file)?)
-        .map_err(|error| Failure::other(format!("{}: {error}", args.file.display())))?;
+    let text = io.read(&args.file)?;
+    let is_single = text.trim_start().starts_with('{');
+    let wanted = if is_single {
+        serde_json::from_str(&text).map(|one| vec![one])
+    } else {
+        serde_json::from_str(&text)
+    };
+    let wanted: Vec<Wanted> =
+        wanted.map_err(|error| Failure::other(format!("{}: {error}", args.file.display())))?;
+    let dry_run = io.options.dry_run;
+    if io.will_ask() && !dry_run {
+        io.confirm(&losses(cluster, &wanted).await?)?;
+    }
     let mut rows = Vec::new();
     for topic in &wanted {
-        let done = one(cluster, topic, io).await?;
+        let done = one(cluster, topic, dry_run, io).await?;
         if !json {
             io.print(&format!("topic {}: {}\n", topic.name, done.join(", ")))?;
         }
-        rows.push(json!({"name": topic.name, "done": done}));
+        rows.push(json!({"name": topic.name, "done": done, "dry_run": dry_run}));
     }
-    if json { io.json(&Value::Array(rows)) } else { Ok(()) }
+    if json {
+        return io.json(&Value::Array(rows));
+    }
+    if dry_run {
+        io.flush()?;
+        io.tell("nothing was changed (--dry-run)\n");
+    }
+    Ok(())
+}
+
+/// The changes by which existing topics would lose records or replicas.
+async fn losses(cluster: &Cluster, wanted: &[Wanted]) -> Result<Vec<String>, Failure> {
+    let existing = cluster.admin().list_topics().await?;
+    let mut losses = Vec::new();
+    for wanted in wanted {
+        let Some(topic) = existing.iter().find(|topic| topic.name == wanted.name) else { continue };
+        let changes: Vec<_> =
+            wanted.config.iter().map(|(name, value)| (name.as_str(), Some(value.as_str()))).collect();
+        losses.extend(confirm::retention_losses(cluster, &topic.name, &changes).await?);
+        losses.extend(wanted.replication_factor.and_then(|factor| confirm::replica_loss(topic, factor)));
+    }
+    Ok(losses)
 }
 
 /// Makes or changes one topic; what was done.
-async fn one(cluster: &Cluster, wanted: &Wanted, io: &mut Io) -> Result<Vec<String>, Failure> {
+async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> Result<Vec<String>, Failure> {
     let admin = cluster.admin();
     let new = v1::NewTopic {
         name: wanted.name.clone(),
@@ -62,7 +128,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, io: &mut Io) -> Result<Vec<Stri
         configs: wanted.config.clone().into_iter().collect(),
         assignments: Vec::new(),
     };
-    match admin.create_topic(new, false).await {
+    match admin.create_topic(new, dry_run).await {
         Ok(made) => {
             let partitions = many(made.partitions.into(), "partition");
             return Ok(vec![format!(
@@ -84,13 +150,18 @@ async fn one(cluster: &Cluster, wanted: &Wanted, io: &mut Io) -> Result<Vec<Stri
                     wanted.name,
                     many(partitions.into(), "partition")
                 ),
-                next: Some("partitions are never taken away: make another topic".to_owned()),
+                next: Some("the number of partitions cannot be lowered: create another topic".to_owned()),
             });
         }
         Some(count) if count > partitions => {
             let topic = wanted.name.clone();
             admin
-                .create_partitions(v1::CreatePartitionsRequest { topic, count, ..Default::default() })
+                .create_partitions(v1::CreatePartitionsRequest {
+                    topic,
+                    count,
+                    validate_only: dry_run,
+                    ..Default::default()
+                })
                 .await?;
             done.push(format!("{} instead of {partitions}", many(count.into(), "partition")));
         }
@@ -99,13 +170,19 @@ async fn one(cluster: &Cluster, wanted: &Wanted, io: &mut Io) -> Result<Vec<Stri
     if let Some(factor) = wanted.replication_factor
         && topic.partitions.iter().any(|one| crate::moves::target(one).len() != usize::from(factor))
     {
-        reassign::give_replicas(cluster, &wanted.name, factor, false, io).await?;
+        reassign::give_replicas(cluster, &wanted.name, factor, dry_run, io).await?;
         done.push(format!("{} of each partition", many(factor.into(), "replica")));
     }
     let resource = Resource::Topic(wanted.name.clone());
     let entries = admin.describe_configs(&resource).await?;
-    let has =
-        |name: &str, value: &str| entries.iter().any(|entry| entry.name == name && entry.value == value);
+    // The broker reports `7d` as 604800000, and `ZSTD` as zstd.
+    let has = |name: &str, value: &str| {
+        let is_same = |now: &str| {
+            now.eq_ignore_ascii_case(value)
+                || setting_number(name, now).is_some_and(|now| setting_number(name, value) == Some(now))
+        };
+        entries.iter().any(|entry| entry.name == name && is_same(&entry.value))
+    };
     let changes: Vec<ConfigChange> = wanted
         .config
         .iter()
@@ -113,7 +190,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, io: &mut Io) -> Result<Vec<Stri
         .map(|(name, value)| ConfigChange::Set(name.clone(), value.clone()))
         .collect();
     if !changes.is_empty() {
-        admin.alter_configs(&resource, &changes, false).await?;
+        admin.alter_configs(&resource, &changes, dry_run).await?;
         let names = wanted.config.iter().filter(|(name, value)| !has(name, value));
         done.extend(names.map(|(name, value)| format!("{name}={value}")));
     }

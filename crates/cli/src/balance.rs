@@ -21,7 +21,7 @@ pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mu
         if !pace.dry_run {
             moves::carry_out(cluster, &planned, pace, io).await?;
         }
-        return io.print("the brokers are even: nothing to move\n");
+        return io.print("the brokers are balanced: nothing to move\n");
     }
     if !json {
         moves::show(&layout, &planned, io)?;
@@ -44,7 +44,7 @@ pub(crate) async fn drain(
     report(&moved, pace, json, io)?;
     if !json && !pace.dry_run {
         io.print(&format!(
-            "broker {broker} holds nothing any more: stop it, then semel cluster unregister {broker}\n"
+            "broker {broker} has no replicas left: stop it, then semel cluster unregister {broker}\n"
         ))?;
     }
     Ok(())
@@ -88,7 +88,7 @@ pub(crate) fn not_drained(broker: i32, error: &TooFewBrokers) -> Failure {
     Failure::Other {
         what: format!("broker {broker} can't be drained: {error}"),
         next: Some(
-            "add a broker, or give the topic less replicas: semel topic alter --replication-factor"
+            "add a broker, or give the topic fewer replicas: semel topic alter --replication-factor"
                 .to_owned(),
         ),
     }
@@ -113,6 +113,16 @@ pub(crate) async fn unregister(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
+    let held = check_unregister(cluster, broker, force).await?;
+    cluster.admin().unregister_broker(BrokerId(broker)).await?;
+    if json {
+        return io.json(&json!({"broker": broker, "unregistered": true, "replicas_left": held}));
+    }
+    io.print(&format!("broker {broker} is unregistered\n"))
+}
+
+/// How many replicas a broker holds that may be unregistered.
+pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool) -> Result<usize, Failure> {
     let admin = cluster.admin();
     let described = admin.describe_cluster().await?;
     let known = described.brokers.iter().find(|one| one.id == broker).ok_or_else(|| unknown(broker))?;
@@ -133,11 +143,7 @@ pub(crate) async fn unregister(
             )),
         });
     }
-    admin.unregister_broker(BrokerId(broker)).await?;
-    if json {
-        return io.json(&json!({"broker": broker, "unregistered": true, "replicas_left": held}));
-    }
-    io.print(&format!("broker {broker} is unregistered\n"))
+    Ok(held)
 }
 
 fn unknown(broker: i32) -> Failure {

@@ -11,12 +11,15 @@ use tokio_stream::{StreamExt as _, StreamMap};
 use crate::{
     Global, Output,
     failure::Failure,
+    flags,
     format::Template,
+    interrupt::stop_signal,
     json,
     output::{Io, many},
     position::Position,
     produce::Delimiter,
     topic::{IsolationArg, chosen},
+    uncommitted::UncommittedCheck,
 };
 
 /// Printed text gathered before it is written.
@@ -25,7 +28,7 @@ const WRITE_AT: usize = 128 << 10;
 /// How often a member looks whether it has come to the end.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// What `consume` takes.
+/// The arguments of `consume`.
 #[derive(Args, Debug)]
 pub struct ConsumeArgs {
     /// The topic
@@ -33,7 +36,7 @@ pub struct ConsumeArgs {
     /// Only these partitions
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
-    /// Where to begin in each partition: beginning, end, OFFSET, -N (the last N), @TIME
+    /// Where to start in each partition: earliest, latest, an offset, -N for the last N, -1h for an hour ago, or @TIME
     #[arg(
         short = 'o',
         long,
@@ -42,16 +45,16 @@ pub struct ConsumeArgs {
         allow_hyphen_values = true
     )]
     from: Position,
-    /// Where to end in each partition, exclusive: end (of now), OFFSET, -N, @TIME
+    /// Where to stop in each partition, exclusive; the same forms as --from
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: Option<Position>,
-    /// Share the partitions with the other members of this group, and go on where it has come to
+    /// Join this consumer group: resume from its committed offsets, and commit what is printed
     #[arg(short, long, value_name = "GROUP", conflicts_with_all = ["partition", "from", "to"])]
     group: Option<String>,
-    /// End after this many records
-    #[arg(short, long, value_name = "COUNT")]
+    /// Exit after this many records
+    #[arg(short, long, value_name = "COUNT", value_parser = flags::integer::<u64>)]
     count: Option<u64>,
-    /// End when all partitions have been read to their ends
+    /// Exit at the end of all partitions
     #[arg(short, long)]
     exit_at_end: bool,
     /// How a record is printed: %t topic, %p partition, %o offset, %k key, %s value, %K %S their lengths (-1 for
@@ -70,7 +73,7 @@ pub struct ConsumeArgs {
     /// Print this for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     null: String,
-    /// Which records are seen
+    /// The isolation level; the default includes records of aborted and open transactions
     #[arg(long, value_enum, default_value_t)]
     isolation: IsolationArg,
     /// No progress and no summary
@@ -83,11 +86,16 @@ enum Printer {
     Template(Template),
 }
 
-pub(crate) async fn run(args: ConsumeArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
+    // Whoever chose read_uncommitted knows what it shows.
+    let is_unaware = args.isolation == IsolationArg::Uncommitted && !io.options.is_given("isolation");
+    let mut uncommitted = UncommittedCheck::new(&args.topic, is_unaware);
     if let Some(group) = &args.group {
-        return share(&args, global, io, &cluster, group).await;
+        return share(&args, global, io, &cluster, group, uncommitted).await;
     }
+    args.from = args.from.for_reading(cluster.now(), io);
+    args.to = args.to.map(|to| to.for_reading(cluster.now(), io));
     let partitions = chosen(&cluster, &args.topic, &args.partition).await?;
     let (mut readers, bounded) = start(&cluster, &args, &partitions).await?;
     let printer = Printer::new(&args, global);
@@ -111,13 +119,14 @@ pub(crate) async fn run(args: ConsumeArgs, global: &Global, io: &mut Io) -> Resu
                 io.write(&text)?;
                 io.flush()?;
                 text.clear();
+                uncommitted.run(&cluster, false, io).await;
                 continue;
             }
             _ = &mut interrupted => break,
         };
         let Some((partition, answer)) = next else { break };
-        let records = match answer {
-            Ok(answer) => answer.records.unwrap_or_default().records,
+        let response = match answer {
+            Ok(response) => response,
             Err(error) => {
                 // What came before it is not withheld.
                 io.write(&text)?;
@@ -125,15 +134,17 @@ pub(crate) async fn run(args: ConsumeArgs, global: &Global, io: &mut Io) -> Resu
                 return Err(error.into());
             }
         };
-        let before = printed;
-        for record in &records {
-            if printed == limit {
-                break;
-            }
+        let fetched = response.records.as_ref().map_or(&[][..], |records| &records.records);
+        let records = &fetched[..fetched.len().min(usize::try_from(limit - printed).unwrap_or(usize::MAX))];
+        for record in records {
             printer.write(&args, partition, record, &mut text);
-            printed += 1;
         }
-        bar.inc(printed - before);
+        printed += records.len() as u64;
+        bar.inc(records.len() as u64);
+        uncommitted.printed(partition, records);
+        if records.len() == fetched.len() {
+            uncommitted.fetched(partition, &response);
+        }
         if text.len() >= WRITE_AT {
             io.write(&text)?;
             text.clear();
@@ -142,6 +153,7 @@ pub(crate) async fn run(args: ConsumeArgs, global: &Global, io: &mut Io) -> Resu
     io.write(&text)?;
     io.flush()?;
     bar.finish_and_clear();
+    uncommitted.run(&cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
         io.tell(&format!("{} from {}\n", many(printed, "record"), args.topic));
@@ -173,6 +185,7 @@ async fn share(
     io: &mut Io,
     cluster: &Cluster,
     group: &str,
+    mut uncommitted: UncommittedCheck,
 ) -> Result<(), Failure> {
     let config = ConsumerConfig { isolation: args.isolation.into(), ..ConsumerConfig::group(group) };
     let mut consumer = cluster.consumer(config).map_err(|error| Failure::other(error.to_string()))?;
@@ -180,25 +193,28 @@ async fn share(
     let printer = Printer::new(args, global);
     let limit = args.count.unwrap_or(u64::MAX);
     let (mut printed, mut text) = (0, Vec::new());
-    let interrupted = tokio::signal::ctrl_c();
+    let interrupted = stop_signal()?;
     tokio::pin!(interrupted);
     while printed < limit {
         let records = tokio::select! {
             records = next(&mut consumer, args) => records?,
-            _ = &mut interrupted => break,
+            () = &mut interrupted => break,
         };
         let Some(first) = records.first() else { break };
         let partition = first.partition.partition.get();
         for record in records.iter().map(shown) {
             printer.write(args, partition, &record, &mut text);
+            uncommitted.printed(partition, std::slice::from_ref(&record));
             printed += 1;
         }
         // Whoever asks for more says that these are done.
         io.write(&text)?;
         io.flush()?;
         text.clear();
+        uncommitted.run(cluster, false, io).await;
     }
     consumer.close().await?;
+    uncommitted.run(cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
         io.tell(&format!("{} from {}\n", many(printed, "record"), args.topic));

@@ -7,27 +7,29 @@ use semel_client::{
     Cluster, DeadLetters, Isolation, Offset, PartitionIndex, ProcessConfig, ProcessError, ProducerRecord,
     TransactionError,
 };
+use serde_json::json;
 
 use crate::{
     Global,
     failure::Failure,
+    interrupt::stop_signal,
     output::{Io, many},
 };
 
-/// What `copy` takes.
+/// The arguments of `copy`.
 #[derive(Args, Debug)]
 pub struct CopyArgs {
-    /// The topic to read. Only committed records are
+    /// The source topic; it is read with read_committed
     pub(crate) from: String,
-    /// The topic to write. With as many partitions as the first it gets the same records in each
+    /// The target topic; with as many partitions as the source, each record keeps its partition
     to: String,
-    /// The group that shares the work, and knows how far it is. Several copies of one group are faster [default: semel-copy:FROM:TO]
+    /// The consumer group; copies in one group share the partitions [default: semel-copy:FROM:TO]
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// A name that no other running copy has. One that starts again under the same name goes on at once
+    /// The transactional id: unique among running copies, and the same after a restart
     #[arg(long, value_name = "ID")]
     id: String,
-    /// Where records go that the other topic refuses for good, as too large for it. Without this they end the copying
+    /// The dead-letter topic for records that the target rejects, such as oversized ones; without it they stop the copy
     #[arg(long, value_name = "TOPIC")]
     dead_letters: Option<String>,
     /// No summary
@@ -35,7 +37,7 @@ pub struct CopyArgs {
     quiet: bool,
 }
 
-/// Goes on until it is interrupted.
+/// Copies until SIGINT or SIGTERM, and then leaves its group.
 pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
     let sizes =
@@ -49,6 +51,7 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
         None => default_group(&cluster, &args, sizes.1, io).await?,
     };
     let config = ProcessConfig { dead_letters, ..ProcessConfig::new(&group, [&args.from], &args.id) };
+    let stop = stop_signal()?;
     let mut process = cluster.process(config).await.map_err(|error| Failure::chain(&error))?;
     let mut copied = 0;
     let copying = async {
@@ -78,9 +81,12 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
                 Err(error) => return Err(Failure::chain(&error)),
             }
         }
-        _ = tokio::signal::ctrl_c() => {}
+        () = stop => {}
     }
     process.close().await?;
+    if io.is_json {
+        return io.json(&json!({"from": args.from, "to": args.to, "group_id": group, "records": copied}));
+    }
     if !args.quiet {
         io.tell(&format!(
             "{} copied to {}\n",

@@ -21,7 +21,7 @@ use crate::{
 pub enum SinkCommand {
     /// Read a sink's topics again and find gaps and duplicates; exit code 1 if there are any. The sink may run meanwhile
     Verify {
-        /// The sink's name, which is its group's
+        /// The sink's name, which is also its group id
         name: String,
         /// Where it writes.
         #[command(flatten)]
@@ -36,14 +36,14 @@ pub enum SinkCommand {
 /// What `outbox` does.
 #[derive(Subcommand, Debug)]
 pub enum OutboxCommand {
-    /// Send the rows of the table semel_outbox, which is made if need be, until interrupted. Takes over from any earlier relay
+    /// Produce the rows of the table semel_outbox, created if missing, until interrupted. Fences any earlier relay
     Relay {
-        /// One for each database, for good: the transactional id, and NAME.receipts a topic of the relay's own
+        /// The transactional id: one for each database, never changed. The relay keeps its state in the topic NAME.receipts
         name: String,
         /// Where the outbox is.
         #[command(flatten)]
         database: Database,
-        /// End when the outbox is empty
+        /// Exit when the outbox is empty
         #[arg(short, long)]
         exit: bool,
     },
@@ -84,10 +84,14 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
     let mut relay = OutboxRelay::open(&cluster, pool, OutboxConfig::new(&name)).await?;
     if exit {
         let sent = relay.drain().await?;
-        io.tell(&format!("{} sent\n", many(sent as i64, "record")));
-        return Ok(());
+        return io.report(
+            global,
+            &format!("{} sent", many(sent as i64, "record")),
+            &json!({"name": name, "records": sent}),
+        );
     }
-    io.tell(&format!("relaying semel_outbox as {name}\n"));
+    io.report(global, &format!("relaying semel_outbox as {name}"), &json!({"name": name, "relaying": true}))?;
+    io.flush()?;
     tokio::select! {
         ended = relay.run() => Ok(ended?),
         _ = tokio::signal::ctrl_c() => Ok(()),

@@ -3,6 +3,7 @@
 use std::{error::Error as _, fmt::Write as _, io};
 
 use semel_client::{ConsumerError, Error, v1::ErrorCode};
+use semel_input::escaped;
 
 use crate::{DEFAULT_SERVER, Global};
 
@@ -73,12 +74,13 @@ impl Failure {
             let _ = write!(text, ": {next}");
             cause = next.source();
         }
-        text.push('\n');
+        // A cause may quote a name that a client chose.
+        let mut text = format!("{}\n", escaped(&text));
         if self.client().is_some_and(Error::is_uncertain) {
             text.push_str("  it may have been done all the same: look before you repeat it\n");
         }
         if let Some(next) = self.advice(global, topic) {
-            let _ = writeln!(text, "  {next}");
+            let _ = writeln!(text, "  {}", escaped(&next));
         }
         text
     }
@@ -92,8 +94,10 @@ impl Failure {
     }
 
     fn advice(&self, global: &Global, topic: Option<&str>) -> Option<String> {
-        if let Self::Other { next, .. } = self {
-            return next.clone();
+        match self {
+            Self::Other { next, .. } => return next.clone(),
+            Self::Partly { cause, .. } => return cause.advice(global, topic),
+            _ => {}
         }
         let server = match global.server.join(",") {
             server if server == DEFAULT_SERVER => String::new(),
@@ -127,7 +131,7 @@ impl Failure {
         Some(match error.code()? {
             E::UnknownTopicOrPartition | E::UnknownTopicId => {
                 format!(
-                    "see which topics there are: semel topic list{server}; or make it: semel topic create {topic}{server}"
+                    "see which topics there are: semel topic list{server}; or create it: semel topic create {topic}{server}"
                 )
             }
             E::TopicAlreadyExists => format!("see it: semel topic describe {topic}{server}"),
@@ -147,9 +151,9 @@ impl Failure {
             | E::NotEnoughReplicasAfterAppend
             | E::LeaderNotAvailable
             | E::NotLeaderOrFollower => {
-                format!("see who leads and who is in sync: semel topic describe {topic}{server}")
+                format!("see the leaders and the ISR: semel topic describe {topic}{server}")
             }
-            E::KafkaStorageError => format!("see the disks: semel cluster log-dirs{server}"),
+            E::KafkaStorageError => format!("see the log directories: semel cluster log-dirs{server}"),
             E::GroupIdNotFound => format!("see which groups there are: semel group list{server}"),
             E::NonEmptyGroup | E::UnknownMemberId => {
                 "the group has members: stop its consumers first, and wait until their sessions have ended".to_owned()
@@ -162,7 +166,7 @@ impl Failure {
             }
             E::NotController => format!("see the controllers: semel cluster quorum{server}"),
             E::NetworkException | E::RequestTimedOut | E::BrokerNotAvailable => {
-                format!("see which brokers serve: semel cluster status{server}")
+                format!("see which brokers are up: semel cluster status{server}")
             }
             E::UnsupportedVersion => {
                 "does a Semel broker listen there? its gRPC port is 9190 by default".to_owned()

@@ -5,14 +5,19 @@
 //! ```
 //!
 //! `null` is null and `""` is empty. Bytes that are no UTF-8 are `{"base64":"/w=="}`. Headers are a list, because
-//! their keys may repeat; an object is read as well.
+//! their keys may repeat; an object is read as well. A key or value that is a number, a boolean, a list or any other object
+//! is its JSON text, as it was written.
+
+use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use semel_client::{Header, NewRecord, v1};
 use semel_model::{PartitionIndex, Timestamp};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Value, value::RawValue};
+
+use crate::time;
 
 #[derive(Serialize)]
 struct Printed<'a> {
@@ -78,105 +83,133 @@ pub(crate) fn write(topic: &str, partition: i32, record: &v1::Record, to: &mut V
 pub(crate) struct Read {
     pub(crate) partition: Option<PartitionIndex>,
     pub(crate) record: NewRecord,
+    /// The unit that the timestamp was taken to have, if that is not milliseconds.
+    pub(crate) inferred_unit: Option<&'static str>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
-    #[serde(default)]
-    key: Value,
+struct Line<'a> {
+    #[serde(default, borrow)]
+    key: Option<&'a RawValue>,
     /// Not optional: a forgotten value would be a tombstone.
-    value: Value,
+    #[serde(borrow)]
+    value: &'a RawValue,
+    #[serde(default, borrow)]
+    headers: Option<&'a RawValue>,
     #[serde(default)]
-    headers: Value,
+    partition: Value,
     #[serde(default)]
-    partition: Option<i32>,
-    #[serde(default)]
-    timestamp: Option<i64>,
+    timestamp: Value,
     /// What `consume` prints besides, and nobody may choose.
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
-    #[serde(default, rename = "offset")]
-    _offset: Option<i64>,
+    #[serde(default)]
+    offset: Option<i64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListedHeader<'a> {
+    key: String,
+    #[serde(default, borrow)]
+    value: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Binary {
+    base64: Value,
 }
 
 /// Why a line is no record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JsonError {
     #[error("it is no record: {0}")]
-    Syntax(#[from] serde_json::Error),
-    #[error("{field} must be a string, null or {{\"base64\":\"…\"}}")]
-    Text { field: String },
+    Syntax(serde_json::Error),
+    #[error(
+        "expected one JSON object on each line; `jq -c '.[]'` turns a list into that, `jq -c .` indented objects"
+    )]
+    NotOnePerLine,
     #[error("{field} has bad base64")]
     Base64 { field: String },
     #[error("headers must be a list of {{\"key\":…,\"value\":…}}, or an object")]
     Headers,
-    #[error("partition must not be negative")]
+    #[error("partition must be a whole number, and not negative")]
     Partition,
+    #[error("timestamp {0} is neither milliseconds since 1970 nor a time such as \"2026-11-29T21:00:00Z\"")]
+    Timestamp(Value),
 }
 
 /// Reads one line.
 pub(crate) fn read(line: &[u8]) -> Result<Read, JsonError> {
-    let line: Line = serde_json::from_slice(line)?;
-    if line.partition.is_some_and(|partition| partition < 0) {
-        return Err(JsonError::Partition);
+    let is_list = matches!(line.trim_ascii(), [b'['] | [b'[', b'{', ..]);
+    if is_list || line.trim_ascii() == b"{" {
+        return Err(JsonError::NotOnePerLine);
     }
+    let line: Line<'_> = serde_json::from_slice(line).map_err(JsonError::Syntax)?;
+    let partition = match &line.partition {
+        Value::Null => None,
+        given => Some(whole_number(given).filter(|index: &i32| *index >= 0).ok_or(JsonError::Partition)?),
+    };
+    let (timestamp, inferred_unit) = match (&line.timestamp, line.timestamp.as_i64()) {
+        (Value::Null, _) => (None, None),
+        // A line with an offset is from `consume`, which prints milliseconds however few they are.
+        (_, Some(ms)) if line.offset.is_some() => (Some(Timestamp(ms)), None),
+        (given, _) => {
+            let parsed = given.as_str().map_or_else(|| time::parse(&given.to_string()), time::parse);
+            let parsed = parsed.ok_or_else(|| JsonError::Timestamp(given.clone()))?;
+            (Some(parsed.time), parsed.inferred_unit)
+        }
+    };
     Ok(Read {
-        partition: line.partition.map(PartitionIndex),
+        partition: partition.map(PartitionIndex),
         record: NewRecord {
             key: bytes("key", line.key)?,
-            value: bytes("value", line.value)?,
-            headers: headers(line.headers)?,
-            timestamp: line.timestamp.map(Timestamp),
+            value: bytes("value", Some(line.value))?,
+            headers: line.headers.map_or(Ok(Vec::new()), headers)?,
+            timestamp,
         },
+        inferred_unit,
     })
 }
 
-fn bytes(field: &str, value: Value) -> Result<Option<Bytes>, JsonError> {
-    let wrong = || JsonError::Text { field: field.to_owned() };
-    match value {
-        Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text.into())),
-        Value::Object(object) => match single(&object) {
-            Some(("base64", Value::String(text))) => match BASE64.decode(text).ok() {
-                Some(bytes) => Ok(Some(bytes.into())),
-                None => Err(JsonError::Base64 { field: field.to_owned() }),
-            },
-            _ => Err(wrong()),
-        },
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) => Err(wrong()),
+/// A whole number however it was written: `6`, `"6"` or `6.0`.
+pub(crate) fn whole_number<T: TryFrom<i64>>(value: &Value) -> Option<T> {
+    // Beyond 2^53 a float has lost digits.
+    let float = || {
+        value.as_f64().filter(|float| float.fract() == 0.0 && float.abs() < 9e15).map(|float| float as i64)
+    };
+    value.as_i64().or_else(float).or_else(|| semel_input::integer(value.as_str()?).ok())?.try_into().ok()
+}
+
+fn bytes(field: &str, value: Option<&RawValue>) -> Result<Option<Bytes>, JsonError> {
+    let Some(text) = value.map(RawValue::get).filter(|text| *text != "null") else { return Ok(None) };
+    if text.starts_with('"') {
+        return serde_json::from_str::<String>(text).map(|text| Some(text.into())).map_err(JsonError::Syntax);
     }
+    if text.starts_with('{')
+        && let Ok(Binary { base64 }) = serde_json::from_str(text)
+    {
+        let bytes = base64.as_str().and_then(|text| BASE64.decode(text).ok());
+        return bytes
+            .map(|bytes| Some(bytes.into()))
+            .ok_or_else(|| JsonError::Base64 { field: field.to_owned() });
+    }
+    Ok(Some(Bytes::copy_from_slice(text.as_bytes())))
 }
 
-fn single(object: &Map<String, Value>) -> Option<(&str, &Value)> {
-    let mut entries = object.iter();
-    let (key, value) = entries.next()?;
-    entries.next().is_none().then_some((key.as_str(), value))
-}
-
-fn headers(value: Value) -> Result<Vec<Header>, JsonError> {
-    let header = |key: String, value: Value| {
+fn headers(value: &RawValue) -> Result<Vec<Header>, JsonError> {
+    let header = |key: String, value: Option<&RawValue>| {
         let value = bytes(&format!("header {key}"), value)?;
         Ok(Header { key: key.into(), value })
     };
-    match value {
-        Value::Null => Ok(Vec::new()),
-        Value::Object(object) => object.into_iter().map(|(key, value)| header(key, value)).collect(),
-        Value::Array(list) => list
-            .into_iter()
-            .map(|one| match one {
-                Value::Object(mut object) => {
-                    let value = object.remove("value").unwrap_or(Value::Null);
-                    match (object.remove("key"), object.is_empty()) {
-                        (Some(Value::String(key)), true) => header(key, value),
-                        _ => Err(JsonError::Headers),
-                    }
-                }
-                _ => Err(JsonError::Headers),
-            })
-            .collect(),
-        Value::Bool(_) | Value::Number(_) | Value::String(_) => Err(JsonError::Headers),
+    if let Ok(list) = serde_json::from_str::<Vec<ListedHeader<'_>>>(value.get()) {
+        return list.into_iter().map(|one| header(one.key, one.value)).collect();
     }
+    let object: BTreeMap<String, &RawValue> =
+        serde_json::from_str(value.get()).ok().ok_or(JsonError::Headers)?;
+    object.into_iter().map(|(key, value)| header(key, Some(value))).collect()
 }
 
 #[cfg(test)]
@@ -220,13 +253,20 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said() {
         let error = |line: &str| read(line.as_bytes()).unwrap_err().to_string();
-        assert_eq!(error(r#"{"value":1}"#), r#"value must be a string, null or {"base64":"…"}"#);
+        assert!(
+            error(r#"{"value":"","timestamp":"01/02/2024"}"#)
+                .starts_with(r#"timestamp "01/02/2024" is neither"#)
+        );
+        assert!(error("[").contains("jq -c") && error(r#"[{"value":1}]"#).contains("jq -c"));
         assert_eq!(error(r#"{"value":{"base64":"!"}}"#), "value has bad base64");
         assert_eq!(
             error(r#"{"value":"","headers":[1]}"#),
             r#"headers must be a list of {"key":…,"value":…}, or an object"#
         );
-        assert_eq!(error(r#"{"value":"","partition":-1}"#), "partition must not be negative");
+        assert_eq!(
+            error(r#"{"value":"","partition":-1}"#),
+            "partition must be a whole number, and not negative"
+        );
         assert!(error(r#"{"key":"k"}"#).contains("missing field `value`"));
         assert!(error(r#"{"value":"","payload":1}"#).contains("unknown field `payload`"));
         assert!(error("nonsense").starts_with("it is no record: "));
@@ -269,7 +309,7 @@ mod tests {
             write("t", partition, &record, &mut line);
             let headers = headers.into_iter().map(|(key, value)| Header { key: key.into(), value }).collect();
             let expected = NewRecord { key, value, headers, timestamp: Some(Timestamp(timestamp)) };
-            prop_assert_eq!(read(&line).unwrap(), Read { partition: Some(PartitionIndex(partition)), record: expected });
+            prop_assert_eq!(read(&line).unwrap(), Read { partition: Some(PartitionIndex(partition)), record: expected, inferred_unit: None });
         }
     }
 }

@@ -8,36 +8,49 @@
 //! - exit code 0: all that was asked for was done; 1: it was not, and standard error says why and what to do next;
 //!   2: the command itself makes no sense;
 //! - text is for people (aligned, sizes and times rounded), JSON for programs (exact, stable names);
-//! - a reader that goes away (`| head`) ends the command quietly.
+//! - a reader that goes away (`| head`) ends the command quietly;
+//! - text from clients cannot begin a line or move the cursor: tables and errors escape it, messages use `Io::tell_line`.
 //!
 //! Start with [`Command`] and [`run`]; each subcommand has its file. The binary that joins these subcommands to its
-//! own does so with `#[command(flatten)]`.
+//! own does so with `#[command(flatten)]`, [`parse`] and [`run_with_options`].
 
+mod abort;
 mod apply;
 mod balance;
 mod bench;
 mod cluster;
+mod completion;
+mod confirm;
 mod consume;
 mod copy;
 mod database;
 mod dlq;
+mod examples;
 mod failure;
+mod flags;
 mod format;
 mod group;
 mod input;
+mod interrupt;
 mod json;
+mod lines;
 mod moves;
+mod options;
 mod output;
 mod plan;
 mod position;
 mod produce;
+mod profile;
 mod reassign;
+mod reset;
 mod scale;
+mod startup;
 mod throttle;
 mod time;
 mod topic;
 mod trash;
 mod txn;
+mod uncommitted;
 mod upgrade;
 mod user;
 mod watch;
@@ -53,6 +66,7 @@ use semel_client::{Cluster, Config, Tls, TlsSettings};
 pub use apply::ApplyArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
+pub use completion::CompletionArgs;
 pub use consume::ConsumeArgs;
 pub use copy::CopyArgs;
 pub use database::{OutboxCommand, SinkCommand};
@@ -60,8 +74,10 @@ pub use dlq::{DlqCommand, ListArgs, ReplayArgs};
 use failure::Failure;
 pub use group::GroupCommand;
 pub use moves::Pace;
+pub use options::{Options, parse, refine};
 use output::Io;
 pub use produce::ProduceArgs;
+pub use profile::ProfileCommand;
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 pub use topic::TopicCommand;
@@ -71,12 +87,17 @@ pub use user::UserCommand;
 
 /// Where a node started without other orders serves gRPC.
 pub const DEFAULT_SERVER: &str = "127.0.0.1:9190";
+/// The default gRPC ports of a broker and of a controller.
+const BROKER_PORT: u16 = 9190;
+const CONTROLLER_PORT: u16 = 9191;
+/// The section of each help that has the flags of all commands.
+const GLOBAL_HEADING: &str = "Global options";
 
 /// The whole command line without what a binary adds to it.
 #[derive(Parser, Debug)]
 #[command(name = "semel", version, about = "Talk to a Semel cluster")]
 pub struct Cli {
-    /// What holds for each subcommand.
+    /// The flags of every subcommand.
     #[command(flatten)]
     pub global: Global,
     /// What to do.
@@ -84,31 +105,32 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// What holds for each subcommand.
+/// The flags of every subcommand.
 #[derive(Args, Clone, Debug)]
 pub struct Global {
-    /// Brokers to start from (their gRPC addresses); one that answers is enough
+    /// Bootstrap brokers, by their gRPC addresses; the port is 9190 if not given
     #[arg(
         long,
         value_name = "HOST:PORT,…",
         env = "SEMEL_SERVER",
         default_value = DEFAULT_SERVER,
         value_delimiter = ',',
-        global = true
+        global = true,
+ help_heading = GLOBAL_HEADING
     )]
     pub server: Vec<String>,
     /// Text for people or JSON for programs
-    #[arg(long, value_enum, default_value_t, global = true)]
+    #[arg(long, value_enum, default_value_t, global = true, help_heading = GLOBAL_HEADING)]
     pub output: Output,
-    /// How long an operation may take with all its retries, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, global = true,
-          value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// How long an operation may take with all its retries: 30s, 2m; a bare number is seconds
+    #[arg(long, value_name = "DURATION", default_value_t = 30, global = true, help_heading = GLOBAL_HEADING,
+          value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
     pub timeout: u64,
-    /// Speak TLS, with tls.crt, tls.key and ca.crt of this folder
-    #[arg(long, value_name = "DIR", env = "SEMEL_TLS__DIR", global = true)]
+    /// Use TLS, with tls.crt, tls.key and ca.crt from this directory
+    #[arg(long, value_name = "DIR", env = "SEMEL_TLS__DIR", global = true, help_heading = GLOBAL_HEADING)]
     pub tls_dir: Option<PathBuf>,
-    /// The name in the nodes' certificates, where that is not each one's host
-    #[arg(long, value_name = "NAME", env = "SEMEL_TLS__SERVER_NAME", global = true)]
+    /// The name to verify in the nodes' certificates, if it is not their host name
+    #[arg(long, value_name = "NAME", env = "SEMEL_TLS__SERVER_NAME", global = true, help_heading = GLOBAL_HEADING)]
     pub tls_server_name: Option<String>,
 }
 
@@ -128,69 +150,89 @@ pub enum Command {
     /// Create, list, describe, change, delete and restore topics
     #[command(subcommand)]
     Topic(TopicCommand),
-    /// Append records: lines of standard input or files, whole files, or JSON
+    /// Produce records from lines of standard input or files, whole files, or JSON
     Produce(Box<ProduceArgs>),
-    /// Print records
+    /// Consume and print records
     Consume(Box<ConsumeArgs>),
     /// Copy a topic's records into another, each exactly once
     Copy(CopyArgs),
-    /// Dead letters: what could not be delivered or handled, why, and putting it back
+    /// List, inspect and replay dead letters: records that could not be delivered or processed
     #[command(subcommand)]
     Dlq(DlqCommand),
-    /// Databases that are filled from topics: find what they lack or have twice
+    /// Check a database that a sink fills for missing and duplicate records
     #[command(subcommand)]
     Sink(SinkCommand),
-    /// Send what transactions of a database have put into its outbox, each row exactly once
+    /// Relay a database's outbox table to topics, each row exactly once
     #[command(subcommand)]
     Outbox(OutboxCommand),
     /// Consumer groups: members, lag, committed offsets
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Transactions: who has what open, and what hangs
+    /// List, describe and abort transactions, and find hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Who may connect as a Kafka client, and with which password
+    /// Manage the SASL users of Kafka clients
     #[command(subcommand)]
     User(UserCommand),
-    /// Look at brokers, controllers and disks, and move data between brokers
+    /// Inspect brokers, controllers and log directories, and reassign partitions
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Load a cluster and measure it, and this client
+    /// Measure throughput and latency
     #[command(subcommand)]
     Bench(BenchCommand),
+    /// Save connection settings under a name, and switch between clusters
+    #[command(subcommand)]
+    Profile(ProfileCommand),
+    /// Print a completion script for a shell
+    Completion(CompletionArgs),
 }
 
 /// The command line as clap sees it, for completions and tests.
 #[must_use]
 pub fn command() -> clap::Command {
-    Cli::command()
+    refine(Cli::command())
 }
 
 /// Does what `command` says with the process's own standard streams.
 ///
 /// Returns 0, or 1 after the reason was printed to standard error.
 pub fn run(command: Command, global: Global) -> Pin<Box<dyn Future<Output = ExitCode>>> {
-    // Boxed, so that the subcommands are compiled here and not again in the crate that awaits them.
-    Box::pin(async move { ExitCode::from(run_with(command, global, Io::real()).await) })
+    run_with_options(command, global, Options::default())
 }
 
-async fn run_with(command: Command, global: Global, mut io: Io) -> u8 {
+/// [`run`] with the options that [`parse`] found: a profile, `--dry-run`, and questions at a terminal.
+pub fn run_with_options(
+    command: Command,
+    global: Global,
+    options: Options,
+) -> Pin<Box<dyn Future<Output = ExitCode>>> {
+    // Boxed, so that the subcommands are compiled here and not again in the crate that awaits them.
+    Box::pin(async move { ExitCode::from(run_with(command, global, Io::real(options)).await) })
+}
+
+/// For a binary's own commands: asks a user at a terminal whether to do `action`, unless `--yes` was given.
+///
+/// Errors: the user declined.
+pub fn confirm(action: &str, options: &Options) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    Io::real(options.clone()).confirm(&[action.to_owned()]).map_err(|failure| failure.to_string().into())
+}
+
+async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
     let topic = command.topic().map(str::to_owned);
-    let result = match command {
-        Command::Topic(command) => topic::run(command, &global, &mut io).await,
-        Command::Produce(args) => produce::run(*args, &global, &mut io).await,
-        Command::Consume(args) => consume::run(*args, &global, &mut io).await,
-        Command::Copy(args) => copy::run(args, &global, &mut io).await,
-        Command::Dlq(command) => dlq::run(command, &global, &mut io).await,
-        Command::Sink(command) => database::verify(command, &global, &mut io).await,
-        Command::Outbox(command) => database::relay(command, &global, &mut io).await,
-        Command::Group(command) => group::run(command, &global, &mut io).await,
-        Command::Txn(command) => txn::run(command, &global, &mut io).await,
-        Command::User(command) => user::run(command, &global, &mut io).await,
-        Command::Cluster(command) => cluster::run(command, &global, &mut io).await,
-        Command::Bench(command) => bench::run(command, &global, &mut io).await,
+    io.is_json = global.output == Output::Json;
+    let result = async {
+        if !matches!(command, Command::Profile(_) | Command::Completion(_)) {
+            profile::apply(&mut global, &mut io)?;
+            if !command.waits_for_cluster() {
+                startup::wait_for_node(&global, &mut io).await;
+            }
+        }
+        if confirm::clear(&command, &global, &mut io).await? {
+            Box::pin(dispatch(command, &global, &mut io)).await?;
+        }
+        io.flush()
     };
-    match result.and_then(|()| io.flush()) {
+    match result.await {
         // Whoever read the output has seen enough.
         Ok(()) | Err(Failure::BrokenPipe) => 0,
         Err(failure) => {
@@ -200,7 +242,37 @@ async fn run_with(command: Command, global: Global, mut io: Io) -> u8 {
     }
 }
 
+async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    if let Command::Cluster(ClusterCommand::AddController { address, .. }) = &mut command {
+        *address = semel_input::address(address, CONTROLLER_PORT).map_err(|error| Failure::chain(&error))?;
+    }
+    match command {
+        Command::Topic(command) => topic::run(command, global, io).await,
+        Command::Produce(args) => produce::run(*args, global, io).await,
+        Command::Consume(args) => consume::run(*args, global, io).await,
+        Command::Copy(args) => copy::run(args, global, io).await,
+        Command::Dlq(command) => dlq::run(command, global, io).await,
+        Command::Sink(command) => database::verify(command, global, io).await,
+        Command::Outbox(command) => database::relay(command, global, io).await,
+        Command::Group(command) => group::run(command, global, io).await,
+        Command::Txn(command @ TxnCommand::Abort { .. }) if io.is_json => {
+            abort::run_json(command, global, io).await
+        }
+        Command::Txn(command) => txn::run(command, global, io).await,
+        Command::User(command) => user::run(command, global, io).await,
+        Command::Cluster(command) => cluster::run(command, global, io).await,
+        Command::Bench(command) => bench::run(command, global, io).await,
+        Command::Profile(command) => profile::run(command, global, io),
+        Command::Completion(args) => completion::run(&args, global, io),
+    }
+}
+
 impl Command {
+    /// Whether it has a wait of its own for a cluster that is starting.
+    fn waits_for_cluster(&self) -> bool {
+        matches!(self, Self::Cluster(ClusterCommand::Settle(_) | ClusterCommand::Watch { wait: true, .. }))
+    }
+
     /// The topic it is about, for advice.
     fn topic(&self) -> Option<&str> {
         match self {
@@ -210,6 +282,7 @@ impl Command {
             Self::Copy(args) => Some(&args.from),
             Self::Bench(command) => Some(command.topic()),
             Self::Dlq(command) => Some(command.topic()),
+            Self::Profile(_) | Self::Completion(_) => None,
             Self::Sink(_)
             | Self::Outbox(_)
             | Self::Group(_)
@@ -231,6 +304,15 @@ impl Global {
         Duration::from_secs(self.timeout)
     }
 
+    /// The bootstrap addresses as `HOST:PORT`.
+    fn servers(&self) -> Result<Vec<String>, Failure> {
+        let address = |text: &str| {
+            semel_input::address(text, BROKER_PORT)
+                .map_err(|_| semel_client::Error::Address { address: text.to_owned() }.into())
+        };
+        semel_input::list(&self.server.join(",")).map(address).collect()
+    }
+
     async fn connect(&self) -> Result<Cluster, Failure> {
         let defaults = Config::default();
         let config = Config {
@@ -241,6 +323,6 @@ impl Global {
             tls: self.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
             ..defaults
         };
-        Ok(Cluster::connect(&self.server, config).await?)
+        Ok(Cluster::connect(&self.servers()?, config).await?)
     }
 }

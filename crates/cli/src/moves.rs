@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     failure::Failure,
+    flags,
     output::{Io, Table, list, many, size},
     plan::{Broker, Layout, Move, Partition},
     throttle,
@@ -23,14 +24,14 @@ const STILL_MAX: u32 = 40;
 /// How planned moves are carried out.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Pace {
-    /// Only show what would be moved
+    /// Show the plan, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// How many partitions move at the same time
+    /// The most partitions that are reassigned at the same time
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: u32,
-    /// How many bytes a second each broker may send, and take, for copies; if interrupted, run it again to the end to lift it
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    /// The replication throttle of each broker, per second: 50MB. After an interruption, run the command again to remove it
+    #[arg(long, value_name = "SIZE", value_parser = flags::byte_rate)]
     pub(crate) throttle: Option<u64>,
 }
 
@@ -244,7 +245,9 @@ impl Moving<'_> {
                 self.still += 1;
                 if self.still > STILL_MAX {
                     let (topic, index) = (&self.planned.topic, self.planned.index);
-                    let what = format!("{topic}-{index}: its move was cancelled or changed by somebody else");
+                    let what = format!(
+                        "{topic}-{index}: its reassignment was cancelled or changed by somebody else"
+                    );
                     return Err(Failure::other(what));
                 }
             }

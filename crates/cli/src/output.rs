@@ -2,11 +2,12 @@
 
 use std::io::{self, BufWriter, IsTerminal as _, Read, Write};
 
+use semel_input::escaped;
 use serde_json::Value;
 
-use crate::failure::Failure;
+use crate::{Global, Options, Output, failure::Failure};
 
-/// The streams of a command.
+/// The streams of a command, and how it treats the user at their other end.
 pub(crate) struct Io {
     /// Taken by whoever reads it.
     pub(crate) stdin: Option<Box<dyn Read + Send>>,
@@ -16,17 +17,25 @@ pub(crate) struct Io {
     pub(crate) watched: bool,
     /// Whether standard output goes to a person too, so that nothing should be drawn over it.
     pub(crate) shown: bool,
+    /// Whether standard input and standard error are both a terminal, so that a question can be answered.
+    pub(crate) is_interactive: bool,
+    /// Whether standard output is JSON, which has escapes of its own.
+    pub(crate) is_json: bool,
+    pub(crate) options: Options,
 }
 
 impl Io {
     /// The process's own.
-    pub(crate) fn real() -> Self {
+    pub(crate) fn real(options: Options) -> Self {
         Self {
             stdin: Some(Box::new(io::stdin())),
             out: Box::new(BufWriter::with_capacity(256 << 10, io::stdout())),
             err: Box::new(io::stderr()),
             watched: io::stderr().is_terminal(),
             shown: io::stdout().is_terminal(),
+            is_interactive: io::stdin().is_terminal() && io::stderr().is_terminal(),
+            is_json: false,
+            options,
         }
     }
 
@@ -42,27 +51,81 @@ impl Io {
             err: Box::new(err),
             watched: false,
             shown: false,
+            is_interactive: false,
+            is_json: false,
+            options: Options::default(),
         }
     }
 
+    /// Prints lines of text, with every control character but the line feed escaped.
     pub(crate) fn print(&mut self, text: &str) -> Result<(), Failure> {
-        self.write(text.as_bytes())
+        if self.is_json { self.write(text.as_bytes()) } else { self.write(escaped_lines(text).as_bytes()) }
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         Ok(self.out.write_all(bytes)?)
     }
 
-    /// The text of a file of up to 16 MiB; `-` is standard input.
+    /// The text of a file of up to 16 MiB, however an editor saved it; `-` is standard input.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<String, Failure> {
         const BYTES_MAX: u64 = 16 << 20;
-        let (name, mut text) = (path.display().to_string(), String::new());
+        let (name, mut bytes) = (path.display().to_string(), Vec::new());
         let read = if name == "-" {
-            self.stdin.take().map_or(Ok(0), |stdin| stdin.take(BYTES_MAX).read_to_string(&mut text))
+            self.stdin.take().map_or(Ok(0), |stdin| stdin.take(BYTES_MAX + 1).read_to_end(&mut bytes))
         } else {
-            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text))
+            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
         };
-        read.map(|_| text).map_err(|cause| Failure::Read { name, cause })
+        let text = read.and_then(|length| {
+            if length as u64 > BYTES_MAX {
+                return Err(io::Error::other("it is larger than 16 MiB"));
+            }
+            semel_input::decode(&bytes).map_err(io::Error::other)
+        });
+        text.map_err(|cause| Failure::Read { name, cause })
+    }
+
+    pub(crate) fn will_ask(&self) -> bool {
+        self.is_interactive && self.options.asks
+    }
+
+    /// Asks a user at a terminal whether to go on with `actions`, if there are any. Errors: the answer is not yes.
+    pub(crate) fn confirm(&mut self, actions: &[String]) -> Result<(), Failure> {
+        const SHOWN_MAX: usize = 20;
+        const ANSWER_BYTES_MAX: usize = 4096;
+        if !self.will_ask() || actions.is_empty() {
+            return Ok(());
+        }
+        self.flush()?;
+        self.tell("This will:\n");
+        for action in actions.iter().take(SHOWN_MAX) {
+            self.tell_line(&format!("  {action}"));
+        }
+        if actions.len() > SHOWN_MAX {
+            self.tell_line(&format!("  and {} more; --dry-run shows all", actions.len() - SHOWN_MAX));
+        }
+        self.tell("Continue? [y/N] ");
+        // Byte by byte: the next line may answer the next question.
+        let (mut answer, mut byte) = (Vec::new(), [0]);
+        while let Some(stdin) = &mut self.stdin
+            && answer.len() < ANSWER_BYTES_MAX
+            && stdin.read_exact(&mut byte).is_ok()
+            && byte != *b"\n"
+        {
+            answer.extend(byte);
+        }
+        match answer.trim_ascii().to_ascii_lowercase().as_slice() {
+            b"y" | b"yes" => Ok(()),
+            _ => Err(Failure::other("cancelled")),
+        }
+    }
+
+    /// The result of a command that has no data to print: `result` as JSON, or else `message` on standard error.
+    pub(crate) fn report(&mut self, global: &Global, message: &str, result: &Value) -> Result<(), Failure> {
+        match global.output {
+            Output::Json => self.json(result)?,
+            Output::Text => self.tell_line(message),
+        }
+        Ok(())
     }
 
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
@@ -71,14 +134,23 @@ impl Io {
 
     /// One value with line breaks, for people who look at JSON.
     pub(crate) fn json(&mut self, value: &Value) -> Result<(), Failure> {
-        self.print(&format!("{value:#}\n"))
+        self.write(format!("{value:#}\n").as_bytes())
     }
 
     /// Says something beside the data. If even that fails there is nobody left to tell.
     pub(crate) fn tell(&mut self, text: &str) {
-        let _ = self.err.write_all(text.as_bytes());
+        let _ = self.err.write_all(escaped_lines(text).as_bytes());
         let _ = self.err.flush();
     }
+
+    /// Says one line, which stays one whatever names it holds.
+    pub(crate) fn tell_line(&mut self, line: &str) {
+        self.tell(&format!("{}\n", escaped(line)));
+    }
+}
+
+fn escaped_lines(text: &str) -> String {
+    text.split('\n').map(escaped).collect::<Vec<_>>().join("\n")
 }
 
 /// Rows under titles, each column as wide as its widest cell; two spaces between.
@@ -98,8 +170,9 @@ impl Table {
         Self { columns: titles.iter().map(column).collect(), rows: Vec::new() }
     }
 
+    /// Control characters in the cells are escaped: a cell cannot forge a row.
     pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        self.rows.push(cells.into_iter().map(|cell| escaped(&cell).into_owned()).collect());
     }
 
     pub(crate) fn render(&self) -> String {

@@ -1,9 +1,15 @@
-//! Where in a partition: `beginning`, `end`, `42`, `-10`, `@2026-11-29T21:00Z`.
+//! Where in a partition: `beginning`, `end`, `42`, `-10`, `-1h`, `@2026-11-29T21:00Z`.
+
+use std::time::Duration;
 
 use semel_client::{At, Cluster, Error, Isolation, OffsetQuery};
 use semel_model::{Offset, PartitionIndex, Timestamp};
 
-use crate::time;
+use crate::{
+    failure::Failure,
+    output::{Io, span},
+    time::{self, ParsedTime},
+};
 
 /// A place in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +24,17 @@ pub enum Position {
     Last(i64),
     /// The first record of this time or later.
     Time(Timestamp),
+    /// The same, from a bare number that was taken to count in this unit instead of milliseconds.
+    InferredTime(Timestamp, &'static str),
+    /// The first record of so many milliseconds ago or later.
+    Ago(i64),
 }
 
 /// A text that names no place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "it is neither `beginning`, `end`, an offset, `-N` for the last N, nor `@TIME` with milliseconds since 1970 or a \
-     date like 2026-11-29T21:00:00Z"
+    "expected earliest, latest, an offset, -N for the last N records, a time ago such as -20m, -1h or -7d, or a time such as \
+     2026-11-29T21:00:00Z or @1795986000000"
 )]
 pub struct PositionError;
 
@@ -32,25 +42,94 @@ impl std::str::FromStr for Position {
     type Err = PositionError;
 
     fn from_str(text: &str) -> Result<Self, PositionError> {
-        match text {
-            "beginning" | "earliest" | "start" => return Ok(Self::Beginning),
-            "end" | "latest" => return Ok(Self::End),
+        let text = text.trim();
+        match text.to_ascii_lowercase().as_str() {
+            "beginning" | "earliest" | "start" | "oldest" => return Ok(Self::Beginning),
+            "end" | "latest" | "newest" => return Ok(Self::End),
             _ => {}
         }
         // `s@` is kcat's way to write a start time, `e@` an end time.
-        let time = ["@", "s@", "e@"].iter().find_map(|prefix| text.strip_prefix(prefix));
-        if let Some(time) = time {
-            return time::parse(time).map(Self::Time).ok_or(PositionError);
-        }
-        match text.parse::<i64>() {
-            Ok(offset) if offset >= 0 && !text.starts_with('-') => Ok(Self::Offset(Offset(offset))),
-            Ok(back) if back > i64::MIN => Ok(Self::Last(-back)),
-            _ => Err(PositionError),
+        let marked = ["@", "s@", "e@"].iter().find_map(|prefix| text.strip_prefix(prefix));
+        match (marked, semel_input::integer(text)) {
+            (None, Ok(offset)) if !text.starts_with('-') => Ok(Self::Offset(Offset(offset))),
+            (None, Ok(back)) => back.checked_neg().map(Self::Last).ok_or(PositionError),
+            (Some(time), _) => Self::from_time(time).ok_or(PositionError),
+            // Without `@`, `90s` would be more likely a forgotten minus than a time in 1970.
+            (None, Err(_))
+                if text.contains('-') || text.ends_with(" ago") || text.eq_ignore_ascii_case("now") =>
+            {
+                Self::from_time(text).ok_or(PositionError)
+            }
+            (None, Err(_)) => Err(PositionError),
         }
     }
 }
 
 impl Position {
+    fn from_time(text: &str) -> Option<Self> {
+        if text.eq_ignore_ascii_case("now") {
+            return Some(Self::Ago(0));
+        }
+        if let Some(ago) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago"))
+            && semel_input::integer(ago).is_err()
+        {
+            let ago = semel_input::duration(ago, Duration::from_millis(1)).ok()?;
+            return i64::try_from(ago.as_millis()).ok().map(Self::Ago);
+        }
+        let ParsedTime { time, inferred_unit } = time::parse(text)?;
+        Some(inferred_unit.map_or(Self::Time(time), |unit| Self::InferredTime(time, unit)))
+    }
+
+    /// With a time ago fixed at `now`, so that it is the same in every partition.
+    pub(crate) fn at(self, now: Timestamp) -> Self {
+        match self {
+            Self::Ago(ms) => Self::Time(earlier(now, ms)),
+            other => other,
+        }
+    }
+
+    /// As [`Self::at`], for the end of what is deleted. Errors: its unit is only inferred.
+    pub(crate) fn for_deletion(self, now: Timestamp) -> Result<Self, Failure> {
+        let Self::InferredTime(time, unit) = self else { return Ok(self.at(now)) };
+        let time = time::format(time);
+        Err(Failure::Other {
+            what: format!(
+                "a number after @ counts milliseconds, but this one looks like {unit}; nothing was deleted"
+            ),
+            next: Some(format!("if you mean {time}, write --before @{time}")),
+        })
+    }
+
+    /// The time that it names outright.
+    pub(crate) fn time(self) -> Option<Timestamp> {
+        match self {
+            Self::Time(time) | Self::InferredTime(time, _) => Some(time),
+            Self::Beginning | Self::End | Self::Offset(_) | Self::Last(_) | Self::Ago(_) => None,
+        }
+    }
+
+    /// Says on standard error which time was understood, if it names one.
+    pub(crate) fn announce(self, now: Timestamp, io: &mut Io) {
+        let Some(time) = self.time() else { return };
+        let distance = match now.get().saturating_sub(time.get()) {
+            ago @ 0.. => format!("{} ago", span(ago)),
+            ahead => format!("{} from now", span(ahead.saturating_neg())),
+        };
+        let unit = match self {
+            Self::InferredTime(_, unit) => format!("; the number was read as {unit} since 1970"),
+            _ => String::new(),
+        };
+        io.tell_line(&format!("time: {} ({distance}){unit}", time::format(time)));
+    }
+
+    /// As [`Self::at`], for a command that only reads: a time is announced only if its unit was inferred.
+    pub(crate) fn for_reading(self, now: Timestamp, io: &mut Io) -> Self {
+        if matches!(self, Self::InferredTime(..)) {
+            self.announce(now, io);
+        }
+        self.at(now)
+    }
+
     /// The offset it is in a partition now.
     pub(crate) async fn resolve(
         self,
@@ -64,6 +143,11 @@ impl Position {
             Ok::<_, Error>(cluster.find_offset(&query, isolation).await?.offset)
         };
         let known = |offset: Option<Offset>| offset.unwrap_or(Offset::ZERO);
+        let since = async |time| match find(At::Time(time)).await? {
+            Some(offset) => Ok(offset),
+            // Nothing is that late: what comes next will be.
+            None => Ok(known(find(At::Latest).await?)),
+        };
         match self {
             Self::Offset(offset) => Ok(offset),
             Self::Beginning => Ok(known(find(At::Earliest).await?)),
@@ -72,13 +156,15 @@ impl Position {
                 let (start, end) = (known(find(At::Earliest).await?), known(find(At::Latest).await?));
                 Ok(end.plus(-back).max(start))
             }
-            Self::Time(time) => match find(At::Time(time)).await? {
-                Some(offset) => Ok(offset),
-                // Nothing is that late: what comes next will be.
-                None => Ok(known(find(At::Latest).await?)),
-            },
+            Self::Time(time) | Self::InferredTime(time, _) => since(time).await,
+            Self::Ago(ms) => since(earlier(cluster.now(), ms)).await,
         }
     }
+}
+
+/// Not before 1970: Kafka gives negative times other meanings.
+fn earlier(now: Timestamp, ms: i64) -> Timestamp {
+    Timestamp(now.get().saturating_sub(ms).max(0))
 }
 
 #[cfg(test)]
@@ -96,10 +182,31 @@ mod tests {
             ("-0", Position::Last(0)),
             ("@1700000000000", Position::Time(Timestamp(1_700_000_000_000))),
             ("s@1970-01-02", Position::Time(Timestamp(86_400_000))),
+            ("EARLIEST", Position::Beginning),
+            ("Latest", Position::End),
+            ("1_000", Position::Offset(Offset(1000))),
+            ("-1h", Position::Ago(3_600_000)),
+            ("@-20m", Position::Ago(1_200_000)),
+            ("7d ago", Position::Ago(604_800_000)),
+            ("now", Position::Ago(0)),
+            ("1970-01-02T00:00Z", Position::Time(Timestamp(86_400_000))),
+            ("@1700000000", Position::InferredTime(Timestamp(1_700_000_000_000), "seconds")),
         ] {
             assert_eq!(text.parse(), Ok(position), "{text}");
         }
-        for bad in ["", "middle", "@", "@yesterday", "1.5", "--3", "-9223372036854775808"] {
+        for bad in [
+            "",
+            "middle",
+            "@",
+            "@yesterday",
+            "1.5",
+            "--3",
+            "90s",
+            "1h",
+            "-3M",
+            "-1.5",
+            "-9223372036854775808",
+        ] {
             assert_eq!(bad.parse::<Position>(), Err(PositionError), "{bad}");
         }
     }

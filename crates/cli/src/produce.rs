@@ -23,9 +23,11 @@ use tokio::{sync::mpsc, time::Instant};
 use crate::{
     Global, Output,
     failure::Failure,
+    flags,
     format::{TemplateError, unescape},
-    input::{Splitter, find},
+    input::find,
     json,
+    lines::{RecordReader, UTF8_MARK},
     output::{Io, count, many, size},
     topic::pair,
 };
@@ -33,15 +35,15 @@ use crate::{
 /// Receipts waited for at once; the producer's buffer is the tighter bound unless records are tiny.
 const RECEIPTS_MAX: usize = 1 << 16;
 
-/// What `produce` takes.
+/// The arguments of `produce`.
 #[derive(Args, Debug)]
 pub struct ProduceArgs {
     /// The topic
     pub(crate) topic: String,
-    /// To this partition; else the key decides, or the partitions take turns
+    /// The partition; by default it is chosen by the key's hash, or round-robin
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// What stands between key and value on a line (\t, \x00 and so on work); a line without it has no key
+    /// The delimiter between key and value (escapes such as \t and \x00 work); a line without it has no key
     #[arg(short, long, value_name = "DELIMITER", conflicts_with_all = ["key", "json"])]
     key_delimiter: Option<Delimiter>,
     /// The key of every record
@@ -56,8 +58,8 @@ pub struct ProduceArgs {
     /// The compression's level, for gzip and zstd
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     level: Option<i32>,
-    /// When a record counts as written
-    #[arg(long, value_enum, default_value_t)]
+    /// Which replicas must acknowledge a record
+    #[arg(long, value_enum, default_value_t, allow_negative_numbers = true)]
     acks: AcksArg,
     /// Read this file instead of standard input (which is `-`); may be given again
     #[arg(short = 'l', long, value_name = "PATH")]
@@ -65,20 +67,26 @@ pub struct ProduceArgs {
     /// Each file is one record
     #[arg(long, requires = "file", conflicts_with_all = ["key_delimiter", "json", "delimiter"])]
     whole: bool,
-    /// What ends a record
+    /// The delimiter between records
     #[arg(short = 'D', long, value_name = "DELIMITER", default_value = "\\n")]
     delimiter: Delimiter,
     /// Each line is {"key","value","headers","partition","timestamp"}; null is null, {"base64":…} is binary
     #[arg(long)]
     json: bool,
-    /// A key or value of exactly this text is null
+    /// A key or value of exactly this text is null; a null value is a tombstone
     #[arg(long, value_name = "TEXT", conflicts_with = "json")]
     null: Option<String>,
-    /// Bytes of a batch before compression
-    #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Take the input byte for byte: keep a byte order mark, UTF-16, the CR of CRLF and blank lines
+    #[arg(long, conflicts_with = "json")]
+    raw: bool,
+    /// Produce no record for a blank line; this is the default with --key-delimiter and --json
+    #[arg(long, conflicts_with = "whole")]
+    skip_blank: bool,
+    /// The size of a batch before compression: 16384, 1MB, 256KiB
+    #[arg(long, value_name = "SIZE", default_value_t = 256 << 10, value_parser = flags::bytes(u32::MAX))]
     batch_bytes: u32,
-    /// How long a batch waits for more records, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=60_000))]
+    /// How long a batch waits for more records; a bare number is milliseconds
+    #[arg(long, value_name = "DURATION", default_value_t = 5, value_parser = flags::millis(0..=60_000))]
     linger_ms: u64,
     /// No progress and no summary
     #[arg(short, long)]
@@ -88,10 +96,12 @@ pub struct ProduceArgs {
 /// When a record counts as written.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum AcksArg {
-    /// When all in-sync replicas have it; each record once.
+    /// When all in-sync replicas have it; acks=all, idempotent.
     #[default]
+    #[value(alias = "-1")]
     All,
-    /// When the leader has it; a retry may double it.
+    /// When the leader has it; acks=1, and a retry may duplicate it.
+    #[value(alias = "1")]
     Leader,
 }
 
@@ -111,11 +121,52 @@ impl std::str::FromStr for Delimiter {
 }
 
 pub(crate) fn codec(name: &str) -> Result<Codec, String> {
-    Codec::from_name(name).ok_or_else(|| "it is none of none, gzip, snappy, lz4, zstd".to_owned())
+    Codec::from_name(&name.trim().to_ascii_lowercase())
+        .ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
-/// Records as they were read, with how many bytes that took.
-type Chunk = (Vec<Bytes>, u64);
+/// Records as they were read.
+struct Chunk {
+    records: Vec<Bytes>,
+    /// How many bytes that took.
+    bytes: u64,
+    warning: Option<String>,
+}
+
+/// Counts of input that may not have been meant as it was read.
+#[derive(Default)]
+struct Oddities {
+    skipped_lines: i64,
+    empty_records: i64,
+    /// Lines that end in CRLF in an input whose first line does not.
+    kept_crs: i64,
+    inferred_timestamps: i64,
+    inferred_unit: &'static str,
+}
+
+impl Oddities {
+    fn tell(&self, io: &mut Io) {
+        let unit = self.inferred_unit;
+        for (number, what, note) in [
+            (self.skipped_lines, "blank line", "skipped; --raw makes an empty record of each"),
+            (self.empty_records, "blank line", "produced with an empty value; --skip-blank skips them"),
+            (
+                self.kept_crs,
+                "line",
+                "kept a CR at the end, because the first line has none; convert the input to one kind of line end",
+            ),
+            (
+                self.inferred_timestamps,
+                "timestamp",
+                &format!("read as {unit} since 1970; for milliseconds write \"123ms\""),
+            ),
+        ] {
+            if number > 0 {
+                io.tell_line(&format!("note: {} {note}", many(number, what)));
+            }
+        }
+    }
+}
 
 pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
@@ -143,7 +194,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     let tally = tokio::spawn(gather(inbox, Arc::clone(&stop)));
     let mut chunks = sources.start();
     let mut reading = Ok(());
-    let mut line = 0_u64;
+    let (mut line, mut oddities) = (0_u64, Oddities::default());
     // One future for the whole input: a signal between two chunks is not missed.
     let interrupted = tokio::signal::ctrl_c();
     tokio::pin!(interrupted);
@@ -155,7 +206,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
                 break;
             }
         };
-        let (records, bytes) = match chunk {
+        let Chunk { records, bytes, warning } = match chunk {
             None => break,
             Some(Ok(chunk)) => chunk,
             Some(Err(failure)) => {
@@ -164,9 +215,12 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
             }
         };
         bar.inc(bytes);
+        if let Some(warning) = warning {
+            bar.suspend(|| io.tell_line(&warning));
+        }
         for bytes in records {
             line += 1;
-            let (partition, record) = match args.record(bytes, line) {
+            let (partition, record) = match args.record(bytes, line, &mut oddities) {
                 Ok(Some(record)) => record,
                 Ok(None) => continue,
                 Err(failure) => {
@@ -193,11 +247,12 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     tokio::select! {
         flushed = producer.flush() => flushed?,
         _ = tokio::signal::ctrl_c() => {
-            return Err(Failure::other("interrupted while records were on their way"));
+            return Err(Failure::other("interrupted with records in flight"));
         }
     }
     let tally = tally.await.map_err(|cause| Failure::other(format!("the counting task failed: {cause}")))?;
     bar.finish_and_clear();
+    oddities.tell(io);
     finish(&args, tally, reading, started.elapsed(), global, io)
 }
 
@@ -292,18 +347,21 @@ async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize)>, stop: Arc<Atomic
 }
 
 impl ProduceArgs {
-    /// The record that some bytes of input are; `None` for a blank line of JSON. `line` counts from 1.
+    /// The record that some bytes of input are; `None` for a blank line that is skipped. `line` counts from 1.
     fn record(
         &self,
         bytes: Bytes,
         line: u64,
+        oddities: &mut Oddities,
     ) -> Result<Option<(Option<PartitionIndex>, NewRecord)>, Failure> {
         let mut partition = self.partition.map(PartitionIndex);
         let mut record = if self.json {
+            // Files that were joined have a byte order mark each.
+            let bytes = bytes.strip_prefix(UTF8_MARK).unwrap_or(&bytes);
             if bytes.iter().all(u8::is_ascii_whitespace) {
                 return Ok(None);
             }
-            let read = json::read(&bytes).map_err(|error| Failure::Other {
+            let read = json::read(bytes).map_err(|error| Failure::Other {
                 what: format!("line {line}: {error}"),
                 next: Some(
                     r#"a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}"#
@@ -311,8 +369,15 @@ impl ProduceArgs {
                 ),
             })?;
             partition = read.partition.or(partition);
+            if let Some(unit) = read.inferred_unit {
+                oddities.inferred_timestamps += 1;
+                oddities.inferred_unit = unit;
+            }
             read.record
         } else {
+            if self.skips(&bytes, oddities) {
+                return Ok(None);
+            }
             let null = |bytes: Bytes| match &self.null {
                 Some(null) if bytes == null.as_bytes() => None,
                 _ => Some(bytes),
@@ -332,6 +397,23 @@ impl ProduceArgs {
         }
         Ok(Some((partition, record)))
     }
+
+    /// Whether a line that is not JSON makes no record.
+    fn skips(&self, line: &[u8], oddities: &mut Oddities) -> bool {
+        let is_text = !self.raw && !self.whole && self.delimiter.0 == b"\n";
+        oddities.kept_crs += i64::from(is_text && line.ends_with(b"\r") && str::from_utf8(line).is_ok());
+        if !line.is_empty() {
+            return false;
+        }
+        // With `--null ''` a blank line is meant: it is a null value.
+        if self.skip_blank || !is_text || self.null.as_deref() == Some("") {
+            return self.skip_blank;
+        }
+        // Among lines of KEY:VALUE it is none of them. Among lines of text it is one.
+        let is_skipped = self.key_delimiter.is_some();
+        *if is_skipped { &mut oddities.skipped_lines } else { &mut oddities.empty_records } += 1;
+        is_skipped
+    }
 }
 
 /// Where the records are read from.
@@ -339,6 +421,7 @@ struct Sources {
     readers: Vec<(String, Box<dyn Read + Send>)>,
     /// `None`: each is one record.
     delimiter: Option<Vec<u8>>,
+    raw: bool,
     /// If all are files.
     bytes: Option<u64>,
 }
@@ -369,7 +452,7 @@ impl Sources {
             readers.push((name, Box::new(file)));
         }
         let delimiter = (!args.whole).then(|| args.delimiter.0.clone());
-        Ok(Self { readers, delimiter, bytes })
+        Ok(Self { readers, delimiter, raw: args.raw, bytes })
     }
 
     /// Reads on a thread of its own, because a terminal or a pipe may block for ever.
@@ -381,16 +464,27 @@ impl Sources {
                 let Some(delimiter) = &self.delimiter else {
                     let mut whole = Vec::new();
                     let result = reader.read_to_end(&mut whole).map_err(failed);
-                    let chunk = result.map(|read| (vec![Bytes::from(whole)], read as u64));
+                    let chunk = result.map(|read| Chunk {
+                        records: vec![Bytes::from(whole)],
+                        bytes: read as u64,
+                        warning: None,
+                    });
                     if to.blocking_send(chunk).is_err() {
                         return;
                     }
                     continue;
                 };
-                let mut splitter = Splitter::new(reader, delimiter.clone());
+                let mut input = match RecordReader::new(reader, delimiter, self.raw) {
+                    Ok(input) => input,
+                    Err(cause) => return drop(to.blocking_send(Err(failed(cause)))),
+                };
                 loop {
-                    let chunk = match splitter.next() {
-                        Ok(Some(chunk)) => Ok(chunk),
+                    let chunk = match input.next() {
+                        Ok(Some((records, bytes))) => {
+                            let warning =
+                                input.warning.take().map(|warning| format!("warning: {name} {warning}"));
+                            Ok(Chunk { records, bytes, warning })
+                        }
                         Ok(None) => break,
                         Err(cause) => Err(failed(cause)),
                     };

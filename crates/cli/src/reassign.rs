@@ -16,15 +16,15 @@ use crate::{
 pub struct ReassignArgs {
     /// The topic
     pub(crate) topic: String,
-    /// Which of its partitions
+    /// The partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
-    partition: i32,
-    /// The brokers that shall hold it, the preferred leader first
+    pub(crate) partition: i32,
+    /// The target replicas, the preferred leader first
     #[arg(long, value_name = "BROKER,…", value_delimiter = ',', required_unless_present = "cancel")]
-    replicas: Vec<i32>,
-    /// Let it go back to the brokers that held it before
+    pub(crate) replicas: Vec<i32>,
+    /// Cancel the reassignment in progress
     #[arg(long, conflicts_with = "replicas")]
-    cancel: bool,
+    pub(crate) cancel: bool,
 }
 
 /// Lets preferred replicas lead, or any that lives.
@@ -82,10 +82,10 @@ pub(crate) async fn reassign(
         );
     }
     io.print(&if cancel {
-        format!("{topic}-{partition} goes back to the brokers that held it\n")
+        format!("the reassignment of {topic}-{partition} is cancelled\n")
     } else {
         format!(
-            "{topic}-{partition} goes to {}; see how far it is: semel topic reassignments\n",
+            "{topic}-{partition} is being reassigned to {}; see the progress: semel topic reassignments\n",
             list(&replicas)
         )
     })
@@ -123,7 +123,7 @@ pub(crate) async fn reassignments(cluster: &Cluster, json: bool, io: &mut Io) ->
         ]);
     }
     if !any {
-        io.tell("no partition is moving\n");
+        io.tell("no reassignment is in progress\n");
         return Ok(());
     }
     io.print(&table.render())

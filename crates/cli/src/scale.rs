@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::{
     Global, balance,
     failure::Failure,
+    flags,
     moves::{self, Pace},
     output::{Io, list, many},
 };
@@ -29,10 +30,10 @@ const SILENCE_MS_MAX: i64 = 5000;
 /// How many processes there shall be.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Size {
-    /// So many brokers, with the ids from 0 on
+    /// The number of brokers, with ids from 0
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     brokers: i32,
-    /// So many controllers, with the ids from 1 on; left as they are if not given
+    /// The number of controllers, with ids from 1; the quorum is left unchanged if not given
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=32))]
     controllers: Option<u64>,
 }
@@ -42,11 +43,11 @@ pub struct Size {
 pub struct MakeWayArgs {
     #[command(flatten)]
     size: Size,
-    /// Those that stay are replaced too, one by one, the highest first: refuse that while a lower one is down or behind
+    /// A rolling restart follows, highest id first: fail while a node with a lower id is down or out of sync
     #[arg(long)]
     rolling: bool,
-    /// How long such a one may take to come back, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(..=86_400))]
+    /// How long to wait for such a node; a bare number is seconds
+    #[arg(long, visible_alias = "max-wait", value_name = "DURATION", default_value_t = 60, value_parser = flags::seconds(0..=flags::DAY_SECONDS))]
     patience: u64,
     #[command(flatten)]
     pace: Pace,
@@ -57,13 +58,13 @@ pub struct MakeWayArgs {
 pub struct SettleArgs {
     #[command(flatten)]
     size: Size,
-    /// Where the others reach a controller; {id} stands for its id
+    /// The controllers' gRPC address; {id} stands for a controller's id
     #[arg(long, value_name = "HOST:PORT", requires = "controllers")]
     controller_address: Option<String>,
-    /// How long the processes may take, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// How long to wait for the nodes; a bare number is seconds
+    #[arg(long, visible_alias = "max-wait", value_name = "DURATION", default_value_t = 600, value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
     patience: u64,
-    /// Leave partitions where they are, also if a broker has none
+    /// Do not rebalance, even if a broker has no replicas
     #[arg(long)]
     no_rebalance: bool,
     /// Then wait until every node runs this release, and raise metadata.version as `upgrade` does
@@ -104,6 +105,11 @@ pub(crate) async fn make_way(
         // Before anything moves: all of them can go, or none goes.
         layout.drain(*broker).map_err(|error| balance::not_drained(*broker, &error))?;
     }
+    if !pace.dry_run {
+        io.confirm(
+            &voters.iter().map(|id| format!("remove controller {id} from the quorum")).collect::<Vec<_>>(),
+        )?;
+    }
     let mut moved = 0;
     for broker in leaving.iter().rev() {
         moved += balance::empty(cluster, *broker, &leaving, pace, json, io).await?.len();
@@ -115,14 +121,15 @@ pub(crate) async fn make_way(
         return io.json(&json!({"brokers": leaving, "controllers": voters, "moved_partitions": moved}));
     }
     if leaving.is_empty() && voters.is_empty() {
-        return io.print("nobody has to go\n");
+        return io.print("no broker or controller has to be removed\n");
     }
+    let would = would_be(pace);
     if !leaving.is_empty() {
-        io.print(&format!("brokers that hold nothing any more: {}\n", list(&leaving)))?;
+        io.print(&format!("brokers {would}drained: {}\n", list(&leaving)))?;
     }
     if !voters.is_empty() {
         let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
-        io.print(&format!("controllers that vote no more: {}\n", voters.join(",")))?;
+        io.print(&format!("controllers {would}removed from the quorum: {}\n", voters.join(",")))?;
     }
     Ok(())
 }
@@ -138,22 +145,28 @@ pub(crate) async fn settle(
     let mut wait = Wait::new(args.patience);
     let cluster = serving(args.size.brokers, &mut wait, global, io).await?;
     let admin = cluster.admin();
+    let would = would_be(args.pace);
     let added = give_votes(&cluster, &args, wait.deadline).await?;
     if !json && !added.is_empty() {
         let added: Vec<String> = added.iter().map(u64::to_string).collect();
-        io.print(&format!("controllers that vote now: {}\n", added.join(",")))?;
+        io.print(&format!("controllers {would}added to the quorum: {}\n", added.join(",")))?;
     }
     let described = admin.describe_cluster().await?;
     let mut gone: Vec<i32> =
         described.brokers.iter().map(|broker| broker.id).filter(|id| *id >= args.size.brokers).collect();
     gone.sort_unstable();
+    if !args.pace.dry_run {
+        io.confirm(&gone.iter().map(|id| format!("unregister broker {id}")).collect::<Vec<_>>())?;
+    }
     for broker in &gone {
         // Topics that were made after it was emptied may have replicas there.
         balance::empty(&cluster, *broker, &gone, args.pace, json, io).await?;
-        admin.unregister_broker(BrokerId(*broker)).await?;
+        if !args.pace.dry_run {
+            admin.unregister_broker(BrokerId(*broker)).await?;
+        }
     }
     if !json && !gone.is_empty() {
-        io.print(&format!("brokers that are forgotten: {}\n", list(&gone)))?;
+        io.print(&format!("brokers {would}unregistered: {}\n", list(&gone)))?;
     }
     let loads = moves::layout(&cluster).await?.loads();
     let replicas = || loads.iter().filter(|(id, _)| **id < args.size.brokers).map(|(_, load)| load.replicas);
@@ -167,7 +180,15 @@ pub(crate) async fn settle(
     if json {
         return io.json(&json!({"brokers": args.size.brokers, "voters_added": added, "brokers_gone": gone}));
     }
+    if args.pace.dry_run {
+        io.tell("nothing was changed (--dry-run)\n");
+        return Ok(());
+    }
     io.print(&format!("settled: {} and every partition in place\n", many(args.size.brokers.into(), "broker")))
+}
+
+fn would_be(pace: Pace) -> &'static str {
+    if pace.dry_run { "that would be " } else { "" }
 }
 
 /// Waits until the brokers with the first `count` ids serve, and no other does.
@@ -199,8 +220,8 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
-    pub(crate) fn new(patience_seconds: u64) -> Self {
-        Self { deadline: Instant::now() + Duration::from_secs(patience_seconds), told: String::new() }
+    pub(crate) fn new(timeout_seconds: u64) -> Self {
+        Self { deadline: Instant::now() + Duration::from_secs(timeout_seconds), told: String::new() }
     }
 
     /// Until the next look. Errors: `failure` if it has taken too long.
@@ -294,7 +315,13 @@ async fn give_votes(cluster: &Cluster, args: &SettleArgs, deadline: Instant) -> 
             if controllers.iter().any(|controller| controller.id == id && !controller.observer) {
                 break;
             }
-            let grpc_address = template.replace("{id}", &id.to_string());
+            let grpc_address =
+                semel_input::address(&template.replace("{id}", &id.to_string()), crate::CONTROLLER_PORT)
+                    .map_err(|error| Failure::chain(&error))?;
+            if args.pace.dry_run {
+                added.push(id);
+                break;
+            }
             let voter = v1::change_voters_request::Voter { id, grpc_address };
             match cluster.admin().change_voters(Change::Add(voter)).await {
                 Ok(()) => {

@@ -15,6 +15,8 @@ use semel_client::{
 use crate::{Cli, output::Io, run_with};
 
 mod dlq;
+mod input;
+mod manners;
 mod operate;
 
 #[derive(Clone, Default)]
@@ -51,11 +53,20 @@ struct Ran {
 }
 
 async fn semel_with(servers: &[String], args: &[&str], stdin: &[u8]) -> Ran {
-    let servers = servers.join(",");
-    let line = ["semel", "--server", &servers].into_iter().chain(args.iter().copied());
-    let cli = Cli::try_parse_from(line).unwrap_or_else(|error| panic!("{error}"));
+    semel_as(servers, args, stdin, |_| {}).await
+}
+
+/// `setup` changes the surroundings. Without `servers` there is no `--server`.
+async fn semel_as(servers: &[String], args: &[&str], stdin: &[u8], setup: impl FnOnce(&mut Io)) -> Ran {
+    let server = (!servers.is_empty()).then(|| format!("--server={}", servers.join(",")));
+    let line = ["semel"].into_iter().chain(server.as_deref()).chain(args.iter().copied());
+    let (cli, options) = crate::parse::<Cli>(line).unwrap_or_else(|error| panic!("{error}"));
     let (out, err) = (Shared::default(), Shared::default());
-    let io = Io::fake(Cursor::new(stdin.to_vec()), out.clone(), err.clone());
+    let mut io = Io::fake(Cursor::new(stdin.to_vec()), out.clone(), err.clone());
+    io.options = options;
+    // Not the profiles of whoever runs the tests.
+    (io.options.profile, io.options.profile_file) = (None, None);
+    setup(&mut io);
     let code = run_with(cli.command, cli.global, io).await;
     Ran { code, out: out.text(), err: err.text() }
 }
@@ -634,15 +645,15 @@ async fn nobody_there_is_said_with_what_to_do() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let nobody = socket.local_addr().unwrap().to_string();
-    let ran = semel_with(std::slice::from_ref(&nobody), &["topic", "list"], b"").await;
+    let ran = semel_with(std::slice::from_ref(&nobody), &["topic", "list", "--connect-wait", "0"], b"").await;
     assert_eq!(ran.code, 1);
     expect![[r#"
         semel: no server answers: tried NOBODY (Connection refused (os error 111))
           is the node running? start one with `semel dev`, or name another with --server HOST:PORT (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir
     "#]].assert_eq(&ran.err.replace(&nobody, "NOBODY"));
-    let ran = semel_with(&["nonsense".to_owned()], &["topic", "list"], b"").await;
+    let ran = semel_with(&["non sense".to_owned()], &["topic", "list"], b"").await;
     expect![[r#"
-        semel: "nonsense" is not an address of the form HOST:PORT
+        semel: "non sense" is not an address of the form HOST:PORT
           write it like --server 127.0.0.1:9190
     "#]]
     .assert_eq(&ran.err);

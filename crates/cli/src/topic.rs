@@ -8,7 +8,9 @@ use serde_json::{Value, json};
 use crate::{
     Global, Output,
     apply::{self, ApplyArgs},
+    confirm,
     failure::Failure,
+    flags,
     output::{Io, Table, count, list, many, size, span},
     position::Position,
     reassign::{self, ReassignArgs},
@@ -21,12 +23,12 @@ use crate::{
 pub enum TopicCommand {
     /// Create topics
     Create(CreateArgs),
-    /// Make topics as a file says, and change those that are there already
+    /// Create or update topics from a JSON file
     Apply(ApplyArgs),
     /// List topics
     #[command(visible_alias = "ls")]
     List {
-        /// Also Semel's own topics
+        /// Include internal topics
         #[arg(long)]
         internal: bool,
     },
@@ -42,48 +44,48 @@ pub enum TopicCommand {
         /// The topics
         #[arg(value_name = "TOPIC", required = true)]
         topics: Vec<String>,
-        /// A topic that isn't there is no error
+        /// Do not fail for a topic that does not exist
         #[arg(long)]
         if_exists: bool,
     },
     /// List deleted topics that can still be restored
     Deleted,
-    /// Bring a deleted topic back, with its records, configuration and committed offsets
+    /// Restore a deleted topic with its records, configuration and committed offsets
     Restore(RestoreArgs),
-    /// Remove a deleted topic for good now, and free its disk space
+    /// Remove a deleted topic permanently now, and free its disk space
     Purge {
-        /// The topic; every deleted one of this name goes
+        /// The topic; every deleted topic of this name is purged
         topic: String,
         /// Only the one with this id
         #[arg(long, value_name = "ID", allow_hyphen_values = true)]
         id: Option<String>,
     },
-    /// Change a topic's configuration, or how many replicas it has
+    /// Change a topic's configuration or its replication factor
     Alter(AlterArgs),
-    /// Let the preferred replicas lead again
+    /// Elect the preferred replicas as leaders
     ElectLeaders {
         /// Only partitions of these topics
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Where no replica in sync lives, let any other lead: RECORDS MAY BE LOST
+        /// Unclean election: where the whole ISR is offline, elect any live replica. RECORDS MAY BE LOST
         #[arg(long)]
         unclean: bool,
     },
-    /// Move a partition to other brokers
+    /// Reassign a partition to other brokers
     Reassign(ReassignArgs),
-    /// Show which partitions are moving
+    /// List reassignments in progress
     Reassignments,
     /// Raise the number of partitions
     AddPartitions {
         /// The topic
         topic: String,
-        /// How many it shall have altogether
+        /// The new total number of partitions
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
         total: i32,
         /// Brokers of a new partition, the preferred leader first: 3=1,2
         #[arg(long, value_name = "PARTITION=BROKER,…", value_parser = assignment)]
         assign: Vec<Assignment>,
-        /// Only check whether it would work
+        /// Validate the request, and change nothing
         #[arg(long)]
         validate_only: bool,
     },
@@ -91,10 +93,10 @@ pub enum TopicCommand {
     Configs {
         /// The topic
         topic: String,
-        /// Only entries that aren't at their default
+        /// Only settings that are not at their default
         #[arg(long)]
         changed: bool,
-        /// With what each entry does
+        /// Include each setting's documentation
         #[arg(short, long)]
         verbose: bool,
     },
@@ -105,18 +107,18 @@ pub enum TopicCommand {
         /// Only these partitions
         #[arg(short, long, value_name = "N", value_delimiter = ',')]
         partition: Vec<i32>,
-        /// Look this up instead: beginning, end, -N, @TIME
+        /// Look up this position: earliest, latest, -N for the last N, -1h for an hour ago, or @TIME
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         at: Option<Position>,
-        /// What the end is: the high watermark, or the last stable offset
+        /// The isolation level: the end is the last stable offset (committed) or the high watermark (uncommitted)
         #[arg(long, value_enum, default_value_t)]
         isolation: IsolationArg,
     },
-    /// Drop the oldest records of partitions
+    /// Delete the oldest records of partitions
     DeleteRecords {
         /// The topic
         topic: String,
-        /// Of these partitions
+        /// The partitions
         #[arg(
             short,
             long,
@@ -125,10 +127,10 @@ pub enum TopicCommand {
             required_unless_present = "all_partitions"
         )]
         partition: Vec<i32>,
-        /// Of all partitions
+        /// All partitions
         #[arg(long, conflicts_with = "partition")]
         all_partitions: bool,
-        /// Up to here, exclusive: an offset, end, -N to keep the last N, @TIME
+        /// The first record to keep: an offset, latest, -N to keep the last N, -7d to keep a week, or @TIME
         #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
         before: Position,
     },
@@ -140,13 +142,13 @@ pub struct CreateArgs {
     /// The new topics' names
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
-    /// How many partitions; the cluster's default if not given
+    /// The number of partitions; by default the cluster's num.partitions
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// How many replicas of each; the cluster's default if not given
+    /// The replication factor; by default the cluster's default.replication.factor
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     replication_factor: Option<i32>,
-    /// A configuration entry, e.g. retention.ms=3600000
+    /// A topic setting, such as retention.ms=7d; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
     /// Brokers of a partition, the preferred leader first: 0=1,2 (then for each partition)
@@ -157,10 +159,10 @@ pub struct CreateArgs {
         conflicts_with_all = ["partitions", "replication_factor"]
     )]
     assign: Vec<Assignment>,
-    /// A topic that is there already is no error
+    /// Do not fail for a topic that already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Only check whether it would work
+    /// Validate the request, and change nothing
     #[arg(long)]
     validate_only: bool,
 }
@@ -170,35 +172,37 @@ pub struct CreateArgs {
 pub struct AlterArgs {
     /// The topic
     topic: String,
-    /// Give an entry a value
+    /// Change a setting
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair,
           required_unless_present_any = ["unset", "append", "subtract", "replication_factor"])]
     set: Vec<(String, String)>,
-    /// Let an entry go back to its default
+    /// Reset a setting to its default
     #[arg(long, value_name = "NAME")]
     unset: Vec<String>,
-    /// Add a value to an entry that is a list
+    /// Add a value to a setting that is a list
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     append: Vec<(String, String)>,
-    /// Take a value out of an entry that is a list
+    /// Remove a value from a setting that is a list
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     subtract: Vec<(String, String)>,
-    /// How many replicas each partition shall have; returns when it has them
+    /// The new replication factor; waits until the reassignment is complete
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=1000),
           conflicts_with_all = ["set", "unset", "append", "subtract"])]
     replication_factor: Option<u16>,
-    /// Only check whether it would work
+    /// Validate the request, and change nothing
     #[arg(long)]
     validate_only: bool,
 }
 
-/// Which records count.
+/// The isolation level.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationArg {
-    /// Only decided ones: none of open or aborted transactions.
+    /// read_committed: no records of open or aborted transactions.
+    #[value(aliases = ["read_committed", "read-committed"])]
     Committed,
-    /// All that are replicated.
+    /// read_uncommitted: all records below the high watermark.
     #[default]
+    #[value(aliases = ["read_uncommitted", "read-uncommitted"])]
     Uncommitted,
 }
 
@@ -218,16 +222,18 @@ pub struct Assignment(v1::ReplicaAssignment);
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("NAME=VALUE is needed".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
 fn assignment(text: &str) -> Result<Assignment, String> {
-    let wrong = || "PARTITION=BROKER,BROKER is needed, e.g. 0=1,2".to_owned();
+    let wrong = || "expected PARTITION=BROKER,BROKER, such as 0=1,2".to_owned();
     let (partition, brokers) = text.split_once('=').ok_or_else(wrong)?;
-    let partition = partition.parse().ok().filter(|&partition| partition >= 0).ok_or_else(wrong)?;
-    let brokers: Option<Vec<i32>> = brokers.split(',').map(|one| one.parse().ok()).collect();
-    Ok(Assignment(v1::ReplicaAssignment { partition, brokers: brokers.ok_or_else(wrong)? }))
+    let partition =
+        flags::integer(partition).ok().filter(|&partition: &i32| partition >= 0).ok_or_else(wrong)?;
+    let brokers: Option<Vec<i32>> = semel_input::list(brokers).map(|one| one.parse().ok()).collect();
+    let brokers = brokers.filter(|brokers| !brokers.is_empty()).ok_or_else(wrong)?;
+    Ok(Assignment(v1::ReplicaAssignment { partition, brokers }))
 }
 
 impl TopicCommand {
@@ -293,7 +299,10 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
             let partitions = chosen(&cluster, &topic, &partition).await?;
             match at {
                 None => offsets(&cluster, &topic, &partitions, isolation.into(), json, io).await,
-                Some(at) => look_up(&cluster, &topic, &partitions, at, isolation.into(), json, io).await,
+                Some(at) => {
+                    let at = at.for_reading(cluster.now(), io);
+                    look_up(&cluster, &topic, &partitions, at, isolation.into(), json, io).await
+                }
             }
         }
         TopicCommand::DeleteRecords { topic, partition, all_partitions: _, before } => {
@@ -374,7 +383,7 @@ async fn print_topics(cluster: &Cluster, internal: bool, json: bool, io: &mut Io
         return io.json(&topics.iter().copied().map(topic_json).collect());
     }
     if topics.is_empty() {
-        io.tell("no topics; make one with: semel topic create NAME\n");
+        io.tell("no topics; create one with: semel topic create NAME\n");
         return Ok(());
     }
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">REPLICAS", "HEALTH"]);
@@ -512,6 +521,16 @@ async fn delete(
 }
 
 async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> Result<(), Failure> {
+    if io.will_ask() && !args.validate_only {
+        let set =
+            args.set.iter().chain(&args.append).map(|(name, value)| (name.as_str(), Some(value.as_str())));
+        let changes: Vec<_> = set.chain(args.unset.iter().map(|name| (name.as_str(), None))).collect();
+        let mut losses = confirm::retention_losses(cluster, &args.topic, &changes).await?;
+        if let Some(factor) = args.replication_factor {
+            losses.extend(confirm::replica_loss(&cluster.admin().describe_topic(&args.topic).await?, factor));
+        }
+        io.confirm(&losses)?;
+    }
     let changes: Vec<ConfigChange> =
         (args.set.into_iter().map(|(name, value)| ConfigChange::Set(name, value)))
             .chain(args.unset.into_iter().map(ConfigChange::Delete))
@@ -667,6 +686,8 @@ async fn delete_records(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
+    let before = before.for_deletion(cluster.now())?;
+    before.announce(cluster.now(), io);
     let mut rows = Vec::new();
     for &partition in partitions {
         let before = match before {

@@ -19,12 +19,12 @@ use crate::{
 pub struct RestoreArgs {
     /// The topic
     pub(crate) topic: String,
-    /// Which one, if several of this name were deleted; `semel topic deleted` lists them
+    /// The topic id, if several topics of this name were deleted; `semel topic deleted` lists them
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     id: Option<String>,
     /// Delete the topic that has this name now, in the same step
     #[arg(long)]
-    replace: bool,
+    pub(crate) replace: bool,
 }
 
 /// In words: until when a deleted topic can be restored.
@@ -70,24 +70,11 @@ pub(crate) async fn restore(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let RestoreArgs { topic: name, id, replace } = args;
-    let topic = match &named(cluster, &name, id.as_deref()).await?[..] {
-        [topic] => topic.clone(),
-        several => {
-            return Err(Failure::Other {
-                what: format!("{} deleted topics had the name {name}", several.len()),
-                next: Some("choose one with --id; `semel topic deleted` lists them".to_owned()),
-            });
-        }
-    };
+    let topic = one(cluster, &args).await?;
+    let RestoreArgs { topic: name, replace, .. } = args;
     let request = v1::RestoreTopicRequest { topic_id: topic.topic_id.clone(), replace };
     cluster.admin().restore_topic(&name, request).await.map_err(|error| match error.code() {
-        Some(ErrorCode::TopicAlreadyExists) => Failure::Other {
-            what: Failure::chain(&error).to_string(),
-            next: Some(
-                "to delete that one and restore the earlier one in one step, add --replace".to_owned(),
-            ),
-        },
+        Some(ErrorCode::TopicAlreadyExists) => name_taken(Failure::chain(&error).to_string()),
         _ => error.into(),
     })?;
     let aborted = abort_orphans(cluster, &name).await.map_err(|cause| Failure::Partly {
@@ -110,6 +97,22 @@ pub(crate) async fn restore(
             one.partition, one.producer.producer_id, one.from
         ))
     })
+}
+
+/// The deleted topic that is to be restored.
+pub(crate) async fn one(cluster: &Cluster, args: &RestoreArgs) -> Result<Topic, Failure> {
+    match &named(cluster, &args.topic, args.id.as_deref()).await?[..] {
+        [topic] => Ok(topic.clone()),
+        several => Err(Failure::Other {
+            what: format!("{} deleted topics had the name {}", several.len(), args.topic),
+            next: Some("choose one with --id; `semel topic deleted` lists them".to_owned()),
+        }),
+    }
+}
+
+pub(crate) fn name_taken(what: String) -> Failure {
+    let next = "to delete that one and restore the earlier one in one step, add --replace";
+    Failure::Other { what, next: Some(next.to_owned()) }
 }
 
 /// Aborts the transactions whose markers found no topic: they would hold readers back, and join their producers' next ones.
@@ -151,7 +154,7 @@ pub(crate) async fn purge(
 }
 
 /// The deleted topics of a name; one at least.
-async fn named(cluster: &Cluster, name: &str, id: Option<&str>) -> Result<Vec<Topic>, Failure> {
+pub(crate) async fn named(cluster: &Cluster, name: &str, id: Option<&str>) -> Result<Vec<Topic>, Failure> {
     let admin = cluster.admin();
     let mut topics = admin.list_deleted_topics().await?;
     topics.retain(|topic| topic.name == name && id.is_none_or(|id| topic.topic_id == id));

@@ -39,6 +39,11 @@ pub(crate) async fn raise(
     io: &mut Io,
 ) -> Result<i32, Failure> {
     let from = level(cluster).await?;
+    if from < LATEST.into() && !dry_run {
+        io.confirm(&[format!(
+            "raise {METADATA_VERSION} from {from} to {LATEST}, after which no earlier release can join"
+        )])?;
+    }
     while from < LATEST.into() {
         let feature = v1::update_features_request::Feature {
             name: METADATA_VERSION.to_owned(),

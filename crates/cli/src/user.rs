@@ -1,10 +1,10 @@
-//! `semel user`: who may connect as a Kafka client.
+//! `semel user`: the SASL users of Kafka clients.
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use semel_client::{Admin, ConfigChange, Resource};
-use serde_json::json;
+use semel_client::{Admin, ConfigChange, Resource, v1};
+use serde_json::{Value, json};
 
 use crate::{
     Global, Output,
@@ -12,28 +12,28 @@ use crate::{
     output::{Io, Table},
 };
 
-/// What can be done with users.
+/// The subcommands of `user`.
 #[derive(Subcommand, Debug)]
 pub enum UserCommand {
-    /// Who there is
+    /// List users
     List,
-    /// Make a user, or change its password
+    /// Create a user, or change its password
     Set {
-        /// What it gives as sasl.username
+        /// The user name, as in sasl.username
         name: String,
-        /// Its password, of which a last line end is no part; - is standard input
+        /// A file with the password; - is standard input, or a hidden prompt at a terminal
         #[arg(long, value_name = "FILE", default_value = "-")]
         password_file: PathBuf,
     },
-    /// Set a user for each file of a folder, such as a mounted Secret; others stay as they are
+    /// Set a user for each file in a directory, such as a mounted Secret; other users are left unchanged
     Apply {
         /// Each file is named as its user, and holds the password
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Remove a user; connections that it has open go on
+    /// Delete a user; its open connections are not closed
     Delete {
-        /// Who
+        /// The user name
         name: String,
     },
 }
@@ -42,31 +42,38 @@ pub(crate) async fn run(command: UserCommand, global: &Global, io: &mut Io) -> R
     let admin = global.connect().await?.admin();
     match command {
         UserCommand::List => list(&admin, global.output, io).await,
-        UserCommand::Set { name, password_file } => set(&admin, &name, &password_file, io).await,
+        UserCommand::Set { name, password_file } => {
+            let result = set(&admin, &name, &password_file, io).await?;
+            if io.is_json { io.json(&result) } else { Ok(()) }
+        }
         UserCommand::Apply { folder } => {
             let unread = |cause| Failure::Read { name: folder.display().to_string(), cause };
             let mut files: Vec<_> = folder.read_dir().and_then(Iterator::collect).map_err(unread)?;
             files.sort_by_key(std::fs::DirEntry::file_name);
+            let mut results = Vec::new();
             for file in files {
                 // Kubernetes keeps its own in `..data`.
                 if let Some(name) = file.file_name().to_str().filter(|name| !name.starts_with("..")) {
-                    set(&admin, name, &file.path(), io).await?;
+                    results.push(set(&admin, name, &file.path(), io).await?);
                 }
             }
-            Ok(())
+            if io.is_json { io.json(&results.into()) } else { Ok(()) }
         }
         UserCommand::Delete { name } => {
-            let user = admin.describe_users().await?.into_iter().find(|user| user.name == name);
-            let user = user.ok_or_else(|| Failure::Other {
-                what: format!("there is no user {name}"),
-                next: Some("see who there is: semel user list".to_owned()),
-            })?;
+            let user = find(&admin, &name).await?;
             let changes: Vec<_> = user.mechanisms.into_iter().map(ConfigChange::Delete).collect();
             admin.alter_configs(&Resource::User(user.name), &changes, false).await?;
-            io.tell(&format!("user {name}: deleted\n"));
-            Ok(())
+            io.report(global, &format!("user {name}: deleted"), &json!({"name": name, "deleted": true}))
         }
     }
+}
+
+pub(crate) async fn find(admin: &Admin, name: &str) -> Result<v1::describe_users_response::User, Failure> {
+    let user = admin.describe_users().await?.into_iter().find(|user| user.name == name);
+    user.ok_or_else(|| Failure::Other {
+        what: format!("there is no user {name}"),
+        next: Some("see the users: semel user list".to_owned()),
+    })
 }
 
 async fn list(admin: &Admin, output: Output, io: &mut Io) -> Result<(), Failure> {
@@ -80,10 +87,25 @@ async fn list(admin: &Admin, output: Output, io: &mut Io) -> Result<(), Failure>
     io.print(&table.render())
 }
 
-async fn set(admin: &Admin, name: &str, password: &Path, io: &mut Io) -> Result<(), Failure> {
-    let changes = ConfigChange::password(io.read(password)?.trim_end_matches(['\r', '\n']).as_bytes())
+async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Value, Failure> {
+    let password = if io.is_interactive && file == "-" { prompt(name, io)? } else { io.read(file)? };
+    let changes = ConfigChange::password(password.trim_end_matches(['\r', '\n']).as_bytes())
         .map_err(|_| Failure::other(format!("the password of user {name} is empty")))?;
     admin.alter_configs(&Resource::User(name.to_owned()), &changes, false).await?;
-    io.tell(&format!("user {name}: password set\n"));
-    Ok(())
+    io.tell_line(&format!("user {name}: password set"));
+    Ok(json!({"name": name, "password_set": true}))
+}
+
+/// Reads a password from the terminal without echo, twice.
+fn prompt(name: &str, io: &mut Io) -> Result<String, Failure> {
+    let mut read = |prompt: &str| {
+        io.tell(prompt);
+        let line = console::Term::stderr().read_secure_line();
+        line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
+    };
+    let password = read(&format!("Password for {}: ", semel_input::escaped(name)))?;
+    if !password.is_empty() && read("Repeat it: ")? != password {
+        return Err(Failure::other("the passwords differ; nothing was changed"));
+    }
+    Ok(password)
 }

@@ -64,7 +64,7 @@ pub(crate) async fn run(
                 io.print(&format!("{}\n", message_json(&message)))?;
             } else {
                 for line in seen.take(message) {
-                    io.print(&format!("{line}\n"))?;
+                    io.print(&format!("{}\n", semel_input::escaped(&line)))?;
                 }
             }
             io.flush()?;

@@ -21,9 +21,9 @@ struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Run a whole node in this process: controller and broker, for development
+    /// Run a controller, a broker and both coordinators in this process, for development
     Dev(dev::Arguments),
-    /// See what Semel promises, with everything around it breaking
+    /// Demonstrate exactly-once processing while processes are killed
     #[command(subcommand)]
     Demo(semel_demo::Command),
     /// Adopt the log directories of a stopped Apache Kafka, or rebuild topics from Semel's when all controllers are gone
@@ -33,12 +33,17 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let Cli { global, command } = Cli::parse();
+    let (Cli { global, command }, options) =
+        semel_cli::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let ran = match command {
+        Command::Client(command) => client(command, global, options),
+        // A profile says how to reach a cluster, and must never change a node that is started here.
+        _ if options.is_given("profile") || options.is_given("connect_wait") => Err(anyhow::anyhow!(
+            "--profile and --connect-wait apply only to commands that connect to a cluster"
+        )),
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
-        Command::Import(arguments) => import(&arguments, &global),
-        Command::Client(command) => client(command, global),
+        Command::Import(arguments) => import(&arguments, &global, &options),
     };
     ran.unwrap_or_else(|error| {
         eprintln!("semel: {error:#}");
@@ -46,15 +51,27 @@ fn main() -> ExitCode {
     })
 }
 
-fn client(command: semel_cli::Command, global: semel_cli::Global) -> anyhow::Result<ExitCode> {
+fn client(
+    command: semel_cli::Command,
+    global: semel_cli::Global,
+    options: semel_cli::Options,
+) -> anyhow::Result<ExitCode> {
     let runtime = semel_service::runtime::build(None, "semel")?;
-    let code = runtime.block_on(semel_cli::run(command, global));
+    let code = runtime.block_on(semel_cli::run_with_options(command, global, options));
     // A reader of standard input can't be interrupted; the process must not wait for it.
     runtime.shutdown_background();
     Ok(code)
 }
 
-fn import(arguments: &semel_import::Arguments, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
+fn import(
+    arguments: &semel_import::Arguments,
+    global: &semel_cli::Global,
+    options: &semel_cli::Options,
+) -> anyhow::Result<ExitCode> {
+    if options.is_given("in_place") && !options.is_given("dry_run") {
+        let action = "convert the log directories in place, after which Kafka no longer runs on them";
+        semel_cli::confirm(action, options).map_err(anyhow::Error::from_boxed)?;
+    }
     // A reader that has gone is no reason to stop half way.
     let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
     semel_import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
@@ -74,6 +91,26 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        super::Cli::command().debug_assert();
+        semel_cli::refine(super::Cli::command()).debug_assert();
+    }
+
+    /// The library tests the examples of its own commands.
+    #[test]
+    fn the_commands_of_the_binary_have_examples_that_parse() {
+        let (library, root) = (semel_cli::command(), semel_cli::refine(super::Cli::command()));
+        let mut commands: Vec<_> =
+            root.get_subcommands().filter(|one| library.find_subcommand(one.get_name()).is_none()).collect();
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()));
+            if !command.has_subcommands() {
+                let help = command
+                    .get_after_help()
+                    .unwrap_or_else(|| panic!("{command} has no example"))
+                    .to_string();
+                for example in help.lines().skip(1) {
+                    semel_cli::parse::<super::Cli>(example.split_whitespace()).expect(example);
+                }
+            }
+        }
     }
 }

@@ -10,6 +10,7 @@ use super::report::{Meter, latencies};
 use crate::{
     Global,
     failure::Failure,
+    flags,
     output::Io,
     topic::{IsolationArg, chosen},
 };
@@ -23,18 +24,18 @@ pub struct BenchConsumeArgs {
     /// The topic
     pub(crate) topic: String,
     /// How many records; else all that there are, or as many as come in --seconds
-    #[arg(short = 'n', long, value_name = "N")]
+    #[arg(short = 'n', long, value_name = "N", value_parser = flags::integer::<u64>)]
     records: Option<u64>,
-    /// Read for so long, and wait for records that are written meanwhile
-    #[arg(long, value_name = "SECONDS")]
+    /// Consume for this long, including new records; a bare number is seconds
+    #[arg(long, value_name = "DURATION", value_parser = flags::any_seconds)]
     seconds: Option<u64>,
-    /// Begin at the end: with --seconds, beside `bench produce`, this measures how long records take to arrive
+    /// Start at the latest offset: beside `bench produce` this measures end-to-end latency
     #[arg(long, requires = "seconds")]
     new: bool,
-    /// The most records of one poll
+    /// The most records in one poll, as max.poll.records
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     at_once: u32,
-    /// Which records are seen
+    /// The isolation level
     #[arg(long, value_enum, default_value_t)]
     isolation: IsolationArg,
 }

@@ -17,6 +17,7 @@ use super::report::{Meter, latencies};
 use crate::{
     Global,
     failure::Failure,
+    flags,
     output::Io,
     produce::{AcksArg, codec},
 };
@@ -32,28 +33,28 @@ pub struct BenchProduceArgs {
     /// The topic, which must exist
     pub(crate) topic: String,
     /// How many records
-    #[arg(short = 'n', long, value_name = "N", default_value_t = 1_000_000)]
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 1_000_000, value_parser = flags::integer::<u64>)]
     records: u64,
-    /// End after this time even if records are left
-    #[arg(long, value_name = "SECONDS")]
+    /// Stop after this time even if records are left; a bare number is seconds
+    #[arg(long, value_name = "DURATION", value_parser = flags::any_seconds)]
     seconds: Option<u64>,
-    /// Bytes of each value
-    #[arg(short = 's', long, value_name = "BYTES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1 << 26))]
+    /// The size of each value: 100, 1KiB
+    #[arg(short = 's', long, value_name = "SIZE", default_value_t = 100, value_parser = flags::bytes(1 << 26))]
     size: u32,
-    /// Records per second; 0: as many as go
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    /// Records per second; 0 is no limit
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = flags::integer::<u64>)]
     rate: u64,
     /// Compression: none, gzip, snappy, lz4, zstd
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     codec: Codec,
-    /// When a record counts as written
-    #[arg(long, value_enum, default_value_t)]
+    /// Which replicas must acknowledge a record
+    #[arg(long, value_enum, default_value_t, allow_negative_numbers = true)]
     acks: AcksArg,
-    /// Bytes of a batch before compression
-    #[arg(long, value_name = "BYTES", default_value_t = 256 << 10, value_parser = clap::value_parser!(u32).range(1..))]
+    /// The size of a batch before compression: 16384, 1MB, 256KiB
+    #[arg(long, value_name = "SIZE", default_value_t = 256 << 10, value_parser = flags::bytes(u32::MAX))]
     batch_bytes: u32,
-    /// How long a batch waits for more records, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5, value_parser = clap::value_parser!(u64).range(..=60_000))]
+    /// How long a batch waits for more records; a bare number is milliseconds
+    #[arg(long, value_name = "DURATION", default_value_t = 5, value_parser = flags::millis(0..=60_000))]
     linger_ms: u64,
     /// The latency of one record in so many is measured
     #[arg(long, value_name = "N", default_value_t = 97, value_parser = clap::value_parser!(u64).range(1..))]
@@ -102,8 +103,8 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
                 break;
             }
             let (sent, latency) = (Instant::now(), Arc::clone(&latency));
-            let told = move |fate: Result<_, _>| {
-                if fate.is_ok() {
+            let told = move |outcome: Result<_, _>| {
+                if outcome.is_ok() {
                     note(&latency, sent.elapsed());
                 }
             };

@@ -24,7 +24,7 @@ impl FromStr for Place {
 
     fn from_str(text: &str) -> Result<Self, PlaceError> {
         let (partition, offset) = text.split_once('/').ok_or(PlaceError)?;
-        match (partition.parse(), offset.parse()) {
+        match (partition.trim().parse(), offset.trim().parse()) {
             (Ok(partition), Ok(offset)) if partition >= 0 && offset >= 0 => Ok(Self { partition, offset }),
             _ => Err(PlaceError),
         }

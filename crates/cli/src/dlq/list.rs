@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use semel_client::{Cluster, DeadLetter, GroupPosition, v1};
+use semel_input::escaped;
 use semel_model::{Offset, PartitionIndex, Timestamp};
 use serde_json::{Value, json};
 
@@ -210,7 +211,7 @@ fn describe(found: &Found, is_back: bool) -> Value {
 fn text(bytes: Option<&[u8]>) -> String {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => "(null)".to_owned(),
-        Some((_, Ok(text))) => text.to_owned(),
+        Some((_, Ok(text))) => escaped(text).into_owned(),
         Some((bytes, Err(_))) => format!("({} bytes, no text) {}", bytes.len(), bytes.escape_ascii()),
     }
 }
@@ -243,23 +244,23 @@ pub(super) async fn show(
     let letter = &found.letter;
     let when = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), time::format);
     let who = match &letter.group {
-        Some(group) => format!("group {group} could not handle it"),
+        Some(group) => format!("group {} could not handle it", escaped(group)),
         None if letter.is_uncertain => "its producer gave it up; it may have arrived all the same".to_owned(),
         None => "its producer could not deliver it".to_owned(),
     };
     let mut said = format!(
         "letter   {place} of {topic}, {}\nfrom     {}, of {}\ndied     {}, after {}\nwhy      {who}\nerror    {}\nkey      {}\n",
         state(is_back),
-        origin(letter),
+        escaped(&origin(letter)),
         when(letter.record.timestamp),
         when(found.died),
         many(letter.attempts.into(), "attempt"),
-        letter.error,
+        escaped(&letter.error),
         text(letter.record.key.as_deref()),
     );
     for header in &letter.record.headers {
         let key = String::from_utf8_lossy(&header.key);
-        said.push_str(&format!("header   {key}: {}\n", text(header.value.as_deref())));
+        said.push_str(&format!("header   {}: {}\n", escaped(&key), text(header.value.as_deref())));
     }
     said.push_str(&format!("value    {}\n", text(letter.record.value.as_deref())));
     io.print(&said)

@@ -16,17 +16,17 @@ use crate::{Global, failure::Failure, output::Io};
 /// What to do with dead letters.
 #[derive(Subcommand, Debug)]
 pub enum DlqCommand {
-    /// What is in a dead-letter topic, by origin and cause
+    /// Summarize a dead-letter topic by source topic, group and cause
     List(ListArgs),
-    /// One dead letter: the record, where it comes from, and why it is here
+    /// Show one dead letter: the record, its source and its error
     Show {
         /// The dead-letter topic
         topic: String,
-        /// Which, as `list` names it
+        /// The dead letter, as `list` shows it
         #[arg(value_name = "PARTITION/OFFSET")]
         letter: Place,
     },
-    /// Put dead letters back to the topics they come from, each exactly once, also if this is killed and run again
+    /// Replay dead letters to their source topics, each exactly once, even if this is killed and run again
     Replay(ReplayArgs),
 }
 
@@ -37,7 +37,7 @@ pub struct ListArgs {
     topic: String,
     #[command(flatten)]
     which: Which,
-    /// A line for each letter
+    /// List each dead letter instead of a summary
     #[arg(short, long)]
     each: bool,
 }
@@ -49,16 +49,16 @@ pub struct ReplayArgs {
     topic: String,
     #[command(flatten)]
     which: Which,
-    /// Put them into this topic instead. Every group that reads a topic gets what is put back there, not only the one that failed
+    /// Replay to this topic instead. Every group that consumes a topic gets what is replayed to it, not only the one that failed
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// Also those that a producer gave up and that may have arrived all the same: they may then be there twice
+    /// Include records whose delivery had an unknown outcome; they may then be duplicated
     #[arg(long)]
     uncertain: bool,
-    /// Letters in one transaction
+    /// The most dead letters in one transaction
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     at_once: u32,
-    /// Only show what would be put back
+    /// Show what would be replayed, and change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -66,16 +66,16 @@ pub struct ReplayArgs {
 /// Which letters are meant: those that fit everything that is given.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Which {
-    /// Only those that come from this topic
+    /// Only dead letters from this source topic
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
-    /// Only those that this consumer group could not handle
+    /// Only dead letters of this consumer group
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only those with this text in their cause or error
+    /// Only dead letters with this text in their cause or error
     #[arg(short, long, value_name = "TEXT")]
     cause: Option<String>,
-    /// Only these; may be given again
+    /// Only these dead letters; may be repeated
     #[arg(short, long, value_name = "PARTITION/OFFSET", value_delimiter = ',')]
     letter: Vec<Place>,
 }

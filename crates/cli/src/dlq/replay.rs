@@ -9,6 +9,7 @@ use semel_client::{
     Aborted, Cluster, Error, Fatal, ProducerRecord, Reason, Transaction, TransactionError, Transactional,
     TransactionalConfig,
 };
+use semel_input::escaped;
 use semel_model::PartitionIndex;
 use serde_json::json;
 use tokio::time::Instant;
@@ -147,7 +148,8 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
     if args.dry_run && tally.count() > 0 {
         tally.summary.print(false, io)?;
     }
-    let each = tally.topics.iter().map(|(topic, count)| format!("{} to {topic}", many(*count, "record")));
+    let each =
+        tally.topics.iter().map(|(topic, count)| format!("{} to {}", many(*count, "record"), escaped(topic)));
     let each: Vec<String> = each.collect();
     match (each.is_empty(), args.dry_run) {
         (true, _) => io.tell(&format!("nothing waits in {} that fits\n", args.topic)),
@@ -160,7 +162,7 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
         let groups: Vec<&str> = tally.groups.iter().map(String::as_str).collect();
         io.tell(&format!(
             "every group that reads these topics gets the records again, not only {}; --to TOPIC puts them elsewhere\n",
-            groups.join(", ")
+            escaped(&groups.join(", "))
         ));
     }
     if tally.uncertain > 0 {

@@ -1,0 +1,340 @@
+//! `--dry-run`, and the question at a terminal, before a command destroys something.
+//!
+//! [`actions`] describes a command before it runs. One that must work out its changes first, such as `topic apply`, calls
+//! [`Io::confirm`] itself.
+
+use semel_client::{Cluster, Isolation, Resource, v1};
+use semel_model::PartitionIndex;
+use serde_json::json;
+
+use crate::{
+    ClusterCommand, Command, Global, GroupCommand, Output, TopicCommand, TxnCommand, UserCommand, balance,
+    failure::Failure,
+    flags::setting_number,
+    moves,
+    output::{Io, count, list, many},
+    position::Position,
+    topic::chosen,
+    trash, user,
+};
+
+/// The commands that may destroy something, by their words after `semel`. Each gets `--yes`, and `--dry-run` unless it has one.
+pub(crate) const DESTRUCTIVE: &[&str] = &[
+    "import",
+    "topic apply",
+    "topic alter",
+    "topic delete",
+    "topic delete-records",
+    "topic elect-leaders",
+    "topic purge",
+    "topic reassign",
+    "topic restore",
+    "group delete",
+    "group reset-offsets",
+    "txn abort",
+    "user delete",
+    "cluster features",
+    "cluster make-way",
+    "cluster remove-controller",
+    "cluster settle",
+    "cluster unregister",
+    "cluster upgrade",
+    "profile delete",
+];
+
+/// What a command would do.
+#[derive(Default)]
+struct Actions {
+    /// Each completes "this will …".
+    descriptions: Vec<String>,
+    /// Whether nothing is lost by them, so that there is no question.
+    are_harmless: bool,
+}
+
+/// Whether the command is to run: not after `--dry-run` was answered here.
+///
+/// Errors: the user declined, or the command itself would fail.
+pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Result<bool, Failure> {
+    let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)));
+    if io.options.dry_run && !has_own_dry_run {
+        let actions = actions(command, global).await?;
+        return print_dry_run(&actions.descriptions, global, io).map(|()| false);
+    }
+    if io.will_ask() {
+        let actions = actions(command, global).await?;
+        if !actions.are_harmless {
+            io.confirm(&actions.descriptions)?;
+        }
+    }
+    Ok(true)
+}
+
+pub(crate) fn print_dry_run(actions: &[String], global: &Global, io: &mut Io) -> Result<(), Failure> {
+    if global.output == Output::Json {
+        return io.json(&json!({"dry_run": true, "actions": actions}));
+    }
+    for action in actions {
+        io.print(&format!("would {}\n", semel_input::escaped(action)))?;
+    }
+    io.flush()?;
+    io.tell(if actions.is_empty() {
+        "there is nothing to do (--dry-run)\n"
+    } else {
+        "nothing was changed (--dry-run)\n"
+    });
+    Ok(())
+}
+
+/// The changes of a topic's settings by which it would lose records. `None` is a setting that goes back to its default.
+pub(crate) async fn retention_losses(
+    cluster: &Cluster,
+    topic: &str,
+    changes: &[(&str, Option<&str>)],
+) -> Result<Vec<String>, Failure> {
+    let entries = cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await?;
+    let loss = |&(name, value): &(&str, Option<&str>)| {
+        let entry = entries.iter().find(|entry| entry.name.eq_ignore_ascii_case(name))?;
+        let (name, now) = (entry.name.as_str(), entry.value.as_str());
+        // A negative limit is none.
+        let limit = |value| setting_number(name, value).map(|limit| u64::try_from(limit).unwrap_or(u64::MAX));
+        let loses = match (name, value) {
+            ("retention.ms" | "retention.bytes" | "cleanup.policy", None) => {
+                entry.source() == v1::describe_configs_response::Source::Topic
+            }
+            ("retention.ms" | "retention.bytes", Some(value)) => limit(value)? < limit(now)?,
+            ("cleanup.policy", Some(value)) => {
+                semel_input::list(value).any(|one| !now.contains(&one.to_lowercase()))
+            }
+            _ => false,
+        };
+        let value = value.unwrap_or("its default");
+        loses.then(|| {
+            format!("change {name} of topic {topic} from {now} to {value}, which may delete records")
+        })
+    };
+    Ok(changes.iter().filter_map(loss).collect())
+}
+
+/// The loss of replicas, if `factor` is below what a partition of the topic has.
+pub(crate) fn replica_loss(topic: &v1::Topic, factor: u16) -> Option<String> {
+    let now = topic.partitions.iter().map(|one| moves::target(one).len()).max()?;
+    (usize::from(factor) < now)
+        .then(|| format!("lower the replication factor of topic {} from {now} to {factor}", topic.name))
+}
+
+async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure> {
+    let description = match command {
+        Command::Topic(command) => return of_topic(command, global).await,
+        Command::Cluster(command) => return of_cluster(command, global).await,
+        Command::Group(GroupCommand::Delete { group: id }) => {
+            let group = global.connect().await?.group(id);
+            if !group.describe().await?.members.is_empty() {
+                return Err(Failure::Other {
+                    what: format!("group {id} has members"),
+                    next: Some(
+                        "stop its consumers first, and wait until their sessions have ended".to_owned(),
+                    ),
+                });
+            }
+            let offsets = many(group.positions(Vec::new()).await?.len() as i64, "committed offset");
+            Some(format!("delete group {id} with {offsets}"))
+        }
+        Command::Txn(TxnCommand::Abort { id: Some(id), .. }) => {
+            let transaction = global.connect().await?.describe_transaction(id).await?;
+            let partitions = many(transaction.partitions.len() as i64, "partition");
+            (transaction.state() == v1::TransactionState::Ongoing)
+                .then(|| format!("abort the transaction of {id} in {partitions}, and fence its producer"))
+        }
+        Command::Txn(TxnCommand::Abort {
+            topic: Some(topic),
+            partition: Some(partition),
+            producer: Some(producer),
+            offset: Some(offset),
+            ..
+        }) => {
+            let known = global
+                .connect()
+                .await?
+                .describe_producers(topic, PartitionIndex(*partition))
+                .await?
+                .producers;
+            let transaction =
+                format!("transaction of producer {producer} from offset {offset} in {topic}-{partition}");
+            if !known.iter().any(|one| one.producer_id == *producer && one.open_from_offset == Some(*offset))
+            {
+                return Err(Failure::Other {
+                    what: format!("there is no open {transaction}"),
+                    next: Some("see which hang: semel txn find-hanging".to_owned()),
+                });
+            }
+            Some(format!("abort the {transaction}"))
+        }
+        Command::User(UserCommand::Delete { name }) => {
+            user::find(&global.connect().await?.admin(), name).await?;
+            Some(format!("delete user {name}"))
+        }
+        _ => None,
+    };
+    Ok(Actions { descriptions: description.into_iter().collect(), are_harmless: false })
+}
+
+async fn of_topic(command: &TopicCommand, global: &Global) -> Result<Actions, Failure> {
+    let mut actions = Actions::default();
+    let all = &mut actions.descriptions;
+    match command {
+        TopicCommand::Delete { topics, if_exists } => {
+            let admin = global.connect().await?.admin();
+            for name in topics {
+                match admin.describe_topic(name).await {
+                    Ok(topic) => all.push(deletion(&topic)),
+                    Err(error) if *if_exists && is_unknown_topic(&error) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        TopicCommand::Purge { topic, id } => {
+            for one in trash::named(&global.connect().await?, topic, id.as_deref()).await? {
+                all.push(format!(
+                    "purge deleted topic {topic} ({}), so that it cannot be restored",
+                    one.topic_id
+                ));
+            }
+        }
+        TopicCommand::Restore(args) => {
+            let cluster = global.connect().await?;
+            let deleted = trash::one(&cluster, args).await?;
+            match cluster.admin().describe_topics(vec![args.topic.clone()]).await?.first() {
+                Some(topic) if topic.error.is_none() && args.replace => all.push(deletion(topic)),
+                Some(topic) if topic.error.is_none() => {
+                    return Err(trash::name_taken(format!("topic {} already exists", args.topic)));
+                }
+                _ => actions.are_harmless = true,
+            }
+            all.push(format!("restore deleted topic {} ({})", args.topic, deleted.topic_id));
+        }
+        TopicCommand::DeleteRecords { topic, partition, before, .. } => {
+            *all = record_losses(&global.connect().await?, topic, partition, *before).await?;
+        }
+        TopicCommand::ElectLeaders { topics, unclean } => {
+            *all = elections(&global.connect().await?, topics, *unclean).await?;
+            actions.are_harmless = !unclean;
+        }
+        TopicCommand::Reassign(args) => {
+            let (cluster, topic, index) = (global.connect().await?, &args.topic, args.partition);
+            chosen(&cluster, topic, &[index]).await?;
+            let described = cluster.admin().describe_topic(topic).await?;
+            let now = described
+                .partitions
+                .iter()
+                .find(|one| one.partition == index)
+                .map(moves::target)
+                .unwrap_or_default();
+            actions.are_harmless = args.cancel || args.replicas.len() >= now.len();
+            all.push(if args.cancel {
+                format!("cancel the reassignment of {topic}-{index}")
+            } else {
+                format!("reassign {topic}-{index} from brokers {} to {}", list(&now), list(&args.replicas))
+            });
+        }
+        _ => {}
+    }
+    Ok(actions)
+}
+
+async fn of_cluster(command: &ClusterCommand, global: &Global) -> Result<Actions, Failure> {
+    let descriptions = match command {
+        ClusterCommand::RemoveController { id } => {
+            let controllers = global.connect().await?.admin().describe_cluster().await?.controllers;
+            if !controllers.iter().any(|one| one.id == *id) {
+                return Err(Failure::Other {
+                    what: format!("there is no controller {id}"),
+                    next: Some("see the controllers: semel cluster quorum".to_owned()),
+                });
+            }
+            let left = controllers.iter().filter(|one| !one.observer && one.id != *id).count();
+            vec![format!(
+                "remove controller {id} from the quorum, which leaves {}",
+                many(left as i64, "voter")
+            )]
+        }
+        ClusterCommand::Unregister { broker, force } => {
+            let held = balance::check_unregister(&global.connect().await?, *broker, *force).await?;
+            vec![format!("unregister broker {broker}, which holds {}", many(held as i64, "replica"))]
+        }
+        ClusterCommand::Features { set, allow_downgrade } if !set.is_empty() => {
+            let features = set.iter().map(|(name, level)| v1::update_features_request::Feature {
+                name: name.clone(),
+                level: *level,
+                allow_downgrade: *allow_downgrade,
+            });
+            let request = v1::UpdateFeaturesRequest { features: features.collect(), validate_only: true };
+            global.connect().await?.admin().update_features(request).await?;
+            set.iter().map(|(name, level)| format!("set feature {name} to level {level}")).collect()
+        }
+        _ => Vec::new(),
+    };
+    Ok(Actions { descriptions, are_harmless: false })
+}
+
+async fn record_losses(
+    cluster: &Cluster,
+    topic: &str,
+    partitions: &[i32],
+    before: Position,
+) -> Result<Vec<String>, Failure> {
+    let before = before.for_deletion(cluster.now())?;
+    let mut losses = Vec::new();
+    for partition in chosen(cluster, topic, partitions).await? {
+        let until = before.resolve(cluster, topic, partition, Isolation::ReadUncommitted).await?;
+        let log = cluster.offsets(topic, partition, Isolation::ReadUncommitted).await?;
+        if until > log.end {
+            return Err(Failure::other(format!(
+                "offset {until} is past the end of {topic}-{partition}, {}",
+                log.end
+            )));
+        }
+        if until > log.start {
+            let (lost, all) = (count(until.since(log.start)), many(log.end.since(log.start), "offset"));
+            let time =
+                before.time().map(|time| format!(" and {}", crate::time::format(time))).unwrap_or_default();
+            losses.push(format!(
+                "delete the records of {topic}-{partition} before offset {until}{time}: {lost} of {all}"
+            ));
+        }
+    }
+    Ok(losses)
+}
+
+async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result<Vec<String>, Failure> {
+    let admin = cluster.admin();
+    let mut topics = if names.is_empty() { admin.list_topics().await? } else { Vec::new() };
+    for name in names {
+        topics.push(admin.describe_topic(name).await?);
+    }
+    let mut elections = Vec::new();
+    for topic in &topics {
+        for one in &topic.partitions {
+            let partition = format!("{}-{}", topic.name, one.partition);
+            let preferred = one.replicas.first().filter(|id| **id != one.leader && one.isr.contains(id));
+            if unclean && one.leader < 0 {
+                elections
+                    .push(format!("elect any live replica as leader of {partition}, which may lose records"));
+            } else if let Some(id) = preferred.filter(|_| !unclean) {
+                elections.push(format!("elect broker {id} as leader of {partition}"));
+            }
+        }
+    }
+    Ok(elections)
+}
+
+fn deletion(topic: &v1::Topic) -> String {
+    format!(
+        "delete topic {} with {} and all its records",
+        topic.name,
+        many(topic.partitions.len() as i64, "partition")
+    )
+}
+
+pub(crate) fn is_unknown_topic(error: &semel_client::Error) -> bool {
+    error.code() == Some(v1::ErrorCode::UnknownTopicOrPartition)
+}

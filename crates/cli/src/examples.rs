@@ -1,0 +1,153 @@
+//! The examples at the end of each command's help.
+
+/// By a command's words after `semel`. Every command without subcommands has a row, and tests parse each example.
+const EXAMPLES: &[(&str, &[&str])] = &[
+    (
+        "",
+        &[
+            "semel dev",
+            "semel topic create orders",
+            "echo hello | semel produce orders",
+            "semel consume orders -e",
+        ],
+    ),
+    ("dev", &["semel dev", "semel dev --data /tmp/semel --set num.partitions=4"]),
+    ("demo bank", &["semel demo bank --seconds 2m"]),
+    ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
+    (
+        "topic create",
+        &["semel topic create orders -p 6 -r 3", "semel topic create audit --set retention.ms=30d"],
+    ),
+    ("topic apply", &["semel topic apply topics.json --dry-run", "semel topic apply topics.json"]),
+    ("topic list", &["semel topic list", "semel topic list --internal --output json"]),
+    ("topic describe", &["semel topic describe orders"]),
+    ("topic delete", &["semel topic delete orders --dry-run", "semel topic delete orders --yes"]),
+    ("topic deleted", &["semel topic deleted"]),
+    ("topic restore", &["semel topic restore orders"]),
+    ("topic purge", &["semel topic purge orders"]),
+    ("topic alter", &["semel topic alter orders --set retention.ms=7d", "semel topic alter orders -r 3"]),
+    (
+        "topic elect-leaders",
+        &["semel topic elect-leaders", "semel topic elect-leaders orders --unclean --dry-run"],
+    ),
+    ("topic reassign", &["semel topic reassign orders -p 0 --replicas 2,3,4"]),
+    ("topic reassignments", &["semel topic reassignments"]),
+    ("topic add-partitions", &["semel topic add-partitions orders --total 12"]),
+    ("topic configs", &["semel topic configs orders --changed"]),
+    ("topic offsets", &["semel topic offsets orders", "semel topic offsets orders --at -1h"]),
+    (
+        "topic delete-records",
+        &[
+            "semel topic delete-records orders -p 0 --before 1000",
+            "semel topic delete-records orders --all-partitions --before -7d --dry-run",
+        ],
+    ),
+    (
+        "produce",
+        &[
+            "echo alice:40 | semel produce orders -k :",
+            "semel produce orders --json -l orders.jsonl -z zstd",
+            "semel produce images --whole -l logo.png",
+        ],
+    ),
+    (
+        "consume",
+        &[
+            "semel consume orders --from -1h --exit-at-end",
+            "semel consume orders --group billing --isolation committed",
+            r"semel consume orders -f '%p@%o %k: %s\n'",
+        ],
+    ),
+    ("copy", &["semel copy orders orders-v2 --id copier-1"]),
+    ("dlq list", &["semel dlq list orders.dlq", "semel dlq list orders.dlq --each --group billing"]),
+    ("dlq show", &["semel dlq show orders.dlq 0/42"]),
+    ("dlq replay", &["semel dlq replay orders.dlq --cause timeout --dry-run"]),
+    ("sink verify", &["semel sink verify ledger --database postgres://app@localhost/bank"]),
+    ("outbox relay", &["semel outbox relay shop --database postgres://app@localhost/shop"]),
+    ("group list", &["semel group list"]),
+    ("group describe", &["semel group describe billing"]),
+    (
+        "group reset-offsets",
+        &[
+            "semel group reset-offsets billing -t orders --to earliest",
+            "semel group reset-offsets billing -t orders --to -1h --dry-run",
+            "semel group reset-offsets billing -t orders --to 2026-11-29T21:00Z",
+        ],
+    ),
+    ("group delete", &["semel group delete billing"]),
+    ("txn list", &["semel txn list --open-for 5m"]),
+    ("txn describe", &["semel txn describe billing-1"]),
+    ("txn find-hanging", &["semel txn find-hanging --topic orders --open-for 20m"]),
+    (
+        "txn abort",
+        &["semel txn abort billing-1", "semel txn abort -t orders -p 0 --producer 1042 --offset 5300"],
+    ),
+    ("user list", &["semel user list"]),
+    ("user set", &["semel user set alice", "semel user set alice --password-file alice.txt"]),
+    ("user apply", &["semel user apply /etc/semel/users"]),
+    ("user delete", &["semel user delete alice"]),
+    ("cluster status", &["semel cluster status"]),
+    ("cluster brokers", &["semel cluster brokers"]),
+    ("cluster quorum", &["semel cluster quorum"]),
+    ("cluster add-controller", &["semel cluster add-controller 4 controller-4:9191"]),
+    ("cluster remove-controller", &["semel cluster remove-controller 4"]),
+    ("cluster features", &["semel cluster features", "semel cluster features --set transaction.version=2"]),
+    ("cluster upgrade", &["semel cluster upgrade --dry-run"]),
+    ("cluster rebalance", &["semel cluster rebalance --dry-run", "semel cluster rebalance --throttle 50MB"]),
+    ("cluster drain", &["semel cluster drain 3 --throttle 50MB"]),
+    ("cluster unregister", &["semel cluster unregister 3"]),
+    ("cluster make-way", &["semel cluster make-way --brokers 3 --controllers 3"]),
+    ("cluster settle", &["semel cluster settle --brokers 5 --max-wait 10m"]),
+    ("cluster watch", &["semel cluster watch --output json"]),
+    ("cluster log-dirs", &["semel cluster log-dirs --broker 1 --verbose"]),
+    ("bench produce", &["semel bench produce orders --size 1KiB --seconds 30s"]),
+    ("bench consume", &["semel bench consume orders -n 1_000_000"]),
+    ("profile list", &["semel profile list"]),
+    ("profile show", &["semel profile show", "semel profile show prod"]),
+    ("profile set", &["semel profile set prod --server broker-1,broker-2 --tls-dir ~/certs"]),
+    ("profile use", &["semel profile use prod", "semel profile use --none"]),
+    ("profile delete", &["semel profile delete prod"]),
+    ("completion", &["source <(semel completion bash)", "semel completion zsh > ~/.zfunc/_semel"]),
+];
+
+/// The section that ends the help of the command at `path`.
+pub(crate) fn help(path: &str) -> Option<String> {
+    let (_, examples) = EXAMPLES.iter().find(|(command, _)| *command == path)?;
+    Some(format!("Examples:\n  {}", examples.join("\n  ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The binary declares these, and tests them.
+    const OF_THE_BINARY: [&str; 4] = ["", "dev", "demo bank", "import"];
+
+    fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
+        if !command.has_subcommands() {
+            assert!(command.get_after_help().is_some(), "`semel {path}` needs a row in EXAMPLES");
+            return vec![path.to_owned()];
+        }
+        let inner =
+            |inner: &clap::Command| leaves(inner, format!("{path} {}", inner.get_name()).trim_start());
+        command.get_subcommands().flat_map(inner).collect()
+    }
+
+    #[test]
+    fn every_command_has_an_example_and_every_example_parses() {
+        let leaves = leaves(&crate::command(), "");
+        for (path, examples) in EXAMPLES.iter().filter(|(path, _)| !OF_THE_BINARY.contains(path)) {
+            assert!(leaves.iter().any(|leaf| leaf == path), "there is no command `semel {path}`");
+            for example in *examples {
+                let start = example.find(&format!("semel {path}")).expect(example);
+                let words = shlex::split(example[start..].split(['|', '>', ')']).next().unwrap()).unwrap();
+                if let Err(error) = crate::parse::<crate::Cli>(words) {
+                    panic!("{example}: {error}");
+                }
+            }
+        }
+        for path in crate::confirm::DESTRUCTIVE.iter().filter(|path| !OF_THE_BINARY.contains(path)) {
+            assert!(leaves.iter().any(|leaf| leaf == path), "there is no command `semel {path}`");
+        }
+    }
+}

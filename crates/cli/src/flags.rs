@@ -1,0 +1,70 @@
+//! Value parsers for flags: durations, sizes and whole numbers, with or without units.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use crate::output::size;
+
+/// A day in seconds: the most that a timeout may be.
+pub(crate) const DAY_SECONDS: u64 = 86_400;
+/// A century in seconds: no limit in practice, and safe to add to any clock.
+pub(crate) const CENTURY_SECONDS: u64 = 36_500 * DAY_SECONDS;
+
+/// A duration as whole seconds; a bare number is seconds.
+pub(crate) fn seconds(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    move |text| whole_units(text, Duration::from_secs(1), "seconds", &range)
+}
+
+/// A duration as whole milliseconds; a bare number is milliseconds.
+pub(crate) fn millis(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone {
+    move |text| whole_units(text, Duration::from_millis(1), "milliseconds", &range)
+}
+
+/// A duration of any length as whole seconds. A longer one than [`CENTURY_SECONDS`] is that.
+pub(crate) fn any_seconds(text: &str) -> Result<u64, String> {
+    let seconds = text.parse().or_else(|_| seconds(0..=u64::MAX)(text))?;
+    Ok(seconds.min(CENTURY_SECONDS))
+}
+
+/// A size of 1 to `max` bytes.
+pub(crate) fn bytes(max: u32) -> impl Fn(&str) -> Result<u32, String> + Clone {
+    move |text| {
+        let bytes = semel_input::size(text).map_err(|error| error.to_string())?;
+        let bytes = u32::try_from(bytes).ok().filter(|bytes| (1..=max).contains(bytes));
+        bytes.ok_or_else(|| format!("expected 1 B to {}", size(max.into())))
+    }
+}
+
+/// Bytes per second: a size, with or without `/s`.
+pub(crate) fn byte_rate(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    match semel_input::size(text.strip_suffix("/s").unwrap_or(text)) {
+        Ok(0) => Err("a rate of 0 would never end; leave the flag out for no limit".to_owned()),
+        read => read.map_err(|error| error.to_string()),
+    }
+}
+
+/// A whole number, with or without `_` between its digits and spaces around it.
+pub(crate) fn integer<T: TryFrom<i64> + std::str::FromStr>(text: &str) -> Result<T, String> {
+    text.parse().or_else(|_| {
+        let number = semel_input::integer(text).map_err(|error| error.to_string())?;
+        T::try_from(number).map_err(|_| format!("{number} is out of range"))
+    })
+}
+
+/// The number that a value of a topic setting stands for: milliseconds or bytes, as the setting's name says.
+pub(crate) fn setting_number(name: &str, value: &str) -> Option<i64> {
+    semel_input::integer(value).ok().or_else(|| match name.rsplit('.').next()? {
+        "ms" => semel_input::duration(value, Duration::from_millis(1)).ok()?.as_millis().try_into().ok(),
+        "bytes" => semel_input::size(value).ok()?.try_into().ok(),
+        _ => None,
+    })
+}
+
+fn whole_units(text: &str, unit: Duration, name: &str, range: &RangeInclusive<u64>) -> Result<u64, String> {
+    let nanos = semel_input::duration(text, unit).map_err(|error| error.to_string())?.as_nanos();
+    if !nanos.is_multiple_of(unit.as_nanos()) {
+        return Err(format!("expected a whole number of {name}"));
+    }
+    let count = u64::try_from(nanos / unit.as_nanos()).ok().filter(|count| range.contains(count));
+    count.ok_or_else(|| format!("expected {} to {} {name}", range.start(), range.end()))
+}

@@ -1,0 +1,305 @@
+//! `semel profile`: named connection settings in a file of the user's.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+};
+
+use clap::{Subcommand, parser::ValueSource};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    Global, Output,
+    failure::Failure,
+    flags,
+    output::{Io, Table},
+};
+
+/// The subcommands of `profile`.
+#[derive(Subcommand, Debug)]
+#[non_exhaustive]
+pub enum ProfileCommand {
+    /// List profiles
+    #[command(visible_alias = "ls")]
+    List,
+    /// Show a profile
+    Show {
+        /// The profile; by default the one in use
+        name: Option<String>,
+    },
+    /// Create or change a profile: it saves the --server, --tls-dir, --tls-server-name and --timeout given here
+    Set {
+        /// The profile
+        name: String,
+        /// Remove a setting from the profile
+        #[arg(long, value_name = "SETTING", value_delimiter = ',',
+              value_parser = ["server", "tls-dir", "tls-server-name", "timeout"])]
+        unset: Vec<String>,
+    },
+    /// Choose the profile for commands without --profile or SEMEL_PROFILE
+    Use {
+        /// The profile
+        #[arg(required_unless_present = "none")]
+        name: Option<String>,
+        /// Use no profile
+        #[arg(long, conflicts_with = "name")]
+        none: bool,
+    },
+    /// Delete a profile
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// The profile
+        name: String,
+    },
+}
+
+/// The content of `profiles.toml`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct ProfileFile {
+    /// The profile for commands that name none.
+    current: Option<String>,
+    #[serde(default)]
+    profiles: BTreeMap<String, Profile>,
+}
+
+/// Values for the global flags of the same names.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+struct Profile {
+    server: Option<FlagText>,
+    #[serde(alias = "tls_dir")]
+    tls_dir: Option<PathBuf>,
+    #[serde(alias = "tls_server_name")]
+    tls_server_name: Option<String>,
+    timeout: Option<FlagText>,
+}
+
+/// A value as its flag takes it. In the file it may also be a number or a list.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(from = "toml::Value")]
+struct FlagText(String);
+
+impl From<toml::Value> for FlagText {
+    fn from(value: toml::Value) -> Self {
+        Self(match value {
+            toml::Value::String(text) => text,
+            toml::Value::Array(list) => {
+                list.into_iter().map(|one| Self::from(one).0).collect::<Vec<_>>().join(",")
+            }
+            other => other.to_string(),
+        })
+    }
+}
+
+/// `$XDG_CONFIG_HOME/semel/profiles.toml`, or the same below `~/.config`.
+pub(crate) fn default_file() -> Option<PathBuf> {
+    // The XDG specification says to ignore a relative path.
+    let base = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).filter(|base| base.is_absolute());
+    Some(base.or_else(|| Some(std::env::home_dir()?.join(".config")))?.join("semel/profiles.toml"))
+}
+
+/// Fills in from the profile in use what neither a flag nor a variable gave.
+pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
+    let path = match (io.options.profile_file.clone(), &io.options.profile) {
+        // A container's user often has a home that it cannot enter.
+        (Some(path), None) if !path.exists() => return Ok(()),
+        (None, None) => return Ok(()),
+        (path, _) => path.ok_or_else(no_home)?,
+    };
+    let file = ProfileFile::load(&path, io)?;
+    let Some(name) = file.in_use(io) else { return Ok(()) };
+    let profile = file.get(&name, &path)?;
+    let is_open = |id| matches!(io.options.source(id), None | Some(ValueSource::DefaultValue));
+    if let Some(FlagText(server)) = profile.server.as_ref().filter(|_| is_open("server")) {
+        global.server = semel_input::list(server).map(str::to_owned).collect();
+    }
+    if let Some(FlagText(timeout)) = profile.timeout.as_ref().filter(|_| is_open("timeout")) {
+        global.timeout = flags::seconds(1..=flags::DAY_SECONDS)(timeout)
+            .map_err(|why| Failure::other(format!("{}: timeout of profile {name}: {why}", path.display())))?;
+    }
+    global.tls_dir = global.tls_dir.take().or_else(|| Some(located(profile.tls_dir.as_ref()?, &path)));
+    global.tls_server_name = global.tls_server_name.take().or_else(|| profile.tls_server_name.clone());
+    // Whoever names a profile may have forgotten the variable, and would act on the wrong cluster.
+    let is_overridden = io.options.source("server") == Some(ValueSource::EnvVariable);
+    if is_overridden && profile.server.is_some() && io.options.profile.is_some() {
+        io.tell_line(&format!(
+            "SEMEL_SERVER={} overrides the server of profile {name}",
+            global.server.join(",")
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let path = io.options.profile_file.clone().ok_or_else(no_home)?;
+    let mut file = ProfileFile::load(&path, io)?;
+    let json = global.output == Output::Json;
+    let (message, result) = match command {
+        ProfileCommand::List => return file.print(None, &path, json, io),
+        ProfileCommand::Show { name } => {
+            let name = name.or_else(|| file.in_use(io)).ok_or_else(|| Failure::Other {
+                what: "no profile is in use".to_owned(),
+                next: Some("name one, or choose one: semel profile use NAME".to_owned()),
+            })?;
+            file.get(&name, &path)?;
+            return file.print(Some(&name), &path, json, io);
+        }
+        ProfileCommand::Set { name, unset } => {
+            if name.trim().is_empty() {
+                return Err(Failure::other("a profile needs a name"));
+            }
+            let profile = file.profiles.entry(name.clone()).or_default();
+            profile.change(global, &unset, io)?;
+            let result = profile.json(&name, file.current.as_ref() == Some(&name));
+            (format!("profile {name} saved in {}", path.display()), result)
+        }
+        ProfileCommand::Use { name, .. } => {
+            let message = match &name {
+                Some(name) => file.get(name, &path).map(|_| format!("profile {name} is in use"))?,
+                None => "no profile is in use".to_owned(),
+            };
+            file.current = name;
+            (message, json!({"current": file.current}))
+        }
+        ProfileCommand::Delete { name } => {
+            file.get(&name, &path)?;
+            let action = format!("delete profile {name}");
+            if io.options.dry_run {
+                return crate::confirm::print_dry_run(&[action], global, io);
+            }
+            io.confirm(&[action])?;
+            file.profiles.remove(&name);
+            file.current.take_if(|current| *current == name);
+            (format!("profile {name} deleted"), json!({"name": name, "deleted": true}))
+        }
+    };
+    file.save(&path).map_err(|cause| Failure::other(format!("cannot write {}: {cause}", path.display())))?;
+    io.report(global, &message, &result)
+}
+
+impl ProfileFile {
+    /// A file that is not there has no profiles.
+    fn load(path: &Path, io: &mut Io) -> Result<Self, Failure> {
+        let text = match io.read(path) {
+            Err(Failure::Read { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
+                return Ok(Self::default());
+            }
+            read => read?,
+        };
+        toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            let (line, why) = (before.split('\n').count(), error.message().replace('\n', ": "));
+            Failure::other(format!("{}, line {line}: {why}", path.display()))
+        })
+    }
+
+    /// Replaces the file in one step, so that no reader sees half of it. A symbolic link stays one.
+    fn save(&self, path: &Path) -> io::Result<()> {
+        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let text = toml::to_string(self).map_err(io::Error::other)?;
+        let draft = path.with_extension(format!("{}.tmp", std::process::id()));
+        let mut file = fs::File::create(&draft)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(draft, path)
+    }
+
+    fn in_use(&self, io: &Io) -> Option<String> {
+        io.options.profile.clone().or_else(|| self.current.clone())
+    }
+
+    fn get(&self, name: &str, path: &Path) -> Result<&Profile, Failure> {
+        self.profiles.get(name).ok_or_else(|| Failure::Other {
+            what: format!("there is no profile {name} in {}", path.display()),
+            next: Some(match semel_input::nearest(name, self.profiles.keys().map(String::as_str)) {
+                Some(near) => format!("did you mean {near}?"),
+                None => format!("create it: semel profile set {name} --server HOST:PORT"),
+            }),
+        })
+    }
+
+    /// Prints all profiles, or `only` that one.
+    fn print(&self, only: Option<&str>, path: &Path, json: bool, io: &mut Io) -> Result<(), Failure> {
+        let in_use = self.in_use(io);
+        let shown = self.profiles.iter().filter(|(name, _)| only.is_none_or(|only| only == *name));
+        let mut rows: Vec<Value> =
+            shown.map(|(name, one)| one.json(name, in_use.as_ref() == Some(name))).collect();
+        if json {
+            return io.json(&if only.is_some() { rows.swap_remove(0) } else { rows.into() });
+        }
+        if rows.is_empty() {
+            io.tell_line(&format!(
+                "no profiles in {}; create one: semel profile set NAME --server HOST:PORT",
+                path.display()
+            ));
+            return Ok(());
+        }
+        let mut table = Table::new(&["PROFILE", "SERVER", "TLS DIR", "TLS SERVER NAME", "TIMEOUT", "IN USE"]);
+        for row in rows {
+            let cells = ["name", "server", "tls_dir", "tls_server_name", "timeout"]
+                .map(|key| row[key].as_str().unwrap_or("-"));
+            table.row(
+                cells.into_iter().chain([if row["in_use"] == true { "yes" } else { "" }]).map(str::to_owned),
+            );
+        }
+        io.print(&table.render())
+    }
+}
+
+impl Profile {
+    /// Takes over the global flags that are on the command line itself; variables are not saved.
+    fn change(&mut self, global: &Global, unset: &[String], io: &Io) -> Result<(), Failure> {
+        let is_given = |id| io.options.is_given(id);
+        if unset.is_empty() && !["server", "tls_dir", "tls_server_name", "timeout"].into_iter().any(is_given)
+        {
+            return Err(Failure::other(
+                "nothing to save: give --server, --tls-dir, --tls-server-name or --timeout",
+            ));
+        }
+        let is_unset = |name: &str| unset.iter().any(|one| one.eq_ignore_ascii_case(name));
+        self.server.take_if(|_| is_unset("server"));
+        self.tls_dir.take_if(|_| is_unset("tls-dir"));
+        self.tls_server_name.take_if(|_| is_unset("tls-server-name"));
+        self.timeout.take_if(|_| is_unset("timeout"));
+        if is_given("server") {
+            self.server = Some(FlagText(global.servers()?.join(",")));
+        }
+        if let Some(dir) = global.tls_dir.as_ref().filter(|_| is_given("tls_dir")) {
+            // The profile is used from other working directories.
+            let absolute = if dir.starts_with("~") { Ok(dir.clone()) } else { std::path::absolute(dir) };
+            self.tls_dir =
+                Some(absolute.map_err(|cause| Failure::Read { name: dir.display().to_string(), cause })?);
+        }
+        if is_given("tls_server_name") {
+            self.tls_server_name.clone_from(&global.tls_server_name);
+        }
+        if is_given("timeout") {
+            self.timeout = Some(FlagText(format!("{}s", global.timeout)));
+        }
+        Ok(())
+    }
+
+    fn json(&self, name: &str, in_use: bool) -> Value {
+        json!({
+            "name": name, "in_use": in_use, "server": self.server, "timeout": self.timeout,
+            "tls_dir": self.tls_dir.as_ref().map(|dir| dir.display().to_string()), "tls_server_name": self.tls_server_name,
+        })
+    }
+}
+
+/// A path that the profile `file` gives: `~` is the home directory, and a relative one begins beside the file.
+fn located(path: &Path, file: &Path) -> PathBuf {
+    match (path.strip_prefix("~"), std::env::home_dir()) {
+        (Ok(rest), Some(home)) => home.join(rest),
+        _ => file.parent().unwrap_or(file).join(path),
+    }
+}
+
+fn no_home() -> Failure {
+    Failure::other("cannot find the file of profiles: set HOME or XDG_CONFIG_HOME")
+}

@@ -1,0 +1,221 @@
+//! What the command line does with a real node, a terminal, signals and its environment.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use semel_client::{Cluster, Config, ProducerRecord, TransactionalConfig};
+use semel_tests::node::{Dev, Process, binary, free_port};
+use semel_tests::tools::{self, Output, kcat};
+use semel_tests::wait;
+use semel_tests::wire::LIMIT;
+use serde_json::{Value, json};
+
+/// Runs `argv[2:]` at a pseudo-terminal, and types a line of `argv[1]` at each prompt. Prints what the screen shows.
+const TERMINAL: &str = r#"
+import os, pty, sys, termios, time
+answers, screen = sys.argv[1].splitlines(), b""
+pid, fd = pty.fork()
+if pid == 0:
+    os.execv(sys.argv[2], sys.argv[2:])
+while True:
+    try:
+        data = os.read(fd, 4096)
+    except OSError:
+        break
+    if not data:
+        break
+    screen += data
+    is_secret = screen.endswith((b"alice: ", b"Repeat it: "))
+    if is_secret or screen.endswith(b"[y/N] "):
+        # What is typed before the echo is off is discarded.
+        while is_secret and termios.tcgetattr(fd)[3] & termios.ECHO:
+            time.sleep(0.01)
+        os.write(fd, answers.pop(0).encode() + b"\n")
+sys.stdout.buffer.write(screen)
+sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+"#;
+
+/// `words` are separated by spaces only, so that one may hold a line feed.
+fn command(node: &Dev, words: &str) -> Result<Command> {
+    let mut command = Command::new(binary("semel")?);
+    command.args(words.split(' ')).arg(format!("--server={}", node.addresses().grpc));
+    Ok(command)
+}
+
+fn semel(node: &Dev, words: &str) -> Result<Output> {
+    tools::run(command(node, words)?, None, LIMIT)
+}
+
+fn semel_json(node: &Dev, words: &str) -> Result<Value> {
+    Ok(serde_json::from_str(&semel(node, &format!("{words} --output json"))?.ok()?)?)
+}
+
+fn at_terminal(node: &Dev, words: &str, answers: &str) -> Result<Output> {
+    let (mut python, semel) = (Command::new("python3"), command(node, words)?);
+    python.args(["-c", TERMINAL, answers]).arg(semel.get_program()).args(semel.get_args());
+    tools::run(python, None, LIMIT)
+}
+
+#[test]
+fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Result<()> {
+    let mut node = Dev::start()?;
+    semel(&node, "topic create t")?.ok()?;
+    let screen = at_terminal(&node, "group reset-offsets g -t t --to earliest", "n")?;
+    ensure!(screen.code == Some(1) && screen.stdout.contains("create group g, which does not"), "{screen:?}");
+    ensure!(semel_json(&node, "group list")? == json!([]));
+    for is_new in [true, false] {
+        let said = semel(&node, "group reset-offsets g -t t --to earliest")?;
+        ensure!(
+            said.code == Some(0) && said.stderr.contains("did not exist and was created") == is_new,
+            "{said:?}"
+        );
+    }
+    let planned = semel_json(&node, "group delete g --dry-run")?;
+    ensure!(
+        planned == json!({"dry_run": true, "actions": ["delete group g with 1 committed offset"]}),
+        "{planned}"
+    );
+    ensure!(semel_json(&node, "group delete g")? == json!({"group_id": "g", "deleted": true}));
+
+    ensure!(at_terminal(&node, "topic delete t", "no")?.code == Some(1));
+    at_terminal(&node, "topic delete t", "y")?.ok()?;
+    ensure!(semel(&node, "topic purge t --dry-run")?.ok()?.starts_with("would purge deleted topic t"));
+    ensure!(semel(&node, "topic restore t --dry-run")?.ok()?.starts_with("would restore deleted topic t"));
+    semel(&node, "topic create t")?.ok()?;
+    let screen = at_terminal(&node, "topic restore t --replace", "n")?;
+    ensure!(screen.code == Some(1) && screen.stdout.contains("delete topic t with"), "{screen:?}");
+    ensure!(!at_terminal(&node, "topic purge t --yes", "")?.ok()?.contains("[y/N]"));
+    ensure!(semel_json(&node, "topic deleted")? == json!([]));
+    node.stop()
+}
+
+#[test]
+fn kcat_logs_in_with_a_password_that_was_typed_or_saved_by_any_editor() -> Result<()> {
+    let mut node = Dev::set(&["sasl.enabled.mechanisms=SCRAM-SHA-256"])?;
+    let differing = at_terminal(&node, "user set alice", "s3cret\nother")?;
+    ensure!(differing.code == Some(1) && differing.stdout.contains("passwords differ"), "{differing:?}");
+    let screen = at_terminal(&node, "user set alice", "s3cret\ns3cret")?.ok()?;
+    ensure!(!screen.contains("s3cret"), "{screen}");
+    let (users, saved) = (node.scratch().join("users"), "\u{feff}s3cret\r\n");
+    fs::create_dir(&users)?;
+    fs::write(users.join("bom"), saved)?;
+    fs::write(users.join("utf16"), saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())?;
+    let set = semel_json(&node, &format!("user apply {}", users.display()))?;
+    ensure!(set[1] == json!({"name": "utf16", "password_set": true}), "{set}");
+    for user in ["alice", "bom", "utf16"] {
+        let mut login = kcat(&["-L", "-m", "60", "-b", &node.kafka().to_string(), "-Xsasl.password=s3cret"]);
+        login.args(["-Xsecurity.protocol=SASL_PLAINTEXT", "-Xsasl.mechanism=SCRAM-SHA-256"]);
+        login.arg(format!("-Xsasl.username={user}"));
+        tools::run(login, None, LIMIT)?.ok()?;
+    }
+    ensure!(semel(&node, "user delete bom --dry-run")?.ok()? == "would delete user bom\n");
+    ensure!(semel_json(&node, "user delete bom")? == json!({"name": "bom", "deleted": true}));
+    node.stop()
+}
+
+#[test]
+fn uncommitted_records_are_pointed_out_and_ids_stay_text() -> Result<()> {
+    const ID: &str = "t\nforged\x1b[31m";
+    let mut node = Dev::start()?;
+    semel(&node, "topic create t")?.ok()?;
+    let notes = |flags: &str| Ok::<_, anyhow::Error>(semel(&node, &format!("consume t {flags}"))?.stderr);
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let cluster = Cluster::connect(&[node.addresses().grpc.to_string()], Config::default()).await?;
+        let mut producer = cluster.transactional(ID, TransactionalConfig::default()).await?;
+        let committed = producer.begin().await?;
+        committed.send(ProducerRecord::to("t").value("kept")).await?;
+        committed.commit().await?;
+        wait::until("the commit", LIMIT, || {
+            Ok((semel(&node, "consume t -e --isolation committed")?.ok()? == "kept\n").then_some(()))
+        })?;
+        ensure!(notes("-e")?.is_empty() && notes("-c 1")?.is_empty());
+
+        let open = producer.begin().await?;
+        open.send(ProducerRecord::to("t").value("undone")).await?;
+        let said = notes("-c 2")?;
+        ensure!(said.contains("an open transaction") && said.contains("--isolation committed"), "{said}");
+        let planned = semel(&node, &format!("txn abort {ID} --dry-run"))?.ok()?;
+        ensure!(planned.starts_with(r"would abort the transaction of t\nforged\u{1b}[31m in"), "{planned}");
+        ensure!(
+            semel_json(&node, &format!("txn abort {ID}"))?
+                == json!({"transactional_id": ID, "aborted": true})
+        );
+        Ok(())
+    })?;
+    wait::until("the abort", LIMIT, || {
+        Ok(notes("-e")?.contains("records of aborted transactions").then_some(()))
+    })?;
+    for flags in ["-c 2", "-o 2 -c 1", &format!("-c 2 -g {ID}")] {
+        ensure!(notes(flags)?.contains("includes records of aborted transactions"), "{flags}");
+    }
+    for flags in ["-c 1", "-e --isolation committed", "-e --isolation uncommitted"] {
+        ensure!(notes(flags)?.is_empty(), "{flags}");
+    }
+    for (words, lines) in [("txn list", 2), ("group list", 2), (&format!("group delete {ID}"), 1)] {
+        let Output { stdout, stderr, .. } = semel(&node, words)?;
+        let text = stdout + &stderr;
+        ensure!(text.lines().count() == lines && text.contains(r"t\nforged\u{1b}[31m"), "{words}: {text:?}");
+    }
+    node.stop()
+}
+
+#[test]
+fn a_copy_and_a_consumer_leave_their_groups_at_sigterm() -> Result<()> {
+    let mut node = Dev::start()?;
+    semel(&node, "topic create from to")?.ok()?;
+    let lines = node.scratch().join("lines");
+    fs::write(&lines, "a\n")?;
+    semel(&node, &format!("produce from -l {}", lines.display()))?.ok()?;
+    for (group, words) in [("copy", "copy from to --id one -g copy"), ("consume", "consume from -g consume")]
+    {
+        let mut member = Process::spawn(group, command(&node, words)?, &node.scratch().join(group))?;
+        let describe = || semel_json(&node, &format!("group describe {group}"));
+        wait::until("a member", LIMIT, || {
+            Ok(describe().ok().filter(|seen| seen["partitions"][0]["committed"] == 1))
+        })?;
+        ensure!(member.stop()?.success(), "{}", member.tail());
+        ensure!(describe()?["members"] == json!([]), "{}", describe()?);
+    }
+    node.stop()
+}
+
+#[test]
+fn a_profile_finds_a_node_that_is_still_starting_and_a_variable_overrides_it() -> Result<()> {
+    let mut node = Dev::start()?;
+    node.stop()?;
+    let (config, log) = (node.scratch().join("config"), node.scratch().join("create.log"));
+    let semel = |words: &str| {
+        let mut command = Command::new(binary("semel")?);
+        command.args(words.split(' ')).env("XDG_CONFIG_HOME", &config).env_remove("SEMEL_SERVER");
+        Ok::<_, anyhow::Error>(command)
+    };
+    let (server, nobody) = (node.addresses().grpc.to_string(), format!("127.0.0.1:{}", free_port()?));
+    for words in [
+        &format!("profile set here --server {server}"),
+        &format!("profile set gone --server {nobody}"),
+        "profile use gone",
+    ] {
+        tools::run(semel(words)?, None, LIMIT)?.ok()?;
+    }
+    ensure!(config.join("semel/profiles.toml").is_file());
+    let mut creating =
+        Process::spawn("create", semel("topic create early --profile here --connect-wait 5m")?, &log)?;
+    wait::until("the wait", LIMIT, || Ok(creating.tail().contains("waiting up to 5 min").then_some(())))?;
+    node.launch()?;
+    ensure!(creating.wait("create a topic", LIMIT)?.success(), "{}", creating.tail());
+
+    for (variable, value, flags, is_found) in [
+        ("SEMEL_PROFILE", "here", "", true),
+        ("SEMEL_PROFILE", "", "", false),
+        ("SEMEL_PROFILE", "here", " --profile gone", false),
+        ("SEMEL_SERVER", &server, " --profile gone", true),
+        ("SEMEL_SERVER", &nobody, &format!(" --server {server}"), true),
+    ] {
+        let mut list = semel(&format!("topic list --connect-wait 0{flags}"))?;
+        list.env(variable, value);
+        let said = tools::run(list, None, LIMIT)?;
+        ensure!(said.stdout.contains("early") == is_found, "{variable}={value}{flags}: {said:?}");
+    }
+    node.stop()
+}
