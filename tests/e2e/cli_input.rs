@@ -78,6 +78,23 @@ fn a_new_group_is_announced_and_deletions_are_confirmed_at_a_terminal() -> Resul
     );
     ensure!(semel_json(&node, "group delete g")? == json!({"group_id": "g", "deleted": true}));
 
+    let file = node.scratch().join("topics.json");
+    fs::write(&file, r#"[{"name": "t", "partitions": 2, "config": {"retention.ms": 1000}}]"#)?;
+    let state = || {
+        ["topic describe t", "topic configs t", "cluster features"].map(|words| semel_json(&node, words).ok())
+    };
+    let before = state();
+    for words in [
+        &format!("topic apply {}", file.display()),
+        "topic alter t --set retention.ms=1000",
+        "cluster features --set transaction.version=1 --allow-downgrade",
+    ] {
+        ensure!(!semel(&node, &format!("{words} --dry-run"))?.ok()?.is_empty());
+        let screen = at_terminal(&node, words, "n")?;
+        ensure!(screen.code == Some(1) && screen.stdout.contains("[y/N]"), "{screen:?}");
+    }
+    ensure!(before.iter().all(Option::is_some) && state() == before);
+
     ensure!(at_terminal(&node, "topic delete t", "no")?.code == Some(1));
     at_terminal(&node, "topic delete t", "y")?.ok()?;
     ensure!(semel(&node, "topic purge t --dry-run")?.ok()?.starts_with("would purge deleted topic t"));

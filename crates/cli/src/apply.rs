@@ -90,18 +90,16 @@ pub(crate) async fn apply(
     for topic in &wanted {
         let done = one(cluster, topic, dry_run, io).await?;
         if !json {
-            io.print(&format!("topic {}: {}\n", topic.name, done.join(", ")))?;
+            io.print(&format!(
+                "topic {}{}: {}\n",
+                topic.name,
+                if dry_run { " (dry run)" } else { "" },
+                done.join(", ")
+            ))?;
         }
         rows.push(json!({"name": topic.name, "done": done, "dry_run": dry_run}));
     }
-    if json {
-        return io.json(&Value::Array(rows));
-    }
-    if dry_run {
-        io.flush()?;
-        io.tell("nothing was changed (--dry-run)\n");
-    }
-    Ok(())
+    if json { io.json(&Value::Array(rows)) } else { Ok(()) }
 }
 
 /// The changes by which existing topics would lose records or replicas.

@@ -55,7 +55,7 @@ struct Actions {
 ///
 /// Errors: the user declined, or the command itself would fail.
 pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Result<bool, Failure> {
-    let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)));
+    let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)) | Command::Profile(_));
     if io.options.dry_run && !has_own_dry_run {
         let actions = actions(command, global).await?;
         return print_dry_run(&actions.descriptions, global, io).map(|()| false);

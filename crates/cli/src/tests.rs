@@ -131,7 +131,7 @@ async fn topics_live_and_die() {
         ],
         expect![[r#"
             $ semel topic list
-            ! no topics; make one with: semel topic create NAME
+            ! no topics; create one with: semel topic create NAME
             $ semel topic create orders -p 3 --set retention.ms=3600000
             topic orders created: 3 partitions, 1 replica of each
             $ semel topic create orders
@@ -172,7 +172,7 @@ async fn topics_live_and_die() {
             topic orders was not there
             $ semel topic describe orders
             ! semel: cannot describe topic orders at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic orders does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or make it: semel topic create orders --server BROKER0,BROKER1
+            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create orders --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -428,7 +428,7 @@ async fn offsets_are_looked_up_and_records_deleted() {
             t-1 now starts at offset 0
             $ semel topic offsets absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or make it: semel topic create absent --server BROKER0,BROKER1
+            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create absent --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -459,6 +459,7 @@ async fn lines_go_in_and_come_out() {
         ],
         expect![[r#"
             $ semel produce t
+            ! note: 1 blank line produced with an empty value; --skip-blank skips them
             $ semel produce t -k : -H trace=abc --null NULL
             $ semel produce t --key fixed -D ;
             $ semel consume t -e
@@ -494,11 +495,11 @@ async fn lines_go_in_and_come_out() {
             exit 1
             $ semel consume absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or make it: semel topic create absent --server BROKER0
+            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or make it: semel topic create absent --server BROKER0
+            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce t -p 3
             ! semel: not all of the input was produced (0 records acknowledged): topic t has partitions 0 to 0, not 3
@@ -544,6 +545,7 @@ async fn what_consume_prints_as_json_produce_takes() {
         expect![[r#"
             $ semel produce b --json
             ! semel: not all of the input was produced (1 record acknowledged): line 3: it is no record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `topic`, `offset` at line 1 column 8
+            !   a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}
             exit 1
             $ semel consume b -e -o -1
             x
@@ -627,7 +629,7 @@ async fn a_failure_tells_how_far_it_came() {
     expect![[r#"
         semel: cannot delete topic t at BROKER0: NETWORK_EXCEPTION: ordered by the test
           it may have been done all the same: look before you repeat it
-          see which brokers serve: semel cluster status --server BROKER0
+          see which brokers are up: semel cluster status --server BROKER0
     "#]]
     .assert_eq(&ran.err);
 

@@ -26,7 +26,6 @@ async fn state(fake: &FakeCluster) -> String {
         "topic configs t",
         "cluster brokers",
         "cluster quorum",
-        "cluster features",
         "group reset-offsets g -t t --to 0 --dry-run",
     ] {
         state += &semel(fake, args, "").await.out;
@@ -69,15 +68,55 @@ async fn a_dry_run_says_what_would_be_done_and_changes_nothing() {
             ("topic elect-leaders --dry-run", ""),
             ("topic elect-leaders --unclean --dry-run", ""),
             ("topic reassign t -p 0 --replicas 2 --dry-run", ""),
-            ("topic alter t --set retention.ms=1 --dry-run", ""),
-            ("topic apply - --dry-run", r#"[{"name":"t","partitions":2,"replicationFactor":1},{"name":"u"}]"#),
+            ("topic apply - --dry-run", r#"[{"name":"t","replicationFactor":1},{"name":"u"}]"#),
             ("cluster remove-controller 1 --dry-run", ""),
             ("cluster remove-controller 7 --dry-run", ""),
             ("cluster unregister 1 --dry-run", ""),
-            ("cluster features --set transaction.version=1 --allow-downgrade --dry-run", ""),
             ("cluster settle --brokers 3 --controllers 2 --controller-address c{id} --no-rebalance --dry-run", ""),
         ],
-        expect![[""]],
+        expect![[r#"
+            $ semel topic delete t absent --if-exists --dry-run
+            would delete topic t with 1 partition and all its records
+            ! nothing was changed (--dry-run)
+            $ semel topic delete t --dry-run --output json
+            {
+              "actions": [
+                "delete topic t with 1 partition and all its records"
+              ],
+              "dry_run": true
+            }
+            $ semel topic delete-records t -p 0 --before -3 --dry-run
+            would delete the records of t-0 before offset 7: 7 of 10 offsets
+            ! nothing was changed (--dry-run)
+            $ semel topic delete-records t -p 0 --before 99 --dry-run
+            ! semel: offset 99 is past the end of t-0, 10
+            exit 1
+            $ semel topic elect-leaders --dry-run
+            would elect broker 0 as leader of t-0
+            ! nothing was changed (--dry-run)
+            $ semel topic elect-leaders --unclean --dry-run
+            ! there is nothing to do (--dry-run)
+            $ semel topic reassign t -p 0 --replicas 2 --dry-run
+            would reassign t-0 from brokers 0,1 to 2
+            ! nothing was changed (--dry-run)
+            $ semel topic apply - --dry-run
+            topic t (dry run): 1 replica of each partition
+            topic u (dry run): created with 1 partition, 1 replica of each
+            $ semel cluster remove-controller 1 --dry-run
+            would remove controller 1 from the quorum, which leaves 0 voters
+            ! nothing was changed (--dry-run)
+            $ semel cluster remove-controller 7 --dry-run
+            ! semel: there is no controller 7
+            !   see the controllers: semel cluster quorum
+            exit 1
+            $ semel cluster unregister 1 --dry-run
+            ! semel: broker 1 is serving
+            !   stop it first: it would register again
+            exit 1
+            $ semel cluster settle --brokers 3 --controllers 2 --controller-address c{id} --no-rebalance --dry-run
+            controllers that would be added to the quorum: 2
+            ! nothing was changed (--dry-run)
+        "#]],
     )
     .await;
     assert_eq!(state(&fake).await, before);

@@ -32,9 +32,9 @@ async fn partitions_are_moved_one_by_one() {
         ],
         expect![[r#"
             $ semel topic reassignments
-            ! no partition is moving
+            ! no reassignment is in progress
             $ semel topic reassign t -p 0 --replicas 2,0
-            t-0 goes to 2,0; see how far it is: semel topic reassignments
+            t-0 is being reassigned to 2,0; see the progress: semel topic reassignments
             $ semel topic reassignments
             PARTITION  REPLICAS  ADDING  REMOVING  ISR
             t-0        2,0,1     2       1         0,1
@@ -77,7 +77,7 @@ async fn partitions_are_moved_one_by_one() {
               }
             ]
             $ semel topic reassign t -p 2 --cancel
-            t-2 goes back to the brokers that held it
+            the reassignment of t-2 is cancelled
             $ semel topic describe t
             topic t  id AAAAAAAAAAAAAAAAAAAAAQ  3 partitions  ok
             PARTITION  LEADER  EPOCH  REPLICAS  ISR  OFFLINE
@@ -183,7 +183,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
 
             moved: 2 partitions, 0 B copied
             $ semel cluster rebalance
-            the brokers are even: nothing to move
+            the brokers are balanced: nothing to move
             $ semel cluster drain 1 --dry-run
             PARTITION  FROM  TO    COPIED
             t-0        0,1   0,2  2.0 KiB
@@ -228,7 +228,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
               ]
             }
             $ semel cluster drain 1
-            broker 1 holds nothing any more: stop it, then semel cluster unregister 1
+            broker 1 has no replicas left: stop it, then semel cluster unregister 1
             $ semel cluster drain 7
             ! semel: there is no broker 7
             !   see which brokers there are: semel cluster brokers
@@ -245,7 +245,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
                  2  -            3     3        2     2
 
             moved: 3 partitions, 2.0 KiB copied
-            broker 0 holds nothing any more: stop it, then semel cluster unregister 0
+            broker 0 has no replicas left: stop it, then semel cluster unregister 0
             $ semel cluster unregister 1
             ! semel: broker 1 is serving
             !   stop it first: it would register again
@@ -348,7 +348,7 @@ async fn a_topic_gets_more_and_fewer_replicas() {
                     2       0      1  0         0    -
             $ semel topic alter absent -r 1
             ! semel: cannot describe topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1,BROKER2; or make it: semel topic create absent --server BROKER0,BROKER1,BROKER2
+            !   see which topics there are: semel topic list --server BROKER0,BROKER1,BROKER2; or create it: semel topic create absent --server BROKER0,BROKER1,BROKER2
             exit 1
         "#]],
     )
@@ -447,10 +447,10 @@ async fn brokers_come_and_go_by_number() {
             $ semel cluster settle --brokers 3
             settled: 3 brokers and every partition in place
             $ semel cluster make-way --brokers 3 --controllers 1
-            nobody has to go
+            no broker or controller has to be removed
             $ semel cluster make-way --brokers 1
             ! semel: broker 1 can't be drained: t-0 needs 2 brokers, and only 1 could hold it
-            !   add a broker, or give the topic less replicas: semel topic alter --replication-factor
+            !   add a broker, or give the topic fewer replicas: semel topic alter --replication-factor
             exit 1
             $ semel cluster settle --brokers 2 --patience 1
             ! waiting: still serving: broker 2
@@ -471,7 +471,7 @@ async fn brokers_come_and_go_by_number() {
                  0  -            2     3        1     2
                  1  -            2     3        1     1
                  2  -            2     0        1     0
-            brokers that hold nothing any more: 2
+            brokers drained: 2
         "#]],
     )
     .await;
@@ -482,7 +482,7 @@ async fn brokers_come_and_go_by_number() {
         &[("cluster settle --brokers 2", "")],
         expect![[r#"
             $ semel cluster settle --brokers 2
-            brokers that are forgotten: 2
+            brokers unregistered: 2
             settled: 2 brokers and every partition in place
         "#]],
     )
@@ -499,7 +499,7 @@ async fn nobody_is_replaced_above_one_that_is_down() {
         &[("cluster make-way --brokers 3 --controllers 1 --rolling --patience 0", "")],
         expect![[r#"
             $ semel cluster make-way --brokers 3 --controllers 1 --rolling --patience 0
-            nobody has to go
+            no broker or controller has to be removed
         "#]],
     )
     .await;
@@ -514,7 +514,7 @@ async fn nobody_is_replaced_above_one_that_is_down() {
             !   bring it back first; to go on all the same, leave this check out: helm upgrade --no-hooks
             exit 1
             $ semel cluster make-way --brokers 3
-            nobody has to go
+            no broker or controller has to be removed
         "#]],
     )
     .await;
@@ -547,10 +547,10 @@ async fn topics_become_what_a_file_says() {
             topic orders: 3 partitions instead of 2, 2 replicas of each partition, retention.ms=60000
             $ semel topic apply -
             ! semel: topic orders has 3 partitions, and can't have only 2
-            !   partitions are never taken away: make another topic
+            !   the number of partitions cannot be lowered: create another topic
             exit 1
             $ semel topic apply -
-            ! semel: -: unknown field `partition`, expected one of `name`, `partitions`, `replicationFactor`, `config` at line 1 column 31
+            ! semel: -: unknown field `partition`, expected one of `name`, `partitions`, `replication-factor`, `replicationFactor`, `replication_factor`, `config`, `configs` at line 1 column 31
             exit 1
             $ semel topic apply no/such/file
             ! semel: cannot read no/such/file: No such file or directory (os error 2)
