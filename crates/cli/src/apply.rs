@@ -176,7 +176,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
     // The broker reports `7d` as 604800000, and `ZSTD` as zstd.
     let has = |name: &str, value: &str| {
         let is_same = |now: &str| {
-            now.eq_ignore_ascii_case(value)
+            now.eq_ignore_ascii_case(value.trim())
                 || setting_number(name, now).is_some_and(|now| setting_number(name, value) == Some(now))
         };
         entries.iter().any(|entry| entry.name == name && is_same(&entry.value))

@@ -50,6 +50,10 @@ impl RecordReader {
         if let Some(first) = records.first_mut().filter(|_| std::mem::take(&mut self.is_undecided)) {
             if str::from_utf8(first).is_ok_and(is_text) {
                 self.strips_cr = self.is_line_delimited && first.ends_with(b"\r");
+                if self.is_line_delimited && first.trim_ascii_end().contains(&b'\r') {
+                    self.warning =
+                        Some(r"has a CR inside its first line: if CR ends its lines, add --delimiter '\r'");
+                }
                 if first.starts_with(UTF8_MARK) {
                     *first = first.slice(UTF8_MARK.len()..);
                 }

@@ -148,7 +148,7 @@ impl Oddities {
     fn tell(&self, io: &mut Io) {
         let unit = self.inferred_unit;
         for (number, what, note) in [
-            (self.skipped_lines, "blank line", "skipped; --raw makes an empty record of each"),
+            (self.skipped_lines, "blank line", "skipped; --raw makes a record of each"),
             (self.empty_records, "blank line", "produced with an empty value; --skip-blank skips them"),
             (
                 self.kept_crs,
@@ -402,7 +402,14 @@ impl ProduceArgs {
     fn skips(&self, line: &[u8], oddities: &mut Oddities) -> bool {
         let is_text = !self.raw && !self.whole && self.delimiter.0 == b"\n";
         oddities.kept_crs += i64::from(is_text && line.ends_with(b"\r") && str::from_utf8(line).is_ok());
-        if !line.is_empty() {
+        // Spaces alone are a value, unless lines have keys or the user says that blank ones are none.
+        let is_spaces = !self.raw
+            && line.trim_ascii().is_empty()
+            && self
+                .key_delimiter
+                .as_ref()
+                .map_or(self.skip_blank, |delimiter| find(line, &delimiter.0).is_none());
+        if !line.is_empty() && !is_spaces {
             return false;
         }
         // With `--null ''` a blank line is meant: it is a null value.

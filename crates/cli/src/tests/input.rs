@@ -83,6 +83,9 @@ async fn binary_and_raw_input_passes_byte_for_byte() {
 async fn what_is_ambiguous_in_lines_is_named() {
     for (flags, input, expected, note) in [
         ("-k :", "alice:1\n\nbob:2\n", "alice=1 bob=2", "note: 1 blank line skipped"),
+        ("-k :", "alice:1\n  \n", "alice=1", "note: 1 blank line skipped"),
+        ("", "  \n", "null=  ", ""),
+        ("", "a\rb", "null=a\rb", "warning: standard input has a CR inside its first line"),
         ("", "a\n\n", "null=a null=", "note: 1 blank line produced with an empty value; --skip-blank"),
         ("--skip-blank", "a\r\n\r\nb", "null=a null=b", ""),
         ("", "a\nb\r\n", "null=a null=b\r", "note: 1 line kept a CR"),

@@ -123,6 +123,16 @@ async fn a_dry_run_says_what_would_be_done_and_changes_nothing() {
 }
 
 #[tokio::test]
+async fn a_dry_run_of_settle_unregisters_no_broker() {
+    let fake = filled().await;
+    fake.stop(2);
+    let ran = semel(&fake, "cluster settle --brokers 2 --dry-run", "").await;
+    assert_eq!(ran.out, "brokers that would be unregistered: 2\n", "{}", ran.err);
+    let ran = semel(&fake, "cluster unregister 2 --dry-run", "").await;
+    assert_eq!(ran.out, "would unregister broker 2, which holds 0 replicas\n", "{}", ran.err);
+}
+
+#[tokio::test]
 async fn a_user_at_a_terminal_is_asked_before_something_is_lost() {
     let fake = filled().await;
     let before = state(&fake).await;
