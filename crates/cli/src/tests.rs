@@ -15,6 +15,8 @@ use semel_client::{
 use crate::{Cli, output::Io, run_with};
 
 mod dlq;
+mod input;
+mod manners;
 mod operate;
 
 #[derive(Clone, Default)]
@@ -51,11 +53,20 @@ struct Ran {
 }
 
 async fn semel_with(servers: &[String], args: &[&str], stdin: &[u8]) -> Ran {
-    let servers = servers.join(",");
-    let line = ["semel", "--server", &servers].into_iter().chain(args.iter().copied());
-    let cli = Cli::try_parse_from(line).unwrap_or_else(|error| panic!("{error}"));
+    semel_as(servers, args, stdin, |_| {}).await
+}
+
+/// `setup` changes the surroundings. Without `servers` there is no `--server`.
+async fn semel_as(servers: &[String], args: &[&str], stdin: &[u8], setup: impl FnOnce(&mut Io)) -> Ran {
+    let server = (!servers.is_empty()).then(|| format!("--server={}", servers.join(",")));
+    let line = ["semel"].into_iter().chain(server.as_deref()).chain(args.iter().copied());
+    let (cli, options) = crate::parse::<Cli>(line).unwrap_or_else(|error| panic!("{error}"));
     let (out, err) = (Shared::default(), Shared::default());
-    let io = Io::fake(Cursor::new(stdin.to_vec()), out.clone(), err.clone());
+    let mut io = Io::fake(Cursor::new(stdin.to_vec()), out.clone(), err.clone());
+    io.options = options;
+    // Not the profiles of whoever runs the tests.
+    (io.options.profile, io.options.profile_file) = (None, None);
+    setup(&mut io);
     let code = run_with(cli.command, cli.global, io).await;
     Ran { code, out: out.text(), err: err.text() }
 }
@@ -120,7 +131,7 @@ async fn topics_live_and_die() {
         ],
         expect![[r#"
             $ semel topic list
-            ! no topics; make one with: semel topic create NAME
+            ! no topics; create one with: semel topic create NAME
             $ semel topic create orders -p 3 --set retention.ms=3600000
             topic orders created: 3 partitions, 1 replica of each
             $ semel topic create orders
@@ -161,7 +172,7 @@ async fn topics_live_and_die() {
             topic orders was not there
             $ semel topic describe orders
             ! semel: cannot describe topic orders at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic orders does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or make it: semel topic create orders --server BROKER0,BROKER1
+            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create orders --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -417,7 +428,7 @@ async fn offsets_are_looked_up_and_records_deleted() {
             t-1 now starts at offset 0
             $ semel topic offsets absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or make it: semel topic create absent --server BROKER0,BROKER1
+            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create absent --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -448,6 +459,7 @@ async fn lines_go_in_and_come_out() {
         ],
         expect![[r#"
             $ semel produce t
+            ! note: 1 blank line produced with an empty value; --skip-blank skips them
             $ semel produce t -k : -H trace=abc --null NULL
             $ semel produce t --key fixed -D ;
             $ semel consume t -e
@@ -483,11 +495,11 @@ async fn lines_go_in_and_come_out() {
             exit 1
             $ semel consume absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or make it: semel topic create absent --server BROKER0
+            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or make it: semel topic create absent --server BROKER0
+            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce t -p 3
             ! semel: not all of the input was produced (0 records acknowledged): topic t has partitions 0 to 0, not 3
@@ -533,6 +545,7 @@ async fn what_consume_prints_as_json_produce_takes() {
         expect![[r#"
             $ semel produce b --json
             ! semel: not all of the input was produced (1 record acknowledged): line 3: it is no record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `topic`, `offset` at line 1 column 8
+            !   a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}
             exit 1
             $ semel consume b -e -o -1
             x
@@ -616,7 +629,7 @@ async fn a_failure_tells_how_far_it_came() {
     expect![[r#"
         semel: cannot delete topic t at BROKER0: NETWORK_EXCEPTION: ordered by the test
           it may have been done all the same: look before you repeat it
-          see which brokers serve: semel cluster status --server BROKER0
+          see which brokers are up: semel cluster status --server BROKER0
     "#]]
     .assert_eq(&ran.err);
 
@@ -634,15 +647,15 @@ async fn nobody_there_is_said_with_what_to_do() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let nobody = socket.local_addr().unwrap().to_string();
-    let ran = semel_with(std::slice::from_ref(&nobody), &["topic", "list"], b"").await;
+    let ran = semel_with(std::slice::from_ref(&nobody), &["topic", "list", "--connect-wait", "0"], b"").await;
     assert_eq!(ran.code, 1);
     expect![[r#"
         semel: no server answers: tried NOBODY (Connection refused (os error 111))
           is the node running? start one with `semel dev`, or name another with --server HOST:PORT (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir
     "#]].assert_eq(&ran.err.replace(&nobody, "NOBODY"));
-    let ran = semel_with(&["nonsense".to_owned()], &["topic", "list"], b"").await;
+    let ran = semel_with(&["non sense".to_owned()], &["topic", "list"], b"").await;
     expect![[r#"
-        semel: "nonsense" is not an address of the form HOST:PORT
+        semel: "non sense" is not an address of the form HOST:PORT
           write it like --server 127.0.0.1:9190
     "#]]
     .assert_eq(&ran.err);
