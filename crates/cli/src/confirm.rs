@@ -33,6 +33,8 @@ pub(crate) const DESTRUCTIVE: &[&str] = &[
     "group reset-offsets",
     "txn abort",
     "user delete",
+    "config set",
+    "config unset",
     "cluster features",
     "cluster make-way",
     "cluster remove-controller",

@@ -20,6 +20,7 @@ mod balance;
 mod bench;
 mod cluster;
 mod completion;
+mod config;
 mod confirm;
 mod consume;
 mod copy;
@@ -41,6 +42,7 @@ mod plan;
 mod position;
 mod produce;
 mod profile;
+mod quota;
 mod reassign;
 mod reset;
 mod scale;
@@ -67,6 +69,7 @@ pub use apply::ApplyArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
 pub use completion::CompletionArgs;
+pub use config::{ConfigCommand, ConfigTarget};
 pub use consume::ConsumeArgs;
 pub use copy::CopyArgs;
 pub use database::{OutboxCommand, SinkCommand};
@@ -78,6 +81,7 @@ pub use options::{Options, parse, refine};
 use output::Io;
 pub use produce::ProduceArgs;
 pub use profile::ProfileCommand;
+pub use quota::{QuotaCommand, QuotaEntity};
 pub use reassign::ReassignArgs;
 pub use scale::{MakeWayArgs, SettleArgs, Size};
 pub use topic::TopicCommand;
@@ -174,6 +178,12 @@ pub enum Command {
     /// Manage the SASL users of Kafka clients
     #[command(subcommand)]
     User(UserCommand),
+    /// Show and change the settings of the cluster, a broker, a topic or a group
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Limit the bytes a second of Kafka clients
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Inspect brokers, controllers and log directories, and reassign partitions
     #[command(subcommand)]
     Cluster(ClusterCommand),
@@ -260,6 +270,8 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
         }
         Command::Txn(command) => txn::run(command, global, io).await,
         Command::User(command) => user::run(command, global, io).await,
+        Command::Config(command) => config::run(command, global, io).await,
+        Command::Quota(command) => quota::run(command, global, io).await,
         Command::Cluster(command) => cluster::run(command, global, io).await,
         Command::Bench(command) => bench::run(command, global, io).await,
         Command::Profile(command) => profile::run(command, global, io),
@@ -282,7 +294,7 @@ impl Command {
             Self::Copy(args) => Some(&args.from),
             Self::Bench(command) => Some(command.topic()),
             Self::Dlq(command) => Some(command.topic()),
-            Self::Profile(_) | Self::Completion(_) => None,
+            Self::Profile(_) | Self::Completion(_) | Self::Config(_) | Self::Quota(_) => None,
             Self::Sink(_)
             | Self::Outbox(_)
             | Self::Group(_)

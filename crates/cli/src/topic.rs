@@ -605,7 +605,7 @@ async fn configs(
 }
 
 /// A value with what it means, if its name has a unit: `604800000 (7 d)`.
-fn with_unit(name: &str, value: &str) -> String {
+pub(crate) fn with_unit(name: &str, value: &str) -> String {
     match value.parse::<i64>() {
         Ok(-1) if name.ends_with(".ms") || name.ends_with(".bytes") => "-1 (no limit)".to_owned(),
         Ok(i64::MAX) => format!("{value} (no limit)"),

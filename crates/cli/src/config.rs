@@ -1,0 +1,294 @@
+//! `semel config`: the settings in force for the cluster, a broker, a topic or a group.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use semel_client::{
+    Cluster, ConfigChange, Resource,
+    v1::describe_configs_response::{Entry, Source},
+};
+use semel_metadata::config::{broker_setting, suggestion, topic_setting};
+use semel_model::BrokerId;
+use serde_json::{Value, json};
+
+use crate::{
+    Global, confirm,
+    failure::Failure,
+    output::{Io, Table, list},
+    topic::{pair, with_unit},
+};
+
+/// The subcommands of `semel config`.
+#[derive(Subcommand, Debug)]
+pub enum ConfigCommand {
+    /// Show the settings in force, and where each value comes from
+    List {
+        #[command(flatten)]
+        #[allow(missing_docs)] // clap would print it as the help of the flags
+        target: ConfigTarget,
+        /// Only those that are not at their default
+        #[arg(long)]
+        changed: bool,
+        /// Also say what each does
+        #[arg(short, long)]
+        verbose: bool,
+    },
+    /// Print the value in force of one setting
+    Get {
+        /// Kafka's name of the setting
+        name: String,
+        #[command(flatten)]
+        #[allow(missing_docs)]
+        target: ConfigTarget,
+    },
+    /// Change settings while the cluster runs, all or none
+    Set {
+        /// Numbers may have units: 30d, 1GiB
+        #[arg(value_name = "NAME=VALUE", required = true, value_parser = pair)]
+        settings: Vec<(String, String)>,
+        #[command(flatten)]
+        #[allow(missing_docs)]
+        target: ConfigTarget,
+        /// Check the change, and change nothing
+        #[arg(long)]
+        validate_only: bool,
+    },
+    /// Remove settings that were set while the cluster runs
+    Unset {
+        /// Kafka's names of the settings
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        #[allow(missing_docs)]
+        target: ConfigTarget,
+        /// Check the change, and change nothing
+        #[arg(long)]
+        validate_only: bool,
+    },
+}
+
+/// Whose settings; the cluster's if none is named.
+#[derive(Args, Debug)]
+#[group(multiple = false)]
+pub struct ConfigTarget {
+    /// Of this topic, not of the cluster
+    #[arg(short, long)]
+    topic: Option<String>,
+    /// Of this group
+    #[arg(short, long, value_name = "ID")]
+    group: Option<String>,
+    /// Of this broker
+    #[arg(short, long, value_name = "ID")]
+    broker: Option<i32>,
+}
+
+/// A setting's value, and the brokers that have it where they differ.
+struct Row {
+    entry: Entry,
+    brokers: Vec<i32>,
+}
+
+pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let cluster = global.connect().await?;
+    match command {
+        ConfigCommand::List { target, changed, verbose } => {
+            let mut rows = in_force(&cluster, &target.resource()).await?;
+            rows.retain(|row| !changed || row.entry.source() != Source::Default);
+            print(&rows, verbose, io)
+        }
+        ConfigCommand::Get { name, target } => {
+            let resource = target.resource();
+            let rows = named(in_force(&cluster, &resource).await?, &name, &resource)?;
+            match &rows[..] {
+                [row] if !io.is_json => io.print(&format!("{}\n", semel_input::escaped(&row.entry.value))),
+                _ => print(&rows, false, io),
+            }
+        }
+        ConfigCommand::Set { settings, target, validate_only } => {
+            let changes = settings.into_iter().map(|(name, value)| (name, Some(value))).collect();
+            change(&cluster, &target.resource(), changes, validate_only, io).await
+        }
+        ConfigCommand::Unset { names, target, validate_only } => {
+            let resource = target.resource();
+            let rows = in_force(&cluster, &resource).await?;
+            if let Some(name) = names.iter().find(|name| !rows.iter().any(|row| row.entry.name == **name)) {
+                return Err(unknown(name, &resource));
+            }
+            change(
+                &cluster,
+                &resource,
+                names.into_iter().map(|name| (name, None)).collect(),
+                validate_only,
+                io,
+            )
+            .await
+        }
+    }
+}
+
+impl ConfigTarget {
+    fn resource(self) -> Resource {
+        let (topic, group) = (self.topic.map(Resource::Topic), self.group.map(Resource::Group));
+        topic
+            .or(group)
+            .or(self.broker.map(|id| Resource::Broker(BrokerId(id))))
+            .unwrap_or(Resource::ClusterDefault)
+    }
+}
+
+/// For the cluster, every broker that serves is asked: their files may differ.
+async fn in_force(cluster: &Cluster, resource: &Resource) -> Result<Vec<Row>, Failure> {
+    let admin = cluster.admin();
+    if *resource != Resource::ClusterDefault {
+        let entries = admin.describe_configs(resource).await?;
+        return Ok(entries.into_iter().map(|entry| Row { entry, brokers: Vec::new() }).collect());
+    }
+    let brokers: Vec<i32> =
+        cluster.brokers().iter().filter(|one| !one.fenced).map(|one| one.id.get()).collect();
+    let mut rows: BTreeMap<(String, String, i32), Row> = BTreeMap::new();
+    for &id in &brokers {
+        for entry in admin.describe_configs(&Resource::Broker(BrokerId(id))).await? {
+            let key = (entry.name.clone(), entry.value.clone(), entry.source);
+            let row = rows.entry(key).or_insert_with(|| Row { entry: entry.clone(), brokers: Vec::new() });
+            if row.entry.file_of != entry.file_of {
+                "each broker".clone_into(&mut row.entry.file_of);
+            }
+            row.brokers.push(id);
+        }
+    }
+    rows.values_mut().filter(|row| row.brokers == brokers).for_each(|row| row.brokers.clear());
+    Ok(rows.into_values().collect())
+}
+
+fn named(mut rows: Vec<Row>, name: &str, resource: &Resource) -> Result<Vec<Row>, Failure> {
+    rows.retain(|row| row.entry.name.eq_ignore_ascii_case(name));
+    if rows.is_empty() { Err(unknown(name, resource)) } else { Ok(rows) }
+}
+
+fn unknown(name: &str, resource: &Resource) -> Failure {
+    let kind = match resource {
+        Resource::Topic(_) => "topic",
+        Resource::Group(_) => "group",
+        _ => "broker",
+    };
+    Failure::other(match (kind, broker_setting(name), topic_setting(name)) {
+        ("broker", Some(setting), _) => format!("{name} is not set. {}", setting.def.doc),
+        ("broker", None, Some(_)) => format!("{name} is a setting of topics: add --topic NAME"),
+        _ => format!("there is no {kind} setting {name}{}", suggestion(kind, name)),
+    })
+}
+
+async fn change(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: Vec<(String, Option<String>)>,
+    validate_only: bool,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    let admin = cluster.admin();
+    let to_change = |(name, value): &(String, Option<String>)| match value {
+        Some(value) => ConfigChange::Set(name.clone(), value.clone()),
+        None => ConfigChange::Delete(name.clone()),
+    };
+    let asked: Vec<_> = changes.iter().map(to_change).collect();
+    if io.will_ask() && !validate_only {
+        admin.alter_configs(resource, &asked, true).await?;
+        let losses = losses(cluster, resource, &changes).await?;
+        io.confirm(&losses)?;
+    }
+    admin.alter_configs(resource, &asked, validate_only).await?;
+    let declared = |name: &str| match resource {
+        Resource::Topic(_) => topic_setting(name),
+        Resource::Group(_) => semel_metadata::config::group_setting(name),
+        _ => broker_setting(name),
+    };
+    let mut said = Vec::new();
+    for (name, value) in &changes {
+        let setting = declared(name);
+        let value = value
+            .as_ref()
+            .map(|value| setting.and_then(|one| one.canonical(value).ok()).unwrap_or_else(|| value.clone()));
+        if let Some(inert) =
+            setting.filter(|one| value.is_some() && one.support != semel_metadata::config::Support::Acts)
+        {
+            io.tell(&format!("{name}: {}\n", inert.def.doc));
+        }
+        said.push((name, value));
+    }
+    if io.is_json {
+        let changes: Vec<Value> =
+            said.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+        return io
+            .json(&json!({"of": resource.to_string(), "changes": changes, "validated_only": validate_only}));
+    }
+    let verb = if validate_only { "would be" } else { "is" };
+    said.iter().try_for_each(|(name, value)| {
+        let now = value.as_ref().map_or_else(|| "unset".to_owned(), |value| with_unit(name, value));
+        io.print(&format!("{}\n", semel_input::escaped(&format!("{resource}: {name} {verb} {now}"))))
+    })
+}
+
+/// The changes by which records may be deleted.
+async fn losses(
+    cluster: &Cluster,
+    resource: &Resource,
+    changes: &[(String, Option<String>)],
+) -> Result<Vec<String>, Failure> {
+    let changes: Vec<_> = changes.iter().map(|(name, value)| (name.as_str(), value.as_deref())).collect();
+    if let Resource::Topic(topic) = resource {
+        return confirm::retention_losses(cluster, topic, &changes).await;
+    }
+    let defaults = changes
+        .iter()
+        .filter(|(name, _)| name.starts_with("log.retention.") || *name == "log.cleanup.policy");
+    let loss = |(name, value): &(&str, Option<&str>)| {
+        format!(
+            "change {name} of {resource} to {}, which may delete records of any topic without a value of its own",
+            value.unwrap_or("its default")
+        )
+    };
+    Ok(defaults.filter(|(_, value)| *value != Some("-1")).map(loss).collect())
+}
+
+fn print(rows: &[Row], verbose: bool, io: &mut Io) -> Result<(), Failure> {
+    let source = |entry: &Entry| match entry.source() {
+        Source::Topic => "topic",
+        Source::Group => "group",
+        Source::Broker => "broker",
+        Source::ClusterDefault => "cluster",
+        Source::Static => "file",
+        Source::Default => "default",
+        Source::Unspecified => "unknown",
+    };
+    if io.is_json {
+        let row = |Row { entry, brokers }: &Row| {
+            json!({
+                "name": entry.name,
+                "value": entry.value,
+                "source": source(entry),
+                "file_of": Some(&entry.file_of).filter(|owner| !owner.is_empty()),
+                "only_on_brokers": Some(brokers).filter(|brokers| !brokers.is_empty()),
+                "read_only": entry.read_only,
+                "documentation": entry.documentation,
+            })
+        };
+        return io.json(&rows.iter().map(row).collect());
+    }
+    let mut table = Table::new(&["NAME", "VALUE", "SOURCE", "DESCRIPTION"][..3 + usize::from(verbose)]);
+    for Row { entry, brokers } in rows {
+        let mut from = source(entry).to_owned();
+        if !entry.file_of.is_empty() {
+            from = format!("{from} of {}", entry.file_of);
+        }
+        if !brokers.is_empty() {
+            from = format!("{from} (on broker {})", list(brokers));
+        }
+        table.row([
+            entry.name.clone(),
+            with_unit(&entry.name, &entry.value),
+            from,
+            entry.documentation.clone(),
+        ]);
+    }
+    io.print(&table.render())
+}
