@@ -9,7 +9,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use crate::{health::Health, metrics::Registry, net::Acceptor};
@@ -27,7 +27,7 @@ pub fn router(registry: Registry, health: Health) -> Router {
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/startupz", get(startupz))
-        .with_state(Arc::new(Sources { registry, health }))
+        .with_state(Arc::new(Sources { registry, health, scrapes: Arc::new(Semaphore::new(1)) }))
 }
 
 /// Serves `routes` on `listener` until `stop` is cancelled and the open requests are done, for at most [`GRACE`]
@@ -59,10 +59,21 @@ pub fn serve(
 struct Sources {
     registry: Registry,
     health: Health,
+    /// One permit: scrapes queue here, and not each on a thread of its own.
+    scrapes: Arc<Semaphore>,
 }
 
 async fn metrics(State(sources): State<Arc<Sources>>) -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], sources.registry.encode())
+    let permit = sources.scrapes.clone().acquire_owned().await;
+    // A scrape takes the locks of logs and asks for free space: a disk that hangs must not take a network thread with it.
+    let encoded = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        sources.registry.encode()
+    });
+    encoded
+        .await
+        .map(|text| ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
+        .map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 async fn livez(State(sources): State<Arc<Sources>>) -> impl IntoResponse {

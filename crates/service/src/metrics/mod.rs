@@ -144,13 +144,16 @@ impl Registry {
         }
     }
 
-    /// Everything, in Prometheus's text format.
+    /// Everything, in Prometheus's text format. Blocks while another scrape gathers.
     #[must_use]
     pub fn encode(&self) -> String {
-        for update in self.shared.before_scrape.lock().unwrap_or_else(PoisonError::into_inner).iter() {
-            update();
-        }
-        TextEncoder::new().encode_to_string(&self.shared.registry.gather()).unwrap_or_else(|error| {
+        let families = {
+            // Held until all is gathered: an update empties its gauges before it fills them again.
+            let updates = self.shared.before_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+            updates.iter().for_each(|update| update());
+            self.shared.registry.gather()
+        };
+        TextEncoder::new().encode_to_string(&families).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot encode metrics");
             String::new()
         })
@@ -191,6 +194,26 @@ mod tests {
         ] {
             assert!(text.contains(line), "{line} not in {text}");
         }
+    }
+
+    #[test]
+    fn concurrent_scrapes_are_whole() {
+        const SERIES: usize = 500;
+        let registry = Registry::new();
+        let gauge = registry.gauge_vec("refilled", "help", &["number"]);
+        registry.on_scrape(move || {
+            gauge.reset();
+            (0..SERIES).for_each(|number| gauge.with_label_values(&[&number.to_string()]).set(1));
+        });
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| {
+                    for _ in 0..25 {
+                        assert_eq!(registry.encode().matches("semel_refilled{").count(), SERIES);
+                    }
+                });
+            }
+        });
     }
 
     #[test]
