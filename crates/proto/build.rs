@@ -11,6 +11,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         "semel/v1/cluster.proto",
         "semel/v1/transactions.proto",
         "semel/v1/groups.proto",
+        "semel/v1/health.proto",
+        "semel/internal/v1/probe.proto",
         "semel/internal/v1/metadata.proto",
         "semel/internal/v1/controller.proto",
         "semel/internal/v1/raft.proto",

@@ -10,7 +10,7 @@ use semel_env::RealDisk;
 use semel_log::{LogDir, Offsets, Opened, PartitionName, Reach, StorageError};
 use semel_model::MetadataIndex;
 
-use crate::{failure::chain, flusher::Flusher};
+use crate::{failure::chain, flusher::Flusher, health::disk::DiskHealth};
 
 /// A log directory that is in use.
 pub(crate) struct Directory {
@@ -22,6 +22,7 @@ pub(crate) struct Directory {
     pub(crate) checkpoints: Mutex<Checkpoints>,
     /// Whether the last write found the disk full: told once when it begins and once when it ends.
     full: AtomicBool,
+    pub(crate) health: DiskHealth,
 }
 
 impl Directory {
@@ -31,7 +32,14 @@ impl Directory {
         attention: Arc<Attention>,
         found: Checkpoints,
     ) -> Self {
-        Self { dir, flusher, attention, checkpoints: Mutex::new(found), full: AtomicBool::new(false) }
+        Self {
+            dir,
+            flusher,
+            attention,
+            checkpoints: Mutex::new(found),
+            full: AtomicBool::new(false),
+            health: DiskHealth::default(),
+        }
     }
 
     /// The disk refused. What that spoils is told by the error's reach: a full disk refuses appends until there is
@@ -42,8 +50,10 @@ impl Directory {
         match error.reach() {
             Reach::Directory => self.fail(error),
             Reach::DiskFull => {
+                self.health.refused_write();
+                // The health monitor logs the error: a disk that is nearly full refuses only the larger writes, again and again.
                 if !self.full.swap(true, Ordering::Relaxed) {
-                    tracing::error!(directory = %path, error = chain(error), "disk is full, appends are refused");
+                    tracing::warn!(directory = %path, error = chain(error), "disk is full, appends are refused");
                 }
             }
             Reach::Operation => tracing::warn!(directory = %path, error = chain(error), "short of resources"),
@@ -64,6 +74,11 @@ impl Directory {
         }
         // Not here: the caller may hold the lock of one of the partitions.
         self.attention.call(Call::Heal);
+    }
+
+    /// Whether the last write found the disk full.
+    pub(crate) fn is_full(&self) -> bool {
+        self.full.load(Ordering::Relaxed)
     }
 
     /// A write went through again.

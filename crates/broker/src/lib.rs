@@ -23,6 +23,7 @@ mod directory;
 mod failure;
 mod flusher;
 mod grpc;
+mod health;
 mod housekeeping;
 mod kafka;
 mod lifecycle;
@@ -300,6 +301,7 @@ impl Broker {
             Scrubber::start(node.clone(), metrics.clone(), entropy.next_u64()).map_err(StartError::Thread)?;
         let cleaner = Cleaner::start(node.clone(), metrics, entropy).map_err(StartError::Thread)?;
 
+        tasks.tracker.spawn("health", health::monitor::run(node.clone(), &registry, &health, &tasks.stop));
         door.open(node.clone());
         let stop_kafka = CancellationToken::new();
         let kafka_task = tokio::spawn(serve_kafka(gateway, listening, stop_kafka.clone()));

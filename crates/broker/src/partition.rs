@@ -472,7 +472,7 @@ impl Partition {
             }
             state.store.log.flush_ticket()
         };
-        let synced = ticket.sync();
+        let synced = self.directory.load_full().health.timed(|| ticket.sync());
         let mut state = self.state.lock();
         // Renamed meanwhile, and perhaps somebody else's name by now: whatever the sync says is about nothing.
         if state.retired {

@@ -705,7 +705,7 @@ impl Partitions {
                 points.cleaned.insert(name, log.cleaned_to());
             });
         }
-        if let Err(error) = points.write(&directory.dir, &mut written) {
+        if let Err(error) = directory.health.timed(|| points.write(&directory.dir, &mut written)) {
             directory.trouble(&error);
             return;
         }

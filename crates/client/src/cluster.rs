@@ -182,6 +182,29 @@ impl Cluster {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, Error> {
+        let cluster = Self::unconnected(servers, config, clock, entropy)?;
+        let mut tried = Vec::new();
+        for (at, address) in cluster.inner.bootstrap.iter().enumerate() {
+            match cluster.describe_at(address).await {
+                Ok(_) => {
+                    cluster.state().cursor = at;
+                    return Ok(cluster);
+                }
+                Err(failed) => {
+                    tried.push(Tried { address: address.clone(), reason: reason(&failed) });
+                }
+            }
+        }
+        Err(Error::Unreachable { tried })
+    }
+
+    /// Checks the addresses, and asks nobody.
+    pub(crate) fn unconnected(
+        servers: &[impl AsRef<str>],
+        config: Config,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Result<Self, Error> {
         let bootstrap: Vec<String> = servers.iter().map(|one| one.as_ref().trim().to_owned()).collect();
         if bootstrap.is_empty() {
             return Err(Error::NoServers);
@@ -197,20 +220,7 @@ impl Cluster {
             state: Mutex::default(),
             refresh: tokio::sync::Mutex::default(),
         };
-        let cluster = Self { inner: Arc::new(inner) };
-        let mut tried = Vec::new();
-        for (at, address) in cluster.inner.bootstrap.iter().enumerate() {
-            match cluster.describe_at(address).await {
-                Ok(_) => {
-                    cluster.state().cursor = at;
-                    return Ok(cluster);
-                }
-                Err(failed) => {
-                    tried.push(Tried { address: address.clone(), reason: reason(&failed) });
-                }
-            }
-        }
-        Err(Error::Unreachable { tried })
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Topics, configurations and the cluster.
@@ -649,7 +659,7 @@ impl fmt::Debug for Cluster {
     }
 }
 
-fn reason(failed: &Failed) -> String {
+pub(crate) fn reason(failed: &Failed) -> String {
     if failed.error.message.is_empty() { failed.error.name.clone() } else { failed.error.message.clone() }
 }
 

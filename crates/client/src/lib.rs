@@ -31,6 +31,7 @@ pub mod fake;
 mod groups;
 #[doc = include_str!("../GUIDE.md")]
 pub mod guide {}
+mod health;
 mod offsets;
 mod partitioner;
 mod producer;
@@ -58,6 +59,7 @@ pub use dead_letter::{
 };
 pub use error::{Error, Tried};
 pub use groups::{Group, GroupPosition};
+pub use health::check_health;
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};
 #[cfg(feature = "json")]

@@ -18,7 +18,7 @@ use semel_service::{
     health::{Component, Health},
     metrics::Registry,
 };
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{runtime::Handle, sync::watch, time::Instant};
 
 use crate::{
     MESSAGE_BYTES_MAX,
@@ -39,6 +39,9 @@ const STACK_BYTES: usize = 1 << 20;
 const JOIN_WITHIN: Duration = Duration::from_secs(10);
 /// Between two such tries.
 const JOIN_PAUSE: Duration = Duration::from_secs(2);
+
+/// An election takes less; a controller that knows no leader for longer logs an error.
+const LEADERLESS_GRACE: Duration = Duration::from_secs(4);
 
 /// What a controller takes from the process it runs in.
 #[derive(Clone)]
@@ -300,13 +303,19 @@ async fn report_health(
     mut stopped: watch::Receiver<Option<Stopped>>,
 ) {
     let component = health.component("controller");
-    let mut was_ready = false;
+    let (mut was_ready, mut is_logged) = (false, false);
+    let mut log_at = None;
     loop {
         let now = view.borrow_and_update().clone();
         if now.has_cluster && now.leadership.leader.is_some() {
             was_ready = true;
             component.ready();
+            log_at = None;
+            if std::mem::take(&mut is_logged) {
+                tracing::info!(cause = "no_quorum", "resolved: a controller leads again");
+            }
         } else if was_ready {
+            log_at.get_or_insert_with(|| Instant::now() + LEADERLESS_GRACE);
             component.not_ready("no controller leads");
         } else {
             component.set(Component::Starting("no controller leads".to_owned()));
@@ -314,6 +323,13 @@ async fn report_health(
         tokio::select! {
             changed = view.changed() => if changed.is_err() { break },
             _ = stopped.wait_for(Option::is_some) => break,
+            () = tokio::time::sleep_until(log_at.unwrap_or_else(Instant::now)), if log_at.is_some() && !is_logged => {
+                is_logged = true;
+                tracing::error!(
+                    cause = "no_quorum",
+                    "this controller knows no leader: a majority of the voters must run and reach each other"
+                );
+            }
         }
     }
     match stopped.wait_for(Option::is_some).await.map(|end| end.clone()) {

@@ -51,8 +51,8 @@ pub(crate) struct Refused {
 
 pub(crate) type Caller = oneshot::Sender<Result<Answered, Refused>>;
 
-/// Where a controller stands, the others as it knows them, and what it has applied.
-pub(crate) type Described = (Status, Vec<Replica>, ClusterImage);
+/// Where a controller stands, the others as it knows them, what it has applied, and whether it may vote.
+pub(crate) type Described = (Status, Vec<Replica>, ClusterImage, bool);
 
 /// Everything that can happen to a controller.
 pub(crate) enum Event {
@@ -209,7 +209,7 @@ impl EventLoop {
             Event::Describe(answer) => {
                 let (status, replicas) = self.node.quorum();
                 // The asker may have gone.
-                let _ = answer.send((status, replicas, self.node.image().clone()));
+                let _ = answer.send((status, replicas, self.node.image().clone(), self.node.is_admitted()));
             }
             Event::ChangeVoters(change, caller) => {
                 let moment = self.moment();

@@ -71,7 +71,7 @@ pub enum Speaks {
 /// One's own certificate, and the authorities that one trusts. Cheap to clone; all clones are one.
 #[derive(Clone)]
 pub struct Tls {
-    dir: Arc<Path>,
+    pub(crate) dir: Arc<Path>,
     pub(crate) server_name: Option<ServerName<'static>>,
     loaded: Arc<Mutex<(Stamps, Configs)>>,
 }

@@ -10,7 +10,9 @@
 //! Start with [`Tls`].
 
 mod certificates;
+mod expiry;
 mod socket;
 
 pub use certificates::{Error, Settings, Speaks, Tls};
+pub use expiry::Expiry;
 pub use socket::{Socket, channel};

@@ -46,3 +46,26 @@ tests:
             exp_annotations:
               summary: 2 brokers have been missing for 5 minutes
               description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
+  - name: all brokers see that shards have no owner, which is one alert; a full disk is its broker's
+    interval: 1m
+    input_series:
+      - {series: 'semel_health_causes{namespace="log", instance="a", cause="shards_without_owner"}', values: 0 1x20}
+      - {series: 'semel_health_causes{namespace="log", instance="b", cause="shards_without_owner"}', values: 0 1x20}
+      - {series: 'semel_health_causes{namespace="log", instance="a", cause="disk_full"}', values: 0x21}
+      - {series: 'semel_health_causes{namespace="log", instance="b", cause="disk_full"}', values: 0 1x20}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: SemelShardsWithoutOwner}
+      - eval_time: 2m
+        alertname: SemelShardsWithoutOwner
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log}
+            exp_annotations:
+              summary: Groups or transactions have no coordinator that responds
+              description: 'Start a coordinator of that kind. See which: semel cluster health.'
+      - eval_time: 1m
+        alertname: SemelDiskFull
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: log, instance: b, cause: disk_full}
+            exp_annotations:
+              summary: A disk of b is full and refuses appends
+              description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'

@@ -5,6 +5,7 @@ mod admission;
 mod cluster;
 mod fetch;
 mod fetch_many;
+mod health;
 mod log;
 mod shard_log;
 
@@ -14,10 +15,12 @@ use futures::{Stream, StreamExt as _};
 use parking_lot::RwLock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker_def;
-use semel_proto::internal::v1::shard_log_service_server::ShardLogServiceServer;
+use semel_proto::internal::v1::{
+    broker_probe_service_server::BrokerProbeServiceServer, shard_log_service_server::ShardLogServiceServer,
+};
 use semel_proto::v1::{
     admin_service_server::AdminServiceServer, cluster_service_server::ClusterServiceServer,
-    log_service_server::LogServiceServer,
+    health_service_server::HealthServiceServer, log_service_server::LogServiceServer,
 };
 use semel_service::grpc::Server;
 use tokio::sync::{Semaphore, mpsc};
@@ -142,7 +145,10 @@ impl FrontDoor {
         let log = LogServiceServer::new(log::Log { door: self.clone() })
             .max_decoding_message_size(bytes_max)
             .max_encoding_message_size(usize::MAX);
+        let health = health::HealthApi::new(self.clone());
         server
+            .add_service(HealthServiceServer::new(health.clone()))
+            .add_service(BrokerProbeServiceServer::new(health))
             .add_service(Admission::new(log, self.inner.produce_room.clone(), bytes_max))
             .add_service(
                 ShardLogServiceServer::new(shard_log::ShardLog { door: self.clone() })

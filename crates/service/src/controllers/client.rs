@@ -97,7 +97,9 @@ impl ControllerClient {
         }
     }
 
-    fn addresses(&self) -> Arc<[String]> {
+    /// Every address at which a controller may be: the configured ones, then those that the cluster has told of.
+    #[must_use]
+    pub fn addresses(&self) -> Arc<[String]> {
         Arc::clone(&self.inner.addresses.lock())
     }
 

@@ -3,10 +3,12 @@
 mod calls;
 mod client;
 mod observe;
+mod probe;
 mod server;
 
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
 pub use client::{Channel, ChannelConfig, ChannelError, channel};
+pub use probe::probe_process;
 pub use server::{GrpcError, Server, ServerConfig};
 
 /// The most one message may hold, in bytes, unless a service says otherwise: pass it to a generated service's

@@ -3,6 +3,7 @@
 use std::{convert::Infallible, future::Future, time::Duration};
 
 use axum::response::IntoResponse;
+use semel_proto::internal::v1::process_probe_service_server::ProcessProbeServiceServer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -110,6 +111,7 @@ impl Server {
             let _guard = guard;
             let (reporter, health_service) = tonic_health::server::health_reporter();
             routes.add_service(health_service);
+            routes.add_service(ProcessProbeServiceServer::new(super::probe::ProcessProbe));
             let reflection = || {
                 tonic_reflection::server::Builder::configure()
                     .register_encoded_file_descriptor_set(semel_proto::DESCRIPTORS)

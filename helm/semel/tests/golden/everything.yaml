@@ -1334,6 +1334,67 @@ spec:
           annotations:
             summary: 'Brokers refuse {{ $value | humanize }} connections a second'
             description: 'One address has more connections than max.connections.per.ip, or a broker more than max.connections.'
+        # Causes that only the brokers' health check sees; docs/health.md has the alert of each cause.
+        - alert: SemelControllerImpaired
+          expr: max by (namespace, cause) (semel_health_causes{cause=~"controller_unreachable|controller_refilling|controller_out_of_sync"}) > 0
+          for: 5m
+          labels: {severity: ticket}
+          annotations:
+            summary: '{{ $value }} controllers do not take part in the quorum: {{ $labels.cause }}'
+            description: 'One more failure may cost the quorum. See which: semel cluster health.'
+        - alert: SemelMetadataRefused
+          expr: semel_health_causes{cause="metadata_refused"} > 0
+          for: 1m
+          labels: {severity: page}
+          annotations:
+            summary: '{{ $labels.instance }} does not follow the controllers'
+            description: 'Their metadata is older than its own, or unreadable for it. See why: semel cluster health.'
+        - alert: SemelDiskFull
+          expr: semel_health_causes{cause="disk_full"} > 0
+          labels: {severity: page}
+          annotations:
+            summary: 'A disk of {{ $labels.instance }} is full and refuses appends'
+            description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
+        - alert: SemelDiskStalled
+          expr: semel_health_causes{cause="disk_stalled"} > 0
+          for: 1m
+          labels: {severity: page}
+          annotations:
+            summary: 'A write or sync of {{ $labels.instance }} does not return'
+            description: 'Producers wait. Check the device; stop the broker to move its leaderships. See: semel cluster health.'
+        - alert: SemelDiskSlow
+          expr: avg_over_time(semel_health_causes{cause="disk_slow"}[10m]) > 0.25
+          for: 5m
+          labels: {severity: ticket}
+          annotations:
+            summary: 'Writes or syncs of {{ $labels.instance }} often take seconds'
+            description: 'Check the device, its I/O limits, and what else uses it.'
+        - alert: SemelShardsWithoutOwner
+          expr: max by (namespace) (semel_health_causes{cause=~"shards_without_owner|coordinator_unreachable"}) > 0
+          for: 1m
+          labels: {severity: page}
+          annotations:
+            summary: Groups or transactions have no coordinator that responds
+            description: 'Start a coordinator of that kind. See which: semel cluster health.'
+        - alert: SemelTransactionOpenTooLong
+          expr: sum by (namespace) (semel_health_causes{cause="transaction_open_too_long"}) > 0
+          labels: {severity: ticket}
+          annotations:
+            summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
+            description: 'See which: semel cluster health. End one: semel txn abort.'
+        - alert: SemelCertificateNeedsRenewal
+          expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
+          for: 10m
+          labels: {severity: ticket}
+          annotations:
+            summary: 'Certificates expire within 7 days, or their files cannot be loaded: {{ $labels.cause }}'
+            description: 'Replace the files; no restart is needed. See which: semel cluster health.'
+        - alert: SemelCertificateExpired
+          expr: semel_health_causes{cause="certificate_expired"} > 0
+          labels: {severity: page}
+          annotations:
+            summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
+            description: 'Replace the files; no restart is needed. Its log names them.'
 ---
 # Source: semel/templates/coordinators.yaml
 apiVersion: keda.sh/v1alpha1

@@ -1,0 +1,176 @@
+use semel_metadata::{IncarnationId, PartitionState, Record, RegisterBroker};
+use semel_model::{
+    LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
+};
+use semel_proto::internal::v1::{
+    describe_quorum_response::Voter, probe_broker_response::OpenTransaction,
+    probe_process_response::Certificate,
+};
+
+use super::*;
+
+const NOW: i64 = 1_800_000_000_000;
+const ME: BrokerId = BrokerId(1);
+
+/// Three controllers, broker 1, and `t-0`, which it leads.
+fn healthy() -> Facts {
+    let mut image = ClusterImage::new();
+    let registered = RegisterBroker {
+        broker: ME,
+        incarnation: IncarnationId([1; 16]),
+        kafka_host: "localhost".into(),
+        kafka_port: 9092,
+        grpc_address: "b1".into(),
+        rack: None,
+        directories: [].into(),
+    };
+    image.apply(MetadataIndex(1), &Record::RegisterBroker(registered));
+    let epoch = image.broker(ME).unwrap().epoch;
+    image.apply(
+        MetadataIndex(2),
+        &Record::BrokerFence { broker: ME, epoch, fenced: false, shutting_down: false },
+    );
+    image.apply(MetadataIndex(3), &Record::TopicCreated { name: TopicName::new("t").unwrap(), id: topic() });
+    image.apply(MetadataIndex(4), &Record::PartitionState(partition()));
+    let voter = |id| Voter { id, grpc_address: format!("c{id}"), ..Default::default() };
+    let controller = |id| {
+        let voters = (1..=3).map(voter).collect();
+        (
+            format!("c{id}"),
+            Ok(DescribeQuorumResponse { controller_id: id, leader_id: 1, voters, ..Default::default() }),
+        )
+    };
+    let directory = Directory { total_bytes: 100 << 30, usable_bytes: 15 << 30, ..Default::default() };
+    Facts {
+        me: ME,
+        now: Timestamp(NOW),
+        image: Arc::new(image),
+        quorum: (1..=3).map(controller).collect(),
+        processes: [("b1".to_owned(), Ok(ProbeProcessResponse::default()))].into(),
+        brokers: [(ME, Ok(ProbeBrokerResponse { directories: vec![directory], ..Default::default() }))]
+            .into(),
+        transactional_ids: BTreeMap::new(),
+    }
+}
+
+fn topic() -> TopicId {
+    TopicId::from_bytes([7; 16])
+}
+
+fn partition() -> PartitionState {
+    PartitionState {
+        partition: TopicPartition { topic: topic(), partition: PartitionIndex(0) },
+        replicas: [ME].into(),
+        isr: [ME].into(),
+        leader: Some(ME),
+        leader_epoch: LeaderEpoch(0),
+        partition_epoch: PartitionEpoch(0),
+        adding_replicas: [].into(),
+        removing_replicas: [].into(),
+        elr: [].into(),
+    }
+}
+
+/// The kinds that a change of a healthy cluster brings, with the default thresholds.
+#[track_caller]
+fn check(change: impl FnOnce(&mut Facts), expected: &str) {
+    let mut facts = healthy();
+    change(&mut facts);
+    let causes = diagnose(&facts, &v1::CheckHealthRequest::default().into()).causes;
+    assert_eq!(causes.iter().map(|cause| cause.kind.as_str()).collect::<Vec<_>>().join(" "), expected);
+}
+
+fn controller(facts: &mut Facts, id: u64) -> &mut DescribeQuorumResponse {
+    facts.quorum.get_mut(&format!("c{id}")).unwrap().as_mut().unwrap()
+}
+
+fn report(facts: &mut Facts) -> &mut ProbeBrokerResponse {
+    facts.brokers.get_mut(&ME).unwrap().as_mut().unwrap()
+}
+
+fn failed<T>(code: ErrorCode) -> Probed<T> {
+    Err(v1::Error::new(code, "no"))
+}
+
+#[test]
+fn only_a_leader_that_says_so_itself_is_a_quorum() {
+    check(|_| (), "");
+    check(|facts| drop(facts.quorum.insert("c1".into(), failed(ErrorCode::NetworkException))), "no_quorum");
+    check(
+        |facts| drop(facts.quorum.insert("c2".into(), failed(ErrorCode::RequestTimedOut))),
+        "controller_unreachable",
+    );
+    // A configured address of a controller that was removed.
+    check(|facts| drop(facts.quorum.insert("c9".into(), failed(ErrorCode::NetworkException))), "");
+    check(|facts| controller(facts, 1).cluster_id = "another".into(), "no_quorum");
+    check(|facts| controller(facts, 2).refilling = true, "controller_refilling");
+    check(|facts| controller(facts, 2).leader_id = 0, "controller_out_of_sync");
+    check(|facts| controller(facts, 1).committed_index = 10_000, "");
+    check(
+        |facts| controller(facts, 1).committed_index = 10_001,
+        "controller_out_of_sync controller_out_of_sync",
+    );
+}
+
+#[test]
+fn a_broker_that_does_not_report_is_never_healthy() {
+    check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::RequestTimedOut))), "broker_unreachable");
+    check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::UnsupportedVersion))), "broker_unchecked");
+    check(|facts| report(facts).metadata_error = "older".into(), "metadata_refused");
+}
+
+#[test]
+fn a_replica_that_is_being_added_is_not_missing() {
+    let with = |adding: &'static [BrokerId]| {
+        move |facts: &mut Facts| {
+            let state = PartitionState {
+                replicas: [ME, BrokerId(2)].into(),
+                adding_replicas: adding.into(),
+                ..partition()
+            };
+            Arc::make_mut(&mut facts.image).apply(MetadataIndex(5), &Record::PartitionState(state));
+        }
+    };
+    check(with(&[]), "partitions_under_replicated");
+    check(with(&[BrokerId(2)]), "");
+}
+
+#[test]
+fn disks_are_judged_at_their_thresholds() {
+    let disk =
+        |change: fn(&mut Directory)| move |facts: &mut Facts| change(&mut report(facts).directories[0]);
+    check(disk(|one| one.usable_bytes -= 1), "disk_nearly_full");
+    check(disk(|one| one.usable_bytes = 1 << 20), "disk_nearly_full");
+    check(disk(|one| one.usable_bytes = (1 << 20) - 1), "disk_full");
+    // A quota, or no inodes.
+    check(disk(|one| one.refuses_writes = true), "disk_full");
+    check(disk(|one| (one.total_bytes, one.usable_bytes) = (0, 0)), "");
+    check(disk(|one| (one.pending_ms, one.slowest_ms) = (1_999, 1_999)), "");
+    check(disk(|one| one.pending_ms = 2_000), "disk_slow");
+    check(disk(|one| one.slowest_ms = 60_000), "disk_slow");
+    check(disk(|one| one.pending_ms = 10_000), "disk_stalled");
+    check(disk(|one| (one.failure, one.usable_bytes) = ("gone".into(), 0)), "disk_failed");
+    check(disk(|one| (one.pending_ms, one.logs_set_aside) = (2_000, 1)), "logs_set_aside disk_slow");
+}
+
+#[test]
+fn transactions_and_certificates_are_judged_at_their_thresholds() {
+    for (age_ms, expected) in [(299_999, ""), (300_000, "transaction_open_too_long")] {
+        check(
+            |facts| report(facts).transactions.push(OpenTransaction { age_ms, ..Default::default() }),
+            expected,
+        );
+    }
+    let week = 7 * 86_400_000;
+    for (left, expected) in [(week, ""), (week - 1, "certificate_expiring"), (-1, "certificate_expired")] {
+        let certificates = vec![Certificate { path: "tls.crt".into(), not_after_ms: NOW + left }];
+        let process = ProbeProcessResponse { certificates, ..Default::default() };
+        check(|facts| drop(facts.processes.insert("b1".into(), Ok(process))), expected);
+    }
+}
+
+#[test]
+fn lists_of_names_are_bounded() {
+    let many = sample(0..1000, |number| number.to_string());
+    assert_eq!((many.names.len(), many.count), (20, 1000));
+}

@@ -1,0 +1,58 @@
+//! The cluster's health check.
+
+use std::sync::Arc;
+
+use semel_env::{RealClock, RealEntropy};
+use semel_proto::v1::{self, ErrorCode, health_service_client::HealthServiceClient};
+use tokio::task::JoinSet;
+
+use crate::{Cluster, Config, Error, Tried, cluster::reason, error::Failed};
+
+/// Has a broker check every node, and returns the causes of ill health that it found: none in a healthy cluster.
+///
+/// It needs no [`Cluster`], since connecting waits for the controllers. All `servers` are asked at once, and the first response
+/// counts; a broker needs up to 2 s, and is given `config.request_timeout`.
+///
+/// Errors: [`Error::NoServers`], [`Error::Address`]; [`Error::Unreachable`] if none of them responds; `UNSUPPORTED_VERSION` if
+/// those that do are of an earlier release.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let health = semel_client::check_health(&["127.0.0.1:9190"], Default::default(), Default::default()).await?;
+/// for cause in health.causes {
+///     println!("{}: {}", cause.subject, cause.message);
+/// }
+/// # Ok(()) }
+/// ```
+pub async fn check_health(
+    servers: &[impl AsRef<str>],
+    config: Config,
+    request: v1::CheckHealthRequest,
+) -> Result<v1::CheckHealthResponse, Error> {
+    let cluster = Cluster::unconnected(servers, config, Arc::new(RealClock::new()), Arc::new(RealEntropy))?;
+    let mut calls = JoinSet::new();
+    for server in servers {
+        let (cluster, address) = (cluster.clone(), server.as_ref().trim().to_owned());
+        calls.spawn(async move {
+            let mut client = HealthServiceClient::new(cluster.channel(&address)?);
+            cluster.settle(&address, client.check_health(request)).await
+        });
+    }
+    let mut failures: Vec<Failed> = Vec::new();
+    while let Some(ended) = calls.join_next().await {
+        match ended {
+            Ok(Ok(response)) => return Ok(response),
+            Ok(Err(failed)) => failures.push(failed),
+            Err(error) => tracing::warn!(%error, "a health check did not finish"),
+        }
+    }
+    failures.sort_by(|a, b| a.address.cmp(&b.address));
+    let is_refusal =
+        |failed: &Failed| matches!(failed.code(), ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest);
+    if let Some(at) = failures.iter().position(is_refusal) {
+        return Err(failures.swap_remove(at).into_error("check the cluster's health", 1, false));
+    }
+    let tried =
+        failures.iter().map(|failed| Tried { address: failed.address.clone(), reason: reason(failed) });
+    Err(Error::Unreachable { tried: tried.collect() })
+}

@@ -1,0 +1,53 @@
+//! `ProcessProbeService`: every process tells a health check that it runs, and when its certificates expire.
+
+use std::time::Duration;
+
+use semel_proto::internal::v1::{
+    ProbeProcessRequest, ProbeProcessResponse, probe_process_response::Certificate,
+    process_probe_service_server::ProcessProbeService,
+};
+use tokio::{sync::Mutex, time::Instant};
+use tonic::{Request, Response, Status};
+
+use crate::tls::{self, Tls};
+
+/// Every broker asks every few seconds; the files are read once for all of them.
+const CACHED_FOR: Duration = Duration::from_secs(1);
+
+static CACHED: Mutex<Option<(Instant, ProbeProcessResponse)>> = Mutex::const_new(None);
+
+pub(super) struct ProcessProbe;
+
+#[tonic::async_trait]
+impl ProcessProbeService for ProcessProbe {
+    async fn probe_process(
+        &self,
+        _: Request<ProbeProcessRequest>,
+    ) -> Result<Response<ProbeProcessResponse>, Status> {
+        probe_process().await.map(Response::new)
+    }
+}
+
+/// This process's response to a probe. Errors: the runtime is shutting down.
+pub async fn probe_process() -> Result<ProbeProcessResponse, Status> {
+    let Some(tls) = tls::own() else { return Ok(ProbeProcessResponse::default()) };
+    // The guard moves to the blocking thread, so that a file that hangs takes one thread and not one for each call.
+    let (mut cached, now) = (CACHED.lock().await, Instant::now());
+    let read = tokio::task::spawn_blocking(move || {
+        cached.take_if(|(at, _)| now >= *at + CACHED_FOR);
+        cached.get_or_insert_with(|| (now, read_certificates(tls))).1.clone()
+    });
+    read.await.map_err(|error| Status::unavailable(error.to_string()))
+}
+
+fn read_certificates(tls: &Tls) -> ProbeProcessResponse {
+    let mut response = ProbeProcessResponse::default();
+    match tls.expiries() {
+        Ok(expiries) => response.certificates.extend(expiries.map(|expiry| Certificate {
+            path: expiry.path.display().to_string(),
+            not_after_ms: i64::try_from(expiry.not_after.as_millis()).unwrap_or(i64::MAX),
+        })),
+        Err(error) => response.certificate_error = error.to_string(),
+    }
+    response
+}

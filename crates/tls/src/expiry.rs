@@ -1,0 +1,117 @@
+//! The end of the validity of a node's certificate and of its CA.
+
+use std::{path::PathBuf, time::Duration};
+
+use der::{
+    Decode as _, Reader as _, SliceReader, Tag, Tagged as _,
+    asn1::{AnyRef, GeneralizedTime, UtcTime},
+};
+use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+
+use crate::{Error, Settings, Tls};
+
+/// When handshakes begin to fail because of one file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Expiry {
+    /// `tls.crt` or `ca.crt`.
+    pub path: PathBuf,
+    /// Since the Unix epoch.
+    pub not_after: Duration,
+}
+
+impl Tls {
+    /// Reads the files as they are now. Of `tls.crt` the certificate that ends first counts. Of `ca.crt` the CA that issued that
+    /// chain does: a bundle may keep retired CAs.
+    ///
+    /// Errors: as [`Tls::load`]. The process then still uses earlier certificates, which these files say nothing about.
+    pub fn expiries(&self) -> Result<[Expiry; 2], Error> {
+        Self::load(&Settings { dir: self.dir.to_path_buf(), server_name: None })?;
+        let [chain_path, ca_path] = ["tls.crt", "ca.crt"].map(|name| self.dir.join(name));
+        let (chain, cas) = (self.validities(&chain_path)?, self.validities(&ca_path)?);
+        let is_issuer = |ca: &&Validity| chain.iter().any(|one| one.issuer == ca.subject);
+        let last_end = |cas: &mut dyn Iterator<Item = &Validity>| cas.map(|ca| ca.not_after).max();
+        let ca_end = last_end(&mut cas.iter().filter(is_issuer)).or_else(|| last_end(&mut cas.iter()));
+        let chain_end = chain.iter().map(|one| one.not_after).min();
+        Ok([(chain_path, chain_end), (ca_path, ca_end)]
+            .map(|(path, end)| Expiry { path, not_after: end.unwrap_or_default() }))
+    }
+
+    fn validities(&self, path: &PathBuf) -> Result<Vec<Validity>, Error> {
+        let certificates: Vec<_> = CertificateDer::pem_file_iter(path)
+            .and_then(Iterator::collect)
+            .map_err(|cause| Error::File { path: path.clone(), cause })?;
+        let parsed: der::Result<_> = certificates.iter().map(|one| Validity::parse(one)).collect();
+        parsed.map_err(|cause| Error::Unusable {
+            dir: self.dir.to_path_buf(),
+            cause: format!("cannot read the validity of {}: {cause}", path.display()).into(),
+        })
+    }
+}
+
+struct Validity {
+    issuer: Vec<u8>,
+    subject: Vec<u8>,
+    not_after: Duration,
+}
+
+impl Validity {
+    /// RFC 5280, 4.1: `[0] version` (optional), serial number, signature algorithm, issuer, validity, subject.
+    fn parse(certificate: &[u8]) -> der::Result<Self> {
+        let signed = SliceReader::new(AnyRef::from_der(certificate)?.value())?.decode::<AnyRef<'_>>()?;
+        let mut fields = SliceReader::new(signed.value())?;
+        let mut next = || fields.decode::<AnyRef<'_>>();
+        if next()?.tag().is_context_specific() {
+            next()?;
+        }
+        let (_algorithm, issuer, validity, subject) = (next()?, next()?, next()?, next()?);
+        let mut times = SliceReader::new(validity.value())?;
+        let (_not_before, not_after) = (times.decode::<AnyRef<'_>>()?, times.decode::<AnyRef<'_>>()?);
+        let not_after = match not_after.tag() {
+            Tag::UtcTime => not_after.decode_as::<UtcTime>()?.to_unix_duration(),
+            _ => not_after.decode_as::<GeneralizedTime>()?.to_unix_duration(),
+        };
+        Ok(Self { issuer: issuer.value().to_vec(), subject: subject.value().to_vec(), not_after })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    fn ca(name: &str, year: i32) -> CertifiedIssuer<'static, KeyPair> {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_after = date_time_ymd(year, 1, 1);
+        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_certificate_and_the_ca_that_issued_it_count() {
+        let (dir, key) = (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap());
+        // Dates before 2050 are UTCTime, later ones GeneralizedTime.
+        let (retired, issuer, next) = (ca("retired", 2001), ca("issuer", 2050), ca("next", 2070));
+        let mut own = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        own.not_after = date_time_ymd(2030, 1, 1);
+        let own = own.signed_by(&key, &issuer).unwrap();
+        let bundle = retired.pem() + &issuer.pem() + &next.pem();
+        for (name, pem) in [("ca.crt", bundle), ("tls.crt", own.pem()), ("tls.key", key.serialize_pem())] {
+            fs::write(dir.path().join(name), pem).unwrap();
+        }
+        let tls = Tls::load(&Settings { dir: dir.path().to_owned(), server_name: None }).unwrap();
+        let ends = tls.expiries().unwrap().map(|expiry| expiry.not_after.as_secs());
+        assert_eq!(ends, [1_893_456_000, 2_524_608_000]);
+
+        for length in 0..own.der().len() {
+            assert!(Validity::parse(&own.der()[..length]).is_err(), "{length} bytes");
+        }
+        // Half a renewal: the key does not fit.
+        fs::write(dir.path().join("tls.crt"), next.pem()).unwrap();
+        assert!(matches!(tls.expiries(), Err(Error::Unusable { .. })));
+    }
+}
