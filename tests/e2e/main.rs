@@ -25,6 +25,7 @@ mod failover;
 mod fetch_sessions;
 mod group_protocol;
 mod groups;
+mod health;
 mod histories;
 mod import;
 mod java_eos;

@@ -147,6 +147,14 @@ impl SmallDisk {
         Ok(())
     }
 
+    /// No write to it returns until the guard is dropped.
+    ///
+    /// # Errors
+    /// It lies in memory.
+    pub fn freeze(&self) -> Result<Frozen<'_>> {
+        run("fsfreeze", &["--freeze"], &self.path).map(|()| Frozen(self))
+    }
+
     /// It is as fast as ever again.
     ///
     /// # Errors
@@ -155,6 +163,16 @@ impl SmallDisk {
         let Some(slow) = self.slow.take() else { return Ok(()) };
         slow.ended.store(true, Ordering::SeqCst);
         slow.thread.join().map_err(|_| anyhow::anyhow!("slowing a disk down had panicked"))?
+    }
+}
+
+/// A disk that stands still.
+#[derive(Debug)]
+pub struct Frozen<'a>(&'a SmallDisk);
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        drop(run("fsfreeze", &["--unfreeze"], &self.0.path));
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use semel_client::{
     Cluster,
-    v1::{self, change_voters_request::Change, describe_cluster_response::version::Node},
+    v1::{self, ControllerState, change_voters_request::Change, describe_cluster_response::version::Node},
 };
 use semel_model::BrokerId;
 use serde_json::{Value, json};
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::{
     Global, Output, balance,
     failure::Failure,
+    health::{self, HealthArgs},
     moves::Pace,
     output::{Io, Table, count, many, size},
     scale::{self, MakeWayArgs, SettleArgs},
@@ -21,34 +22,36 @@ use crate::{
     watch,
 };
 
-/// What to look at in the cluster, and what to change.
+/// The subcommands of `semel cluster`.
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
-    /// The whole at a glance
+    /// Summarize brokers, controllers, topics and health
     Status,
-    /// Brokers, their addresses and versions, and what they lead and hold
+    /// Check every node and name each cause of ill health; exits with 1 if there is one
+    Health(HealthArgs),
+    /// List brokers with their addresses, state, leader and replica counts, and versions
     Brokers,
-    /// Controllers, who leads them, and how far the others are
+    /// Show the controller quorum: its leader, and the state and lag of each voter and observer
     Quorum,
-    /// Let a controller that runs vote
+    /// Add a running controller to the quorum's voters
     AddController {
-        /// Its id
+        /// The controller's node id
         id: u64,
-        /// Where the others reach it
+        /// Its gRPC address, as the other nodes reach it
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Let a controller vote no more
+    /// Remove a controller from the quorum's voters
     RemoveController {
-        /// Its id
+        /// The controller's node id
         id: u64,
     },
-    /// Show or change which versions of its features the cluster uses
+    /// Show or change the finalized feature versions
     Features {
-        /// Use this version from now on
+        /// Finalize a feature at this version
         #[arg(long, value_name = "NAME=VERSION", value_parser = feature)]
         set: Vec<(String, i32)>,
-        /// Also one that is older than the one in use
+        /// Allow a version lower than the finalized one
         #[arg(long, requires = "set")]
         allow_downgrade: bool,
     },
@@ -58,47 +61,47 @@ pub enum ClusterCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Move partitions until all brokers hold and lead as many
+    /// Reassign partitions to even out replicas and leaders across brokers
     Rebalance {
-        /// How
+        /// The pace of the reassignment
         #[command(flatten)]
         pace: Pace,
     },
-    /// Move everything off a broker
+    /// Reassign all replicas of a broker to other brokers
     Drain {
-        /// Which
+        /// The broker's id
         broker: i32,
-        /// How
+        /// The pace of the reassignment
         #[command(flatten)]
         pace: Pace,
     },
-    /// Forget a broker that was stopped for good
+    /// Unregister a broker that was stopped permanently
     Unregister {
-        /// Which
+        /// The broker's id
         broker: i32,
-        /// Also if it holds replicas: their partitions go without
+        /// Unregister it even if it has replicas; their partitions lose them
         #[arg(long)]
         force: bool,
     },
-    /// Before processes are stopped: empty the brokers beyond a number, and take such controllers' votes
+    /// Before scaling down: drain the brokers, and remove the voters, beyond a given count
     MakeWay(MakeWayArgs),
-    /// After processes were started or stopped: wait for them, and give each its part
+    /// After scaling: wait for the nodes, add new voters, and rebalance partitions
     Settle(SettleArgs),
-    /// Changes as they happen, until interrupted
+    /// Print metadata changes as they happen, until interrupted
     Watch {
-        /// End after this many messages
+        /// Exit after this many updates
         #[arg(short, long, value_name = "COUNT")]
         count: Option<u64>,
-        /// Wait for a cluster that doesn't answer yet
+        /// Wait for a cluster that is not reachable yet
         #[arg(short, long)]
         wait: bool,
     },
-    /// Log directories, their space and the replicas in them
+    /// List log directories with their free space, state and replicas
     LogDirs {
-        /// Only of these brokers
+        /// Only these brokers
         #[arg(short, long, value_name = "ID", value_delimiter = ',')]
         broker: Vec<i32>,
-        /// With every replica
+        /// List every replica too
         #[arg(short, long)]
         verbose: bool,
     },
@@ -111,9 +114,10 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
     match command {
         ClusterCommand::Settle(args) => scale::settle(args, global, json, io).await,
         ClusterCommand::MakeWay(args) => scale::make_way(&cluster().await?, args, json, io).await,
-        ClusterCommand::Status => status(&cluster().await?, json, io).await,
-        ClusterCommand::Brokers => brokers(&cluster().await?, json, io).await,
-        ClusterCommand::Quorum => quorum(&cluster().await?, json, io).await,
+        ClusterCommand::Status => status(global, json, io).await,
+        ClusterCommand::Health(args) => health::run(args, global, json, io).await,
+        ClusterCommand::Brokers => brokers(global, json, io).await,
+        ClusterCommand::Quorum => quorum(global, json, io).await,
         ClusterCommand::AddController { id, address } => {
             let voter = v1::change_voters_request::Voter { id, grpc_address: address };
             change_voters(&cluster().await?, Change::Add(voter), json, io).await
@@ -136,16 +140,40 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
             let cluster = if wait { watch::found(global).await } else { cluster().await? };
             watch::run(&cluster, count, json, io).await
         }
-        ClusterCommand::LogDirs { broker, verbose } => {
-            log_dirs(&cluster().await?, &broker, verbose, json, io).await
-        }
+        ClusterCommand::LogDirs { broker, verbose } => log_dirs(global, &broker, verbose, json, io).await,
     }
 }
 
-async fn status(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
+/// The cluster as the metadata describes it, and its health check. A broker of an earlier release has none.
+async fn survey(
+    global: &Global,
+) -> Result<(Cluster, v1::DescribeClusterResponse, Result<v1::CheckHealthResponse, Failure>), Failure> {
+    let cluster = global.connect().await?;
     let admin = cluster.admin();
-    let described = admin.describe_cluster().await?;
-    let topics = admin.list_topics().await?;
+    let (described, checked) = tokio::join!(admin.describe_cluster(), health::by_default(global));
+    let mut described = described?;
+    // A follower names a dead leader until its election timeout.
+    for controller in &mut described.controllers {
+        if let Some(state) = state_of(checked.as_ref().ok(), controller.id) {
+            controller.leader = state == ControllerState::Leader;
+        }
+    }
+    Ok((cluster, described, checked))
+}
+
+fn state_of(checked: Option<&v1::CheckHealthResponse>, controller: u64) -> Option<ControllerState> {
+    checked?.controllers.iter().find(|one| one.id == controller).map(v1::ControllerHealth::state)
+}
+
+/// The kinds of the causes that were found at `subject`.
+fn causes_at<'a>(checked: Option<&'a v1::CheckHealthResponse>, subject: &str) -> Vec<&'a str> {
+    let causes = checked.into_iter().flat_map(|checked| &checked.causes);
+    causes.filter(|cause| cause.subject == subject).map(|cause| cause.kind.as_str()).collect()
+}
+
+async fn status(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let (cluster, described, checked) = survey(global).await?;
+    let topics = cluster.admin().list_topics().await?;
     let (mut leaderless, mut under_replicated) = (0, 0);
     for health in topics.iter().map(Health::of) {
         leaderless += health.leaderless;
@@ -166,12 +194,21 @@ async fn status(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
             "partitions": described.partitions,
             "leaderless_partitions": leaderless,
             "under_replicated_partitions": under_replicated,
+            "healthy": checked.as_ref().ok().map(|checked| checked.causes.is_empty()),
+            "causes": checked.as_ref().ok().map(|checked| health::causes_json(&checked.causes)),
         }));
     }
     let fenced = if fenced == 0 { String::new() } else { format!(", {fenced} of them fenced") };
     let leader = match leader {
         Some(leader) => format!("{} leads in epoch {}", leader.id, described.controller_epoch),
-        None => "none leads now".to_owned(),
+        None => "no leader".to_owned(),
+    };
+    let health = match &checked {
+        Ok(checked) => health::summary(&checked.causes),
+        Err(_) => format!(
+            "not checked (partitions: {}); see semel cluster health",
+            Health { leaderless, under_replicated }
+        ),
     };
     io.print(&format!(
         "cluster      {}\nbrokers      {}{fenced}\ncontrollers  {}, {leader}\ntopics       {} with {}\nhealth       {}\nmetadata     index {}\n",
@@ -180,7 +217,7 @@ async fn status(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
         described.controllers.len(),
         count(described.topics.into()),
         many(described.partitions.into(), "partition"),
-        Health { leaderless, under_replicated },
+        health,
         count(i64::try_from(described.metadata_index).unwrap_or(i64::MAX)),
     ))
 }
@@ -188,12 +225,13 @@ async fn status(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
 fn feature(text: &str) -> Result<(String, i32), String> {
     let (name, version) = pair(text)?;
     let version = version.parse().ok().filter(|&version| version >= 0);
-    Ok((name, version.ok_or("a version is a number from 0 on")?))
+    Ok((name, version.ok_or("expected a version of 0 or more")?))
 }
 
-async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
+async fn brokers(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let (cluster, v1::DescribeClusterResponse { mut brokers, versions, .. }, checked) =
+        survey(global).await?;
     let admin = cluster.admin();
-    let v1::DescribeClusterResponse { mut brokers, versions, .. } = admin.describe_cluster().await?;
     brokers.sort_by_key(|broker| broker.id);
     let topics = admin.list_topics().await?;
     let (mut leaders, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
@@ -208,7 +246,9 @@ async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failu
         Table::new(&[">ID", "KAFKA", "GRPC", "RACK", "STATE", ">LEADERS", ">REPLICAS", ">SIZE", "VERSION"]);
     for broker in &brokers {
         let of = |counts: &BTreeMap<i32, i64>| counts.get(&broker.id).copied().unwrap_or(0);
-        let bytes = if broker.fenced { None } else { bytes(cluster, broker.id).await };
+        let causes = causes_at(checked.as_ref().ok(), &format!("broker {}", broker.id));
+        let is_unreachable = causes.contains(&"broker_unreachable");
+        let bytes = if broker.fenced || is_unreachable { None } else { bytes(&cluster, broker.id).await };
         let (version, version_json) = version_of(&versions, Node::BrokerId(broker.id));
         table.row([
             broker.id.to_string(),
@@ -217,6 +257,7 @@ async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failu
             if broker.rack.is_empty() { "-".to_owned() } else { broker.rack.clone() },
             match (broker.fenced, broker.shutting_down) {
                 (true, _) => "fenced",
+                (false, _) if is_unreachable => "unreachable",
                 (false, true) => "stopping",
                 (false, false) => "serving",
             }
@@ -231,6 +272,7 @@ async fn brokers(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failu
         row["replicas"] = of(&replicas).into();
         row["size_bytes"] = bytes.into();
         row["version"] = version_json;
+        row["causes"] = causes.into();
         rows.push(row);
     }
     if json { io.json(&Value::Array(rows)) } else { io.print(&table.render()) }
@@ -254,7 +296,7 @@ async fn change_voters(cluster: &Cluster, change: Change, json: bool, io: &mut I
     }
     io.print(&format!(
         "controller {id} {}\n",
-        if votes { "votes" } else { "votes no more: it may be stopped" }
+        if votes { "is a voter now" } else { "was removed from the quorum: it can be stopped" }
     ))
 }
 
@@ -304,12 +346,28 @@ pub(crate) fn broker_json(broker: &v1::describe_cluster_response::Broker) -> Val
     })
 }
 
-async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
-    let described = cluster.admin().describe_cluster().await?;
+async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let (_, described, checked) = survey(global).await?;
     let mut controllers = described.controllers;
     let version = |id| version_of(&described.versions, Node::ControllerId(id));
     controllers.sort_by_key(|controller| controller.id);
     let newest = controllers.iter().map(|one| one.match_index).max().unwrap_or(0);
+    let has_leader = controllers.iter().any(|one| one.leader);
+    let role = |one: &v1::describe_cluster_response::Controller| match state_of(checked.as_ref().ok(), one.id)
+    {
+        Some(ControllerState::Unreachable) => "unreachable",
+        Some(ControllerState::Refilling) => "refilling",
+        Some(ControllerState::Leaderless) => "leaderless",
+        _ if one.leader => "leader",
+        _ if !has_leader => "unknown",
+        _ if one.observer => "observer",
+        _ => "follower",
+    };
+    // Only a leader knows, and only of those that it hears.
+    let behind = |one: &v1::describe_cluster_response::Controller| {
+        (newest > 0 && matches!(role(one), "leader" | "follower" | "observer"))
+            .then(|| newest - one.match_index)
+    };
     if json {
         let controller = |one: &v1::describe_cluster_response::Controller| {
             json!({
@@ -320,6 +378,8 @@ async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
                 "observer": one.observer,
                 "last_heard_ms": one.last_heard_ms,
                 "version": version(one.id).1,
+                "role": role(one),
+                "behind": behind(one),
             })
         };
         return io.json(&json!({
@@ -330,35 +390,30 @@ async fn quorum(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failur
     }
     let mut table = Table::new(&[">ID", "GRPC", "ROLE", ">BEHIND", "VERSION"]);
     for one in &controllers {
-        let role = match (one.leader, one.observer) {
-            (true, _) => "leader",
-            (false, true) => "observer",
-            (false, false) => "follower",
-        };
-        let behind = newest - one.match_index;
         table.row([
             one.id.to_string(),
             one.grpc_address.clone(),
-            role.to_owned(),
-            behind.to_string(),
+            role(one).to_owned(),
+            behind(one).map_or_else(|| "-".to_owned(), |behind| behind.to_string()),
             version(one.id).0,
         ]);
     }
     io.print(&table.render())?;
     let index = i64::try_from(described.metadata_index).unwrap_or(i64::MAX);
-    io.print(&format!("epoch {}, metadata index {}\n", described.controller_epoch, count(index)))
+    let quorum = if has_leader { "" } else { "; no quorum: see semel cluster health" };
+    io.print(&format!("epoch {}, metadata index {}{quorum}\n", described.controller_epoch, count(index)))
 }
 
 async fn log_dirs(
-    cluster: &Cluster,
+    global: &Global,
     named: &[i32],
     verbose: bool,
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
+    let (cluster, _, checked) = survey(global).await?;
     let admin = cluster.admin();
     let ids: Vec<BrokerId> = if named.is_empty() {
-        admin.describe_cluster().await?;
         cluster.brokers().iter().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
     } else {
         named.iter().copied().map(BrokerId).collect()
@@ -369,8 +424,10 @@ async fn log_dirs(
     for id in ids {
         for directory in admin.describe_log_dirs(id).await? {
             let bytes = directory.replicas.iter().map(|one| one.size_bytes).fold(0, i64::saturating_add);
+            let causes = causes_at(checked.as_ref().ok(), &format!("broker {id} {}", directory.path));
             let state = match &directory.error {
-                None => "ok".to_owned(),
+                None if causes.is_empty() => "ok".to_owned(),
+                None => causes.join(", "),
                 Some(error) => error.to_string(),
             };
             table.row([
@@ -392,7 +449,9 @@ async fn log_dirs(
                     directory.path.clone(),
                 ]);
             }
-            rows.push(directory_json(id, &directory));
+            let mut row = directory_json(id, &directory);
+            row["causes"] = causes.into();
+            rows.push(row);
         }
     }
     if json {

@@ -261,11 +261,13 @@ async fn json_is_exact() {
             $ semel --output json cluster status
             {
               "brokers": 1,
+              "causes": null,
               "cluster_id": "AAAAAAAAAAAAAAAAAAAAKg",
               "controller_epoch": 3,
               "controller_leader": 1,
               "controllers": 1,
               "fenced_brokers": 0,
+              "healthy": null,
               "leaderless_partitions": 0,
               "metadata_index": 42,
               "partitions": 1,
@@ -277,12 +279,14 @@ async fn json_is_exact() {
               "controller_epoch": 3,
               "controllers": [
                 {
+                  "behind": 0,
                   "grpc_address": "127.0.0.1:9191",
                   "id": 1,
                   "last_heard_ms": 1000,
                   "leader": true,
                   "match_index": 42,
                   "observer": false,
+                  "role": "leader",
                   "version": null
                 }
               ],
@@ -292,6 +296,7 @@ async fn json_is_exact() {
             [
               {
                 "broker": 0,
+                "causes": [],
                 "error": null,
                 "path": "/data/0",
                 "replicas": [
@@ -340,7 +345,7 @@ async fn the_cluster_is_shown() {
             brokers      2
             controllers  1, 1 leads in epoch 3
             topics       1 with 2 partitions
-            health       ok
+            health       not checked (partitions: ok); see semel cluster health
             metadata     index 42
             $ semel cluster brokers
             ID  KAFKA           GRPC             RACK  STATE    LEADERS  REPLICAS     SIZE  VERSION

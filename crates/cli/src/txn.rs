@@ -3,41 +3,46 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::Subcommand;
-use semel_client::{Cluster, v1};
+use semel_client::{
+    Cluster,
+    v1::{self, ErrorCode},
+};
+use semel_input::escaped;
 use semel_model::{Offset, PartitionIndex};
 use serde_json::json;
 
 use crate::{
     Global, Output,
     failure::Failure,
-    output::{Io, Table, count, span},
+    open_transactions::{self, Owners},
+    output::{Io, Table, count, many, span},
     time,
 };
 
-/// What to do with transactions.
+/// The subcommands of `semel txn`.
 #[derive(Subcommand, Debug)]
 pub enum TxnCommand {
-    /// Every transactional id with its state
+    /// List transactional ids with their state, and the age of open transactions
     List {
-        /// Only transactions that have been open for so many seconds
-        #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+        /// Only transactions that have been open this long, such as 90 (seconds) or 5m
+        #[arg(long, value_name = "DURATION", default_value_t = 0, value_parser = seconds)]
         open_for: u64,
     },
-    /// One transactional id: the coordinator's view beside that of each partition's log
+    /// Describe a transaction: its state at the coordinator and in each partition's log
     Describe {
         /// The transactional id
         id: String,
     },
-    /// Transactions that hold readers back although no coordinator knows of them
+    /// Find transactions that block read_committed consumers and are unknown to their coordinator
     FindHanging {
         /// Only in this topic
         #[arg(short, long)]
         topic: Option<String>,
-        /// Open for at least so many seconds; at least the longest transaction timeout in use
-        #[arg(long, value_name = "SECONDS", default_value_t = 900)]
+        /// Only those with no record for this long, such as 900 (seconds) or 15m; use at least the longest transaction timeout
+        #[arg(long, value_name = "DURATION", default_value_t = 900, value_parser = seconds)]
         open_for: u64,
     },
-    /// Abort what a transactional id has open, or a hanging transaction in one partition
+    /// Abort the open transaction of a transactional id, or a hanging transaction in one partition
     Abort {
         /// The transactional id; its producer is fenced
         #[arg(required_unless_present = "topic", conflicts_with = "topic")]
@@ -51,10 +56,19 @@ pub enum TxnCommand {
         /// Its producer id, as find-hanging shows it
         #[arg(long, value_name = "ID")]
         producer: Option<i64>,
-        /// Where it began, as find-hanging shows it
+        /// Its first offset, as find-hanging shows it
         #[arg(long, value_name = "OFFSET")]
         offset: Option<i64>,
     },
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    // Any number that fits has always been taken.
+    text.parse().or_else(|_| match semel_input::duration(text, Duration::from_secs(1)) {
+        Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration.as_secs()),
+        Ok(_) => Err("expected whole seconds".to_owned()),
+        Err(error) => Err(error.to_string()),
+    })
 }
 
 pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
@@ -71,7 +85,7 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
             io.tell(&if aborted {
                 format!("aborted the open transaction of {id}; its producer is fenced\n")
             } else {
-                format!("{id} had nothing open\n")
+                format!("{id} has no open transaction\n")
             });
             Ok(())
         }
@@ -108,17 +122,23 @@ fn state(state: i32) -> &'static str {
 async fn list(cluster: &Cluster, open_for: Duration, json: bool, io: &mut Io) -> Result<(), Failure> {
     let all = cluster.list_transactions(open_for).await?;
     let identity = |producer: &Option<v1::Producer>| producer.unwrap_or_default();
+    let open = open_transactions::describe(cluster, &all).await?;
+    let started = |producer: v1::Producer| open.get(&producer.producer_id).map(|one| one.started_ms);
+    let now = cluster.now().get();
+    let age = |producer| started(producer).map(|started| (now - started).max(0));
     if json {
         let row = |one: &v1::list_transactions_response::Transaction| {
             let producer = identity(&one.producer);
             json!({
                 "transactional_id": one.transactional_id, "state": state(one.state),
                 "producer_id": producer.producer_id, "producer_epoch": producer.producer_epoch,
+                "started": started(producer).map(|ms| time::format(semel_model::Timestamp(ms))),
+                "open_for_ms": age(producer),
             })
         };
         return io.json(&all.iter().map(row).collect());
     }
-    let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">PRODUCER", ">EPOCH"]);
+    let mut table = Table::new(&["TRANSACTIONAL ID", "STATE", ">PRODUCER", ">EPOCH", ">OPEN FOR"]);
     for one in all {
         let producer = identity(&one.producer);
         table.row([
@@ -126,6 +146,7 @@ async fn list(cluster: &Cluster, open_for: Duration, json: bool, io: &mut Io) ->
             state(one.state).to_owned(),
             producer.producer_id.to_string(),
             producer.producer_epoch.to_string(),
+            age(producer).map_or_else(|| "-".to_owned(), span),
         ]);
     }
     io.print(&table.render())
@@ -136,17 +157,20 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
     let producer = one.producer.unwrap_or_default();
     let mut logs = Vec::new();
     for at in &one.partitions {
-        let seen = cluster.describe_producers(&at.topic, PartitionIndex(at.partition)).await?;
+        let Some(seen) = producers(cluster, &at.topic, at.partition).await? else {
+            logs.push((at, None, false, true));
+            continue;
+        };
         let of = seen.producers.iter().find(|known| known.producer_id == producer.producer_id);
         let open = of.and_then(|known| known.open_from_offset);
-        logs.push((at, open, open == Some(seen.last_stable_offset)));
+        logs.push((at, open, open == Some(seen.last_stable_offset), false));
     }
     let started = (one.started_ms >= 0).then(|| time::format(semel_model::Timestamp(one.started_ms)));
     if json {
-        let partitions = logs.iter().map(|(at, open, holds)| {
+        let partitions = logs.iter().map(|(at, open, holds, is_deleted)| {
             json!({
                 "topic": at.topic, "partition": at.partition, "open_from_offset": open,
-                "holds_last_stable_offset": holds,
+                "holds_last_stable_offset": holds, "topic_deleted": is_deleted,
             })
         });
         return io.json(&json!({
@@ -157,7 +181,7 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
     }
     io.print(&format!(
         "transactional id  {}\nstate             {}\nproducer          {} in epoch {}\ntimeout           {}\nopen since        {}\n",
-        one.transactional_id,
+        escaped(&one.transactional_id),
         state(one.state),
         producer.producer_id,
         producer.producer_epoch,
@@ -168,11 +192,12 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
         return Ok(());
     }
     let mut table = Table::new(&["TOPIC", ">PARTITION", ">OPEN FROM", "IN THE LOG"]);
-    for (at, open, holds) in logs {
+    for (at, open, holds, is_deleted) in logs {
         let view = match (open, holds) {
+            (None, _) if is_deleted => "topic deleted",
             (None, _) => "nothing open",
             (Some(_), false) => "open",
-            (Some(_), true) => "open, holds readers with read_committed back",
+            (Some(_), true) => "open, blocks read_committed consumers",
         };
         let from = open.map_or_else(|| "-".to_owned(), count);
         table.row([at.topic.clone(), at.partition.to_string(), from, view.to_owned()]);
@@ -180,7 +205,20 @@ async fn describe(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Resul
     io.print(&format!("\n{}", table.render()))
 }
 
+/// The producers of a partition; `None` if its topic was deleted.
+async fn producers(
+    cluster: &Cluster,
+    topic: &str,
+    partition: i32,
+) -> Result<Option<v1::DescribeProducersResponse>, Failure> {
+    match cluster.describe_producers(topic, PartitionIndex(partition)).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        seen => Ok(Some(seen?)),
+    }
+}
+
 /// An open transaction in a log.
+#[derive(Clone)]
 pub(crate) struct Open {
     topic: String,
     pub(crate) partition: i32,
@@ -195,6 +233,10 @@ pub(crate) async fn hanging(
     topic: Option<&str>,
     oldest: i64,
 ) -> Result<Vec<(Open, Option<String>)>, Failure> {
+    unowned(cluster, &open_in_logs(cluster, topic).await?, oldest).await
+}
+
+async fn open_in_logs(cluster: &Cluster, topic: Option<&str>) -> Result<Vec<Open>, Failure> {
     let topics = match topic {
         Some(topic) => vec![cluster.admin().describe_topic(topic).await?],
         None => cluster.admin().list_topics().await?,
@@ -202,19 +244,23 @@ pub(crate) async fn hanging(
     let mut open = Vec::new();
     for topic in &topics {
         for partition in &topic.partitions {
-            let seen = cluster.describe_producers(&topic.name, PartitionIndex(partition.partition)).await?;
+            let Some(seen) = producers(cluster, &topic.name, partition.partition).await? else { break };
             open.extend(seen.producers.into_iter().filter_map(|producer| {
                 let from = producer.open_from_offset?;
-                // Its last record is older than any transaction may be.
-                (producer.last_timestamp_ms <= oldest).then(|| Open {
-                    topic: topic.name.clone(),
-                    partition: partition.partition,
-                    producer,
-                    from,
-                })
+                Some(Open { topic: topic.name.clone(), partition: partition.partition, producer, from })
             }));
         }
     }
+    Ok(open)
+}
+
+async fn unowned(
+    cluster: &Cluster,
+    open: &[Open],
+    oldest: i64,
+) -> Result<Vec<(Open, Option<String>)>, Failure> {
+    // Its last record is older than any transaction may be.
+    let open: Vec<_> = open.iter().filter(|one| one.producer.last_timestamp_ms <= oldest).cloned().collect();
     if open.is_empty() {
         return Ok(Vec::new());
     }
@@ -242,6 +288,24 @@ pub(crate) async fn hanging(
     Ok(hanging)
 }
 
+/// Tells of transactions that are open and do not count as hanging, the oldest first: they block consumers all the same.
+async fn still_open(cluster: &Cluster, open: &mut [Open], now: i64) -> String {
+    const LISTED_MAX: usize = 10;
+    let owners = Owners::look_up(cluster, open.iter().map(|one| one.producer.producer_id).collect()).await;
+    open.sort_by_key(|one| {
+        owners.of(one.producer.producer_id, &one.topic, one.partition).map(|known| known.started_ms)
+    });
+    let mut text = format!(
+        "{} known to a coordinator or newer than --open-for, and blocking read_committed consumers:\n",
+        many(open.len() as i64, "open transaction")
+    );
+    for one in open.iter().take(LISTED_MAX) {
+        let whose = owners.explain(one.producer.producer_id, &one.topic, one.partition, now);
+        text += &format!("  {}-{} from offset {}: {whose}\n", one.topic, one.partition, one.from);
+    }
+    text + "see all with their age: semel txn list; end one: semel txn abort ID\n"
+}
+
 async fn find_hanging(
     cluster: &Cluster,
     topic: Option<&str>,
@@ -251,7 +315,16 @@ async fn find_hanging(
 ) -> Result<(), Failure> {
     let now = cluster.now().get();
     let oldest = now - i64::try_from(open_for).unwrap_or(i64::MAX / 1000).saturating_mul(1000);
-    let hanging = hanging(cluster, topic, oldest).await?;
+    let mut open = open_in_logs(cluster, topic).await?;
+    let hanging = unowned(cluster, &open, oldest).await?;
+    open.retain(|one| {
+        !hanging.iter().any(|(other, _)| {
+            (&other.topic, other.partition, other.from) == (&one.topic, one.partition, one.from)
+        })
+    });
+    if !open.is_empty() {
+        io.tell(&still_open(cluster, &mut open, now).await);
+    }
     if json {
         let row = |(one, id): &(Open, Option<String>)| {
             json!({
@@ -263,7 +336,9 @@ async fn find_hanging(
         return io.json(&hanging.iter().map(row).collect());
     }
     if hanging.is_empty() {
-        io.tell("nothing hangs: every open transaction is known to its coordinator\n");
+        if open.is_empty() {
+            io.tell("nothing hangs: no transaction is open\n");
+        }
         return Ok(());
     }
     let mut table =

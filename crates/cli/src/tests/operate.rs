@@ -389,12 +389,12 @@ async fn features_and_controllers_change() {
               }
             ]
             $ semel cluster add-controller 4 127.0.0.1:9194
-            controller 4 votes
+            controller 4 is a voter now
             $ semel cluster add-controller 1 127.0.0.1:9191
             ! semel: cannot change the voters at BROKER0: DUPLICATE_VOTER: controller 1 votes already
             exit 1
             $ semel cluster remove-controller 4
-            controller 4 votes no more: it may be stopped
+            controller 4 was removed from the quorum: it can be stopped
         "#]],
     )
     .await;

@@ -1,0 +1,197 @@
+//! `semel cluster health`. A broker decides the causes; this prints them.
+
+use std::time::Duration;
+
+use clap::Args;
+use semel_client::{
+    Config, Error, Tls, check_health,
+    v1::{self, ErrorCode, HealthSeverity},
+};
+use semel_input::escaped;
+use serde_json::{Value, json};
+
+use crate::{
+    Global,
+    failure::Failure,
+    output::{Io, Table, many},
+};
+
+/// A broker gives each node 2 s.
+const TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The thresholds of `semel cluster health`.
+#[derive(Args, Debug, Default)]
+pub struct HealthArgs {
+    /// How long a transaction may hold a last stable offset, such as 30s [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    max_transaction_age: Option<u64>,
+    /// How long certificates must still be valid, such as 30d [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = millis)]
+    min_certificate_validity: Option<u64>,
+    /// How much of each log directory's disk must be free [default: 15]
+    #[arg(long, value_name = "PERCENT", value_parser = percent)]
+    min_free_disk: Option<u32>,
+}
+
+fn millis(text: &str) -> Result<u64, semel_input::QuantityError> {
+    let duration = semel_input::duration(text, Duration::from_secs(1))?;
+    Ok(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn percent(text: &str) -> Result<u32, &'static str> {
+    let number = semel_input::integer(text.trim().trim_end_matches('%')).ok();
+    let percent = number.and_then(|number| u32::try_from(number).ok()).filter(|percent| *percent <= 100);
+    percent.ok_or("expected a whole number from 0 to 100")
+}
+
+pub(crate) async fn run(args: HealthArgs, global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let (causes, checked_by) = match check(&args, global).await {
+        Ok(health) => (health.causes, Some(health.broker_id)),
+        Err(Failure::Client(Error::Unreachable { tried })) => (tried.iter().map(unreachable).collect(), None),
+        Err(Failure::Client(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
+            return Err(Failure::Other {
+                what: format!("{error}: it has no health check"),
+                next: Some(
+                    "name the gRPC port of an upgraded broker with --server, or see: semel cluster status"
+                        .into(),
+                ),
+            });
+        }
+        Err(failure) => return Err(failure),
+    };
+    let printed = if json {
+        io.json(&json!({"healthy": causes.is_empty(), "checked_by_broker": checked_by, "causes": causes_json(&causes)}))
+    } else {
+        io.print(&render(&causes))
+    };
+    let printed = printed.and_then(|()| io.flush());
+    if causes.is_empty() {
+        return printed;
+    }
+    // Also if nobody read to the end: `| head` must not turn the exit code into 0.
+    Err(Failure::other(format!("the cluster is not healthy: {}", many(causes.len() as i64, "cause"))))
+}
+
+/// The check with its default thresholds, for the commands that must agree with it.
+pub(crate) async fn by_default(global: &Global) -> Result<v1::CheckHealthResponse, Failure> {
+    check(&HealthArgs::default(), global).await
+}
+
+async fn check(args: &HealthArgs, global: &Global) -> Result<v1::CheckHealthResponse, Failure> {
+    let config = Config {
+        request_timeout: TIMEOUT.min(global.timeout()),
+        user_agent: concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
+        tls: global.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
+        ..Config::default()
+    };
+    let request = v1::CheckHealthRequest {
+        max_transaction_age_ms: args.max_transaction_age,
+        min_certificate_validity_ms: args.min_certificate_validity,
+        min_free_disk_percent: args.min_free_disk,
+    };
+    Ok(check_health(&global.server, config, request).await?)
+}
+
+/// The one cause that no broker can report.
+fn unreachable(tried: &semel_client::Tried) -> v1::HealthCause {
+    v1::HealthCause {
+        kind: "broker_unreachable".to_owned(),
+        severity: HealthSeverity::Critical.into(),
+        subject: tried.address.clone(),
+        message: format!("{}; no broker of --server responds, so nothing else was checked", tried.reason),
+        remedy: "check its process, and that this is its gRPC port; name more brokers with --server; TLS needs --tls-dir"
+            .to_owned(),
+        ..Default::default()
+    }
+}
+
+fn severity(cause: &v1::HealthCause) -> &'static str {
+    match cause.severity() {
+        HealthSeverity::Warning => "warning",
+        HealthSeverity::Critical | HealthSeverity::Unspecified => "critical",
+    }
+}
+
+/// `ok`, or the worst severity and each kind once.
+pub(crate) fn summary(causes: &[v1::HealthCause]) -> String {
+    let Some(worst) = causes.first() else { return "ok".to_owned() };
+    let mut kinds: Vec<&str> = Vec::new();
+    for cause in causes {
+        if !kinds.contains(&cause.kind.as_str()) {
+            kinds.push(&cause.kind);
+        }
+    }
+    format!("{}: {}; see semel cluster health", severity(worst), escaped(&kinds.join(", ")))
+}
+
+pub(crate) fn causes_json(causes: &[v1::HealthCause]) -> Value {
+    let one = |cause: &v1::HealthCause| {
+        json!({
+            "cause": cause.kind, "severity": severity(cause), "subject": cause.subject, "message": cause.message,
+            "affected": cause.affected, "affected_count": cause.affected_count, "remedy": cause.remedy,
+        })
+    };
+    causes.iter().map(one).collect()
+}
+
+fn render(causes: &[v1::HealthCause]) -> String {
+    if causes.is_empty() {
+        return "healthy\n".to_owned();
+    }
+    let mut table = Table::new(&["SEVERITY", "CAUSE", "WHERE"]);
+    let mut details = String::new();
+    for cause in causes {
+        let (kind, subject) = (escaped(&cause.kind), escaped(&cause.subject));
+        table.row([severity(cause).to_owned(), kind.to_string(), subject.to_string()]);
+        details += &format!("\n{kind}: {subject}\n  what     {}\n", escaped(&cause.message));
+        if cause.affected_count > 0 {
+            let more = match cause.affected_count.saturating_sub(cause.affected.len() as u64) {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            details += &format!("  affects  {}{more}\n", escaped(&cause.affected.join(", ")));
+        }
+        details += &format!("  remedy   {}\n", escaped(&cause.remedy));
+    }
+    table.render() + &details
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    #[test]
+    fn each_cause_has_a_row_and_its_details() {
+        let cause = v1::HealthCause {
+            kind: "disk_full".into(),
+            severity: HealthSeverity::Critical.into(),
+            subject: "broker 2 /data".into(),
+            message: "the disk is full".into(),
+            affected: vec!["a-0".into(), "a-1".into()],
+            affected_count: 5,
+            remedy: "grow the volume".into(),
+        };
+        expect![[r"
+            SEVERITY  CAUSE      WHERE
+            critical  disk_full  broker 2 /data
+
+            disk_full: broker 2 /data
+              what     the disk is full
+              affects  a-0, a-1 and 3 more
+              remedy   grow the volume
+        "]]
+        .assert_eq(&render(std::slice::from_ref(&cause)));
+        assert_eq!(summary(&[cause.clone(), cause]), "critical: disk_full; see semel cluster health");
+    }
+
+    #[test]
+    fn thresholds_are_read_as_people_type_them() {
+        assert_eq!([millis("90"), millis("1.5m")].map(Result::unwrap), [90_000; 2]);
+        assert_eq!(
+            ["0", "15%", "100", "101", "-1"].map(|text| percent(text).ok()),
+            [Some(0), Some(15), Some(100), None, None]
+        );
+    }
+}

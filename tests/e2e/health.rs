@@ -1,0 +1,388 @@
+//! Each cause of ill health, brought about on real processes: `semel cluster health` names it, and the other views agree.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::{FileExt as _, symlink};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+use semel_kafka_wire::ErrorCode;
+use semel_tests::batch::Batch;
+use semel_tests::cluster::{Cluster, Kind, Node};
+use semel_tests::disk::SmallDisk;
+use semel_tests::node::{Dev, binary};
+use semel_tests::tools::{self, Output};
+use semel_tests::typed::Client;
+use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::{clock, http, wait};
+use serde_json::{Value, json};
+
+/// How soon a cause must be named.
+const NAMED_WITHIN: Duration = Duration::from_secs(10);
+/// Few shards start sooner.
+const SHARDS: [(&str, &str); 2] =
+    [("offsets.topic.num.partitions", "2"), ("transaction.state.log.num.partitions", "2")];
+
+/// The command line, with one broker to ask and further flags.
+struct Cli(SocketAddr, String);
+
+impl Cli {
+    fn of(cluster: &Cluster) -> Self {
+        Self(cluster.grpc_of(0), String::new())
+    }
+
+    fn run(&self, words: &str) -> Result<Output> {
+        let mut command = Command::new(binary("semel")?);
+        command
+            .arg(format!("--server={}", self.0))
+            .args(words.split_whitespace())
+            .args(self.1.split_whitespace());
+        tools::run(command, None, LIMIT)
+    }
+
+    fn text(&self, words: &str) -> Result<String> {
+        self.run(words)?.ok()
+    }
+
+    fn json(&self, words: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.text(&format!("{words} --output json"))?)?)
+    }
+
+    /// How full the disk of the machine is that runs the tests does not count.
+    fn causes(&self) -> Result<Vec<Value>> {
+        let said = self.run("cluster health --output json --min-free-disk 0")?;
+        let health: Value = serde_json::from_str(&said.stdout).context(said.stderr)?;
+        let causes = health["causes"].as_array().cloned().context("causes")?;
+        ensure!(
+            said.code == Some(i32::from(!causes.is_empty())) && health["healthy"] == causes.is_empty(),
+            "{health}"
+        );
+        Ok(causes)
+    }
+
+    fn await_causes<T>(
+        &self,
+        what: &str,
+        limit: Duration,
+        find: impl Fn(&[Value]) -> Option<T>,
+    ) -> Result<T> {
+        let mut last = Vec::new();
+        let found = wait::until(what, limit, || {
+            last = self.causes()?;
+            Ok(find(&last))
+        });
+        found.with_context(|| format!("{:#}", Value::from(last)))
+    }
+
+    /// Waits for a cause whose subject begins so.
+    fn names(&self, kind: &str, subject: &str) -> Result<Value> {
+        let is_it = |one: &&Value| {
+            one["cause"] == kind && one["subject"].as_str().is_some_and(|at| at.starts_with(subject))
+        };
+        self.await_causes(kind, NAMED_WITHIN, |causes| causes.iter().find(is_it).cloned())
+    }
+
+    fn await_healthy(&self) -> Result<()> {
+        self.await_causes("no cause", LIMIT, |causes| causes.is_empty().then_some(()))
+    }
+}
+
+fn await_page(cluster: &Cluster, node: Node, path: &str, text: &str) -> Result<()> {
+    wait::until(format!("{text:?} in {path}"), LIMIT, || {
+        let (status, body) = http::get(cluster.http_of(node), path)?;
+        Ok((status == 200 && body.contains(text)).then_some(()))
+    })
+}
+
+/// Waits until a node has logged a cause at a level, and gives how often it has.
+fn await_logged(cluster: &Cluster, node: Node, level: &str, kind: &str) -> Result<usize> {
+    wait::until(format!("{level} of {kind} in the log of {node:?}"), LIMIT, || {
+        let log = fs::read_to_string(cluster.path(&format!("{}.log", cluster.name(node))))?;
+        let count =
+            log.lines().filter(|line| line.contains(level) && line.contains(&format!("\"{kind}\""))).count();
+        Ok((count > 0).then_some(count))
+    })
+}
+
+/// The error code of one batch with acks=all.
+fn produce(address: SocketAddr, topic: &str, bytes: usize) -> Result<i16> {
+    let mut conn = Conn::open(address)?;
+    conn.await_topic(topic, 1)?;
+    Ok(conn
+        .produce(topic, 0, &Batch::of(clock::unix_ms(), &[(None, Some(&vec![b'x'; bytes]))]).encode())?
+        .code)
+}
+
+#[test]
+fn controllers_that_hang_die_or_lose_their_disk() -> Result<()> {
+    let mut cluster = Cluster::start(3)?;
+    let (cli, broker) = (Cli::of(&cluster), Node::Broker(0));
+    cli.await_healthy()?;
+    let leader = cluster.leader()?;
+    let [first, second] = [(leader + 1) % 3, (leader + 2) % 3];
+    let subject = |index: usize| format!("controller {}", index + 1);
+
+    cluster.process(Node::Controller(first))?.pause()?;
+    ensure!(cli.names("controller_unreachable", &subject(first))?["severity"] == "warning");
+    cluster.kill_controller(first)?;
+    cluster.kill_controller(second)?;
+    ensure!(cli.names("no_quorum", "cluster")?["affected_count"] == 2);
+
+    let status = cli.text("cluster status")?;
+    ensure!(status.contains("critical: no_quorum") && status.contains("no leader"), "{status}");
+    let quorum = cli.json("cluster quorum")?;
+    for (index, role) in [(leader, "leaderless"), (first, "unreachable"), (second, "unreachable")] {
+        let one = &quorum["controllers"][index];
+        ensure!(one["role"] == role && one["behind"].is_null() && one["leader"] == false, "{quorum}");
+    }
+    await_page(&cluster, broker, "/readyz", "no_quorum (cluster)")?;
+    await_page(&cluster, broker, "/metrics", "semel_health_causes{cause=\"no_quorum\"} 1")?;
+    await_logged(&cluster, Node::Controller(leader), "ERROR", "no_quorum")?;
+
+    // It waits for both others, and one of them is down.
+    fs::remove_dir_all(cluster.path(&format!("c{}", first + 1)))?;
+    cluster.start_controller(first)?;
+    cli.names("controller_refilling", &subject(first))?;
+    ensure!(await_logged(&cluster, broker, "ERROR", "no_quorum")? == 1);
+    cluster.start_controller(second)?;
+    cli.await_healthy()?;
+    for node in [broker, Node::Controller(leader)] {
+        await_logged(&cluster, node, "INFO", "no_quorum")?;
+    }
+
+    for index in 0..3 {
+        cluster.process(Node::Controller(index))?.pause()?;
+    }
+    ensure!(cli.names("no_quorum", "cluster")?["affected_count"] == 3);
+    Ok(())
+}
+
+#[test]
+fn a_broker_that_hangs_and_dies() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    let cli = Cli::of(&cluster);
+    cli.text("topic create pair --assign 0=1,2 --set min.insync.replicas=2")?;
+    cli.text("topic create alone --assign 0=2")?;
+    cli.await_healthy()?;
+
+    cluster.broker(1)?.pause()?;
+    ensure!(cli.names("broker_unreachable", "broker 2")?["affected"] == json!(["alone-0"]));
+    let hung = Cli(cluster.grpc_of(1), String::new());
+    hung.names("broker_unreachable", &hung.0.to_string())?;
+    // One that responds is enough, wherever it stands in the list.
+    let said = hung.run(&format!("cluster health --output json --server={}", cli.0))?;
+    ensure!(said.code == Some(1) && said.stdout.contains("\"checked_by_broker\": 1"), "{said:?}");
+
+    cluster.kill_broker(1)?;
+    ensure!(cli.names("broker_fenced", "broker 2")?["affected_count"] == 2);
+    for (kind, subject, partition) in [
+        ("partitions_offline", "cluster", "alone-0"),
+        ("partitions_under_min_isr", "broker 1", "pair-0"),
+        ("partitions_under_replicated", "cluster", "pair-0"),
+    ] {
+        ensure!(cli.names(kind, subject)?["affected"] == json!([partition]), "{kind}");
+    }
+    await_logged(&cluster, Node::Broker(0), "ERROR", "partitions_offline")?;
+    cluster.start_broker(1)?;
+    cli.await_healthy()?;
+    ensure!(cli.text("cluster health --min-free-disk 0")? == "healthy\n");
+    cluster.stop()
+}
+
+#[test]
+fn a_disk_that_fills_up_and_fails() -> Result<()> {
+    let mut cluster = Cluster::start(1)?;
+    let Some(disk) = SmallDisk::mount(&cluster.path("b2"), 48)? else { return Ok(()) };
+    cluster.add_broker()?;
+    let (cli, broker) = (Cli::of(&cluster), Node::Broker(1));
+    cli.text("topic create t --assign 0=2")?;
+    ensure!(produce(cluster.kafka_of(1), "t", 10)? == code::NONE);
+    let said = cli.run("cluster health --min-free-disk 100")?;
+    ensure!(said.code == Some(1) && said.stdout.contains("disk_nearly_full: broker 2"), "{said:?}");
+
+    disk.fill()?;
+    ensure!(cli.names("disk_full", "broker 2")?["affected"] == json!(["t-0"]));
+    ensure!(cli.text("cluster status")?.contains("critical: disk_full"));
+    ensure!(cli.text("cluster log-dirs -b 2")?.contains("disk_full"));
+    await_page(&cluster, broker, "/readyz", "disk_full")?;
+    disk.relieve()?;
+    cli.await_healthy()?;
+    await_logged(&cluster, broker, "INFO", "disk_full")?;
+    ensure!(await_logged(&cluster, broker, "ERROR", "disk_full")? == 1);
+
+    if disk.can_be_slow() {
+        disk.cut_power()?;
+        // A checkpoint may meet the failure first, and take the partition's leader away.
+        let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).encode();
+        ensure!(Conn::open(cluster.kafka_of(1))?.produce("t", 0, &batch)?.code != code::NONE);
+        cli.names("disk_failed", "broker 2")?;
+    }
+    cluster.kill_broker(1)
+}
+
+/// The log's file system lies in a file on another one, which is frozen: writes reach the page cache, and syncs never return.
+#[test]
+fn a_sync_that_does_not_return() -> Result<()> {
+    let mut cluster = Cluster::start(1)?;
+    let Some(device) = SmallDisk::mount(&cluster.path("device"), 96)?.filter(SmallDisk::can_be_slow) else {
+        return Ok(());
+    };
+    let _disk = SmallDisk::mount(&cluster.path("device/log"), 48)?;
+    symlink(cluster.path("device/log"), cluster.path("b2"))?;
+    cluster.add_broker()?;
+    let cli = Cli::of(&cluster);
+    cli.text("topic create t --assign 0=2 --set semel.durability=fsync")?;
+    ensure!(produce(cluster.kafka_of(1), "t", 10)? == code::NONE);
+
+    let mut client = Client::open(cluster.kafka_of(1))?;
+    let frozen = device.freeze()?;
+    client.produce_acked(9, 1, None, "t", 0, &Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]))?;
+    cli.names("disk_slow", "broker 2")?;
+    await_logged(&cluster, Node::Broker(1), "ERROR", "disk_stalled")?;
+    ensure!(cli.names("disk_stalled", "broker 2")?["affected"] == json!(["t-0"]));
+    drop(frozen);
+    await_logged(&cluster, Node::Broker(1), "INFO", "disk_stalled")?;
+    cluster.halt()
+}
+
+#[test]
+fn logs_that_are_damaged_or_set_aside() -> Result<()> {
+    let mut cluster = Cluster::start_with(1, &[("semel.log.scrub.interval.ms", "1000")])?;
+    let cli = Cli::of(&cluster);
+    cli.text("topic create t --set segment.bytes=1048576")?;
+    for _ in 0..3 {
+        ensure!(produce(cluster.kafka(), "t", 600_000)? == code::NONE);
+    }
+    cluster.stop_broker(0)?;
+    let (segment, unknown) = ("00000000000000000000.log", cluster.path("b1/unknown-0"));
+    fs::create_dir(&unknown)?;
+    fs::copy(cluster.path("b1/t-0").join(segment), unknown.join(segment))?;
+    fs::write(unknown.join("partition.metadata"), "version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw")?;
+    cluster.start_broker(0)?;
+    cli.names("logs_set_aside", "broker 1")?;
+
+    fs::File::options().write(true).open(cluster.path("b1/t-0").join(segment))?.write_all_at(b"rot", 5000)?;
+    ensure!(cli.names("logs_damaged", "broker 1")?["affected"] == json!(["t-0"]));
+    cluster.stop()
+}
+
+#[test]
+fn a_coordinator_that_hangs_and_dies() -> Result<()> {
+    let mut cluster = Cluster::start_with(1, &SHARDS)?;
+    let (cli, number) = (Cli::of(&cluster), cluster.add(Kind::Group)?);
+    Client::open(cluster.kafka())?.find_group("g")?;
+    cluster.await_spread(Kind::Group, 2)?;
+    cli.await_healthy()?;
+    let shards = json!(["__consumer_offsets-0", "__consumer_offsets-1"]);
+    cluster.process(Node::Coordinator(number))?.pause()?;
+    ensure!(cli.names("coordinator_unreachable", "group coordinator")?["affected"] == shards);
+    cluster.kill(number)?;
+    ensure!(cli.names("shards_without_owner", "group coordinators")?["affected"] == shards);
+    cluster.revive(number)?;
+    cli.await_healthy()?;
+    cluster.stop()
+}
+
+#[test]
+fn a_transaction_that_blocks_a_group() -> Result<()> {
+    let mut cluster = Cluster::start_with(1, &SHARDS)?;
+    for kind in Kind::ALL {
+        cluster.add(kind)?;
+    }
+    let cli = Cli::of(&cluster);
+    for words in ["topic create t", "topic create gone", "group reset-offsets g --topic t --to beginning"] {
+        cli.text(words)?;
+    }
+    for _ in 0..2 {
+        ensure!(produce(cluster.kafka(), "t", 10)? == code::NONE);
+    }
+    let mut client = Client::open(cluster.kafka())?;
+    let producer = client.init_transactions("checkout")?;
+    for topic in ["t", "gone"] {
+        ensure!(client.add_partition("checkout", producer, topic, 0)? == ErrorCode::None);
+    }
+    ensure!(client.produce_in(9, "checkout", producer, "t", 0, 0)?.0 == ErrorCode::None);
+    let records = vec![(None, Some(&b"later"[..])); 5000];
+    ensure!(
+        client.produce_batch(9, None, "t", 0, &Batch::of(clock::unix_ms(), &records))?.0 == ErrorCode::None
+    );
+
+    let group = cli.json("group describe g")?;
+    let blocker = &group["partitions"][0]["blocked_by"];
+    ensure!(group["lag"] == 2 && group["blocked"] == 5001, "{group}");
+    ensure!(blocker["transactional_id"] == "checkout" && blocker["open_from_offset"] == 2, "{group}");
+    ensure!(blocker["open_for_ms"].as_i64() > Some(0), "{group}");
+    let text = cli.text("group describe g")?;
+    ensure!(
+        text.contains("5,003 records: 2 readable, 5,001 blocked") && text.contains("checkout, open for"),
+        "{text}"
+    );
+    ensure!(cli.json("txn list")?[0]["open_for_ms"].as_i64() >= blocker["open_for_ms"].as_i64());
+    for flag in ["", "--open-for 0s"] {
+        let said = cli.run(&format!("txn find-hanging {flag}"))?;
+        let is_named = said.stderr.contains("t-0 from offset 2: checkout, open for");
+        ensure!(said.code == Some(0) && is_named && !said.stderr.contains("nothing hangs"), "{said:?}");
+    }
+
+    let strict = Cli(cli.0, "--max-transaction-age 1s".to_owned());
+    let cause = strict.names("transaction_open_too_long", "t-0")?;
+    ensure!(
+        cause["message"].as_str().is_some_and(|text| text.contains("\"checkout\"") && text.contains("5001")),
+        "{cause}"
+    );
+    cli.await_healthy()?;
+
+    Conn::open(cluster.kafka())?.delete_topic("gone")?;
+    wait::until("the deleted topic in the transaction", LIMIT, || {
+        Ok(cli.text("txn describe checkout")?.contains("topic deleted").then_some(()))
+    })?;
+    cli.text("txn abort checkout")?;
+    strict.await_healthy()?;
+    let group = cli.json("group describe g")?;
+    ensure!(group["lag"] == 5004 && group["blocked"] == 0, "{group}");
+    cluster.stop()
+}
+
+#[test]
+fn certificates_that_expire_soon_or_do_not_fit() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let in_days = |days: u64| {
+        date_time_ymd(1970, 1, 1)
+            + Duration::from_secs(clock::unix_ms().unsigned_abs() / 1000 + days * 86_400)
+    };
+    let mut ca = CertificateParams::default();
+    (ca.is_ca, ca.not_after) = (IsCa::Ca(BasicConstraints::Unconstrained), in_days(20));
+    ca.distinguished_name.push(DnType::CommonName, "CA");
+    let (ca, key) = (CertifiedIssuer::self_signed(ca, KeyPair::generate()?)?, KeyPair::generate()?);
+    let issue = |days| -> Result<String> {
+        let mut own = CertificateParams::new(["127.0.0.1".to_owned()])?;
+        own.not_after = in_days(days);
+        Ok(own.signed_by(&key, &ca)?.pem())
+    };
+    let [node_dir, client_dir] = ["node", "client"].map(|name| dir.path().join(name));
+    for folder in [&node_dir, &client_dir] {
+        fs::create_dir(folder)?;
+        for (name, pem) in [("ca.crt", ca.pem()), ("tls.crt", issue(60)?), ("tls.key", key.serialize_pem())] {
+            fs::write(folder.join(name), pem)?;
+        }
+    }
+    let mut node = Dev::start_with(&[&format!("--tls-dir={}", node_dir.display())])?;
+    let cli = Cli(node.addresses().grpc, format!("--tls-dir={}", client_dir.display()));
+    cli.await_healthy()?;
+    let expiring = |cli: &Cli, file: &str| -> Result<()> {
+        let cause = cli.names("certificate_expiring", "broker")?;
+        ensure!(cause["subject"].as_str().is_some_and(|subject| subject.ends_with(file)), "{cause}");
+        Ok(())
+    };
+    expiring(&Cli(cli.0, format!("{} --min-certificate-validity 30d", cli.1)), "ca.crt")?;
+
+    fs::write(node_dir.join("tls.crt"), issue(3)?)?;
+    expiring(&cli, "tls.crt")?;
+    fs::write(node_dir.join("tls.crt"), "half a renewal")?;
+    cli.names("certificate_unusable", "broker")?;
+    fs::write(node_dir.join("tls.crt"), issue(60)?)?;
+    cli.await_healthy()?;
+    node.stop()
+}
