@@ -177,6 +177,9 @@ fn a_broker_that_hangs_and_dies() -> Result<()> {
 
     cluster.kill_broker(1)?;
     ensure!(cli.names("broker_fenced", "broker 2")?["affected_count"] == 2);
+    cli.await_causes("why it is unreachable", NAMED_WITHIN, |causes| {
+        causes.iter().any(|one| one["message"].to_string().contains("Connection refused")).then_some(())
+    })?;
     for (kind, subject, partition) in [
         ("partitions_offline", "cluster", "alone-0"),
         ("partitions_under_min_isr", "broker 1", "pair-0"),
@@ -244,6 +247,27 @@ fn a_sync_that_does_not_return() -> Result<()> {
     ensure!(cli.names("disk_stalled", "broker 2")?["affected"] == json!(["t-0"]));
     drop(frozen);
     await_logged(&cluster, Node::Broker(1), "INFO", "disk_stalled")?;
+    cluster.halt()
+}
+
+/// An append is written on a network thread, so the broker may stop responding at all.
+#[test]
+fn a_write_that_does_not_return() -> Result<()> {
+    let mut cluster = Cluster::start(1)?;
+    let Some(disk) = SmallDisk::mount(&cluster.path("b2"), 48)?.filter(SmallDisk::can_be_slow) else {
+        return Ok(());
+    };
+    cluster.add_broker()?;
+    let (cli, address) = (Cli::of(&cluster), cluster.kafka_of(1));
+    cli.text("topic create t --assign 0=2")?;
+    ensure!(produce(address, "t", 10)? == code::NONE);
+    std::thread::scope(|scope| {
+        let _frozen = disk.freeze()?;
+        scope.spawn(|| produce(address, "t", 10));
+        let is_it = |one: &Value| one["cause"] == "disk_slow" || one["cause"] == "broker_unreachable";
+        cli.await_causes("a cause", NAMED_WITHIN, |causes| causes.iter().any(is_it).then_some(()))?;
+        await_logged(&cluster, Node::Broker(1), "ERROR", "disk_stalled")
+    })?;
     cluster.halt()
 }
 
@@ -346,7 +370,7 @@ fn a_transaction_that_blocks_a_group() -> Result<()> {
 }
 
 #[test]
-fn certificates_that_expire_soon_or_do_not_fit() -> Result<()> {
+fn certificates_that_expire_or_do_not_fit() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let in_days = |days: u64| {
         date_time_ymd(1970, 1, 1)
@@ -382,6 +406,15 @@ fn certificates_that_expire_soon_or_do_not_fit() -> Result<()> {
     expiring(&cli, "tls.crt")?;
     fs::write(node_dir.join("tls.crt"), "half a renewal")?;
     cli.names("certificate_unusable", "broker")?;
+
+    let mut expired = CertificateParams::new(["127.0.0.1".to_owned()])?;
+    expired.not_after = date_time_ymd(2020, 1, 1);
+    fs::write(node_dir.join("tls.crt"), expired.signed_by(&key, &ca)?.pem())?;
+    let cause = cli.names("broker_unreachable", "127.0.0.1")?;
+    ensure!(cause["message"].as_str().is_some_and(|text| text.contains("expired")), "{cause}");
+    wait::until("the expired certificate in /readyz", LIMIT, || {
+        Ok(http::get(node.addresses().http, "/readyz")?.1.contains("certificate_expired").then_some(()))
+    })?;
     fs::write(node_dir.join("tls.crt"), issue(60)?)?;
     cli.await_healthy()?;
     node.stop()

@@ -119,8 +119,9 @@ impl Monitor {
 }
 
 fn log_begin(one: &HealthCause) {
-    let HealthCause { kind: cause, subject, message, affected_count, remedy, .. } = one;
-    let affected = one.affected.join(",");
+    let HealthCause { kind: cause, subject, message, remedy, .. } = one;
+    let affected_count = Some(one.affected_count).filter(|count| *count > 0);
+    let affected = affected_count.map(|_| one.affected.join(","));
     if one.severity() == HealthSeverity::Critical {
         tracing::error!(cause, subject, affected, affected_count, remedy, "{message}");
     } else {

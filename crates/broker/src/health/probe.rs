@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    error::Error as _,
     sync::Arc,
     time::Duration,
 };
@@ -143,7 +144,15 @@ impl Prober {
 
 async fn within<T>(call: impl Future<Output = Result<T, Status>>) -> Probed<T> {
     match tokio::time::timeout(TIMEOUT, call).await {
-        Ok(result) => result.map_err(|status| v1::Error::from_status(&status)),
+        Ok(result) => result.map_err(|status| {
+            let mut error = v1::Error::from_status(&status);
+            // The status of a connection that failed says only that; why is at the end of its chain.
+            let causes = std::iter::successors(status.source(), |cause| (*cause).source());
+            if let Some(root) = causes.last() {
+                error.message = root.to_string();
+            }
+            error
+        }),
         Err(_) => Err(v1::Error::new(ErrorCode::RequestTimedOut, format!("no response within {TIMEOUT:?}"))),
     }
 }

@@ -270,6 +270,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
             [
               {
                 "broker_epoch": 10,
+                "causes": [],
                 "fenced": false,
                 "grpc_address": "BROKER0",
                 "id": 0,
@@ -284,6 +285,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
               },
               {
                 "broker_epoch": 11,
+                "causes": [],
                 "fenced": true,
                 "grpc_address": "BROKER1",
                 "id": 1,
@@ -298,6 +300,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
               },
               {
                 "broker_epoch": 12,
+                "causes": [],
                 "fenced": false,
                 "grpc_address": "BROKER2",
                 "id": 2,
