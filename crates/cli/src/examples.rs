@@ -99,6 +99,10 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("user set", &["semel user set alice", "semel user set alice --password-file alice.txt"]),
     ("user apply", &["semel user apply /etc/semel/users"]),
     ("user delete", &["semel user delete alice"]),
+    (
+        "cluster health",
+        &["semel cluster health", "semel cluster health --max-transaction-age 30s --output json"],
+    ),
     ("cluster status", &["semel cluster status"]),
     ("cluster brokers", &["semel cluster brokers"]),
     ("cluster quorum", &["semel cluster quorum"]),

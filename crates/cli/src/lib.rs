@@ -14,7 +14,6 @@
 //! Start with [`Command`] and [`run`]; each subcommand has its file. The binary that joins these subcommands to its
 //! own does so with `#[command(flatten)]`, [`parse`] and [`run_with_options`].
 
-mod abort;
 mod apply;
 mod balance;
 mod bench;
@@ -31,11 +30,13 @@ mod failure;
 mod flags;
 mod format;
 mod group;
+mod health;
 mod input;
 mod interrupt;
 mod json;
 mod lines;
 mod moves;
+mod open_transactions;
 mod options;
 mod output;
 mod plan;
@@ -76,6 +77,7 @@ pub use database::{OutboxCommand, SinkCommand};
 pub use dlq::{DlqCommand, ListArgs, ReplayArgs};
 use failure::Failure;
 pub use group::GroupCommand;
+pub use health::HealthArgs;
 pub use moves::Pace;
 pub use options::{Options, parse, refine};
 use output::Io;
@@ -265,9 +267,6 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
         Command::Sink(command) => database::verify(command, global, io).await,
         Command::Outbox(command) => database::relay(command, global, io).await,
         Command::Group(command) => group::run(command, global, io).await,
-        Command::Txn(command @ TxnCommand::Abort { .. }) if io.is_json => {
-            abort::run_json(command, global, io).await
-        }
         Command::Txn(command) => txn::run(command, global, io).await,
         Command::User(command) => user::run(command, global, io).await,
         Command::Config(command) => config::run(command, global, io).await,
@@ -280,9 +279,16 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
 }
 
 impl Command {
-    /// Whether it has a wait of its own for a cluster that is starting.
+    /// Whether it has a wait of its own for a cluster that is starting, or reports a node that is down.
     fn waits_for_cluster(&self) -> bool {
-        matches!(self, Self::Cluster(ClusterCommand::Settle(_) | ClusterCommand::Watch { wait: true, .. }))
+        matches!(
+            self,
+            Self::Cluster(
+                ClusterCommand::Health(_)
+                    | ClusterCommand::Settle(_)
+                    | ClusterCommand::Watch { wait: true, .. }
+            )
+        )
     }
 
     /// The topic it is about, for advice.

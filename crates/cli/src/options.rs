@@ -109,9 +109,6 @@ fn refine_argument(arg: Arg, path: &str) -> Arg {
     let holds = |wanted: TypeId| arg.get_value_parser().type_id() == wanted;
     match arg.get_id().as_str() {
         "validate_only" => arg.visible_alias("dry-run"),
-        "open_for" if holds(TypeId::of::<u64>()) => {
-            arg.value_name("DURATION").value_parser(flags::any_seconds)
-        }
         "seconds" if path == "demo bank" => {
             arg.value_name("DURATION").value_parser(flags::seconds(1..=flags::DAY_SECONDS))
         }

@@ -270,6 +270,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
             [
               {
                 "broker_epoch": 10,
+                "causes": [],
                 "fenced": false,
                 "grpc_address": "BROKER0",
                 "id": 0,
@@ -284,6 +285,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
               },
               {
                 "broker_epoch": 11,
+                "causes": [],
                 "fenced": true,
                 "grpc_address": "BROKER1",
                 "id": 1,
@@ -298,6 +300,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
               },
               {
                 "broker_epoch": 12,
+                "causes": [],
                 "fenced": false,
                 "grpc_address": "BROKER2",
                 "id": 2,
@@ -389,12 +392,12 @@ async fn features_and_controllers_change() {
               }
             ]
             $ semel cluster add-controller 4 127.0.0.1:9194
-            controller 4 votes
+            controller 4 is a voter now
             $ semel cluster add-controller 1 127.0.0.1:9191
             ! semel: cannot change the voters at BROKER0: DUPLICATE_VOTER: controller 1 votes already
             exit 1
             $ semel cluster remove-controller 4
-            controller 4 votes no more: it may be stopped
+            controller 4 was removed from the quorum: it can be stopped
         "#]],
     )
     .await;
