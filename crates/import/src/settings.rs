@@ -151,7 +151,9 @@ pub(crate) fn keep_records(is_kafkas: bool, plan: &mut Plan) {
 /// Errors: the file cannot be read, or has a value that is not valid.
 pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let file = properties(&String::from_utf8_lossy(&bytes));
+    let entries =
+        semel_input::properties(&bytes).with_context(|| format!("cannot read {}", path.display()))?;
+    let file: StaticConfigs = entries.into_iter().map(|entry| (entry.name, entry.value)).collect();
     anyhow::ensure!(
         file.contains_key("process.roles"),
         "{} is no server.properties of Kafka: it has no process.roles",
@@ -187,27 +189,6 @@ pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Java's properties. Escapes within a line are left as they are: no setting that is taken has any.
-fn properties(text: &str) -> StaticConfigs {
-    let mut entries = StaticConfigs::new();
-    let mut lines =
-        text.trim_start_matches('\u{feff}').lines().flat_map(|line| line.split('\r')).map(str::trim_start);
-    while let Some(first) = lines.next() {
-        if first.is_empty() || first.starts_with(['#', '!']) {
-            continue;
-        }
-        let mut line = first.to_owned();
-        while line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
-            line.pop();
-            line.push_str(lines.next().unwrap_or_default());
-        }
-        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
-        let rest = rest.trim_start();
-        entries.insert(name.to_owned(), rest.strip_prefix(['=', ':']).unwrap_or(rest).trim().to_owned());
-    }
-    entries
 }
 
 #[cfg(test)]

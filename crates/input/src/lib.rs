@@ -3,9 +3,11 @@
 //! It does no I/O and reads no clock. What could mean two things is an error that names both; nothing is guessed.
 
 mod address;
+mod properties;
 mod quantity;
 mod text;
 
 pub use address::{AddressError, address};
+pub use properties::{PropertiesError, Property, properties};
 pub use quantity::{QuantityError, duration, integer, size};
 pub use text::{EncodingError, decode, escaped, list, nearest};
