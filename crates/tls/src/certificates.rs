@@ -10,14 +10,13 @@ use std::{
 use parking_lot::Mutex;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
-    crypto::ring,
-    pki_types::{
-        CertificateDer, PrivateKeyDer, ServerName,
-        pem::{self, PemObject as _},
-    },
+    crypto::{CryptoProvider, ring},
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem},
     server::WebPkiClientVerifier,
 };
 use serde::Deserialize;
+
+use crate::{files, inspect::explain};
 
 /// As Kubernetes and cert-manager name them: the chain, its key, the authorities.
 const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
@@ -36,7 +35,7 @@ pub struct Settings {
 /// Why there are no certificates.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file is missing, or has nothing of its kind.
+    /// A file cannot be read.
     #[error("cannot read {}: {cause}", path.display())]
     File {
         /// Which.
@@ -44,7 +43,7 @@ pub enum Error {
         /// What is wrong.
         cause: pem::Error,
     },
-    /// The files don't fit together.
+    /// A file has nothing of its kind, or the files don't fit together.
     #[error("the certificates in {} can't be used: {cause}", dir.display())]
     Unusable {
         /// Where they are.
@@ -107,7 +106,7 @@ impl Tls {
                     (*seen, *configs) = (now, renewed);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "going on with the certificates of before");
+                    tracing::warn!(%error, "cannot load the renewed certificates, keeping the previous ones");
                     // Out of descriptors, say: that passes without a change of the files.
                     if !matches!(error, Error::File { cause: pem::Error::Io(_), .. }) {
                         *seen = now;
@@ -132,33 +131,47 @@ fn stamps(dir: &Path) -> Stamps {
     })
 }
 
-fn read(dir: &Path) -> Result<Configs, Error> {
-    let [chain, key, authorities] = FILES.map(|name| dir.join(name));
-    let (chain, authorities) = (certificates(chain)?, certificates(authorities)?);
-    let key = PrivateKeyDer::from_pem_file(&key).map_err(|cause| Error::File { path: key, cause })?;
-    configure(&chain, &key, authorities).map_err(|cause| Error::Unusable { dir: dir.to_owned(), cause })
+/// The contents of the three files.
+pub(crate) struct Material {
+    pub(crate) chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    pub(crate) roots: RootCertStore,
 }
 
-fn certificates(path: PathBuf) -> Result<Vec<CertificateDer<'static>>, Error> {
-    CertificateDer::pem_file_iter(&path)
-        .and_then(Iterator::collect)
-        .and_then(|all: Vec<_>| if all.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(all) })
-        .map_err(|cause| Error::File { path, cause })
+impl Material {
+    pub(crate) fn read(dir: &Path) -> Result<Self, Error> {
+        let [chain, key, authorities] = FILES;
+        let (chain, mut roots) = (files::certificates(dir, chain)?, RootCertStore::empty());
+        for authority in files::certificates(dir, authorities)? {
+            roots.add(authority).map_err(|_| Error::Unusable {
+                dir: dir.to_owned(),
+                cause: "ca.crt is damaged: one of its sections is no X.509 certificate".into(),
+            })?;
+        }
+        Ok(Self { chain, key: files::private_key(dir, key)?, roots })
+    }
+}
+
+fn read(dir: &Path) -> Result<Configs, Error> {
+    configure(Material::read(dir)?).map_err(|cause| Error::Unusable {
+        dir: dir.to_owned(),
+        cause: cause.downcast_ref().map(explain).map_or(cause, Into::into),
+    })
+}
+
+/// Named, since a program that links the client may have chosen another one for itself.
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum key exchange; aws-lc, which has, takes minutes to build"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 fn configure(
-    chain: &[CertificateDer<'static>],
-    key: &PrivateKeyDer<'static>,
-    authorities: Vec<CertificateDer<'static>>,
+    Material { chain, key, roots }: Material,
 ) -> Result<Configs, Box<dyn std::error::Error + Send + Sync>> {
-    let mut roots = RootCertStore::empty();
-    authorities.into_iter().try_for_each(|authority| roots.add(authority))?;
-    // Named, since a program that links the client may have chosen another one for itself.
-    #[allow(
-        deprecated,
-        reason = "ring has no post-quantum key exchange; aws-lc, which has, takes minutes to build"
-    )]
-    let (provider, roots) = (Arc::new(ring::default_provider()), Arc::new(roots));
+    let (provider, roots) = (provider(), Arc::new(roots));
     let server = |clients| {
         ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?

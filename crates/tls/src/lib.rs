@@ -10,7 +10,10 @@
 //! Start with [`Tls`].
 
 mod certificates;
+mod files;
+mod inspect;
 mod socket;
 
 pub use certificates::{Error, Settings, Speaks, Tls};
+pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};
