@@ -18,6 +18,7 @@
 mod assignment;
 mod cleaner;
 mod config;
+mod config_file;
 mod coordinators;
 mod directory;
 mod failure;
@@ -63,6 +64,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub use config::{Config, ConfigError, File, Listener, security_protocol};
+pub use config_file::stored_broker_id;
 pub use grpc::{FrontDoor, Limits};
 pub use semel_kafka_gateway::ListenerConfig;
 pub use startup::StartError;

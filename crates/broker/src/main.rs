@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::Parser;
 use semel_broker::{Broker, File, FrontDoor, Limits, StartError, Surroundings};
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry,
+    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -14,9 +14,12 @@ use tokio_util::sync::CancellationToken;
 #[derive(Parser)]
 #[command(name = "semel-broker", version)]
 struct Arguments {
-    /// The TOML configuration file; variables that begin with SEMEL_ win over it.
-    #[arg(long)]
+    /// The configuration file, TOML or Kafka's server.properties; variables that begin with SEMEL_ win over it.
+    #[arg(long, value_name = "FILE")]
     config: PathBuf,
+    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    #[arg(long)]
+    check_config: bool,
 }
 
 fn main() -> ExitCode {
@@ -31,14 +34,21 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let file: File = config::load(Some(&arguments.config))?;
-    semel_service::tls::install(file.tls.as_ref())?;
+    let (file, mut report) = File::load(&arguments.config, config::variables())?;
+    let broker = file.broker();
+    let advertised = broker.grpc_advertised.as_deref();
+    let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
+    report.warn(tls::check(file.tls.as_ref(), usage)?);
+    if arguments.check_config {
+        report.warn(telemetry::check(&file.telemetry)?);
+        report.print(&broker.settings);
+        return Ok(broker.check(file.tls.is_some())?);
+    }
+    tls::install(file.tls.as_ref())?;
     let runtime = runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let _entered = runtime.enter();
-    let telemetry = telemetry::init(&telemetry::TelemetryConfig {
-        service_name: "semel-broker".to_owned(),
-        ..file.telemetry.clone()
-    })?;
+    let telemetry = telemetry::init(&file.telemetry)?;
+    report.log_warnings();
     let served = runtime.block_on(serve(&file));
     telemetry.shutdown();
     served

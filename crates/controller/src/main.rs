@@ -2,12 +2,19 @@
 
 mod settings;
 
-use std::{io::Write as _, net::ToSocketAddrs as _, process::ExitCode, time::Duration};
+use std::{
+    io::Write as _,
+    net::{SocketAddr, ToSocketAddrs as _},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use clap::Parser as _;
 use semel_controller::{Controller, Environment, Stopped};
-use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry};
+use semel_service::{
+    config::Report, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
+};
 
 fn main() -> ExitCode {
     match run() {
@@ -21,14 +28,25 @@ fn main() -> ExitCode {
 
 fn run() -> anyhow::Result<ExitCode> {
     let flags = settings::Flags::parse();
-    let (recovers, accepts_loss) = (flags.recover, flags.accept_loss);
-    let settings = flags.load()?;
+    let (recovers, accepts_loss, checks) = (flags.recover, flags.accept_loss, flags.check_config);
+    let (settings, mut report) = flags.load()?;
     if recovers {
+        report.warnings().iter().for_each(|warning| eprintln!("warning: {warning}"));
         return recover(&settings, accepts_loss);
     }
-    semel_service::tls::install(settings.tls.as_ref())?;
+    let usage =
+        tls::Usage { advertised: settings.advertised(), is_client: !settings.is_alone(), is_strict: checks };
+    report.warn(tls::check(settings.tls.as_ref(), usage)?);
+    if checks {
+        report.warn(telemetry::check(&settings.telemetry())?);
+        report.print(&settings.given());
+        // The listener's name may resolve only where the controller will run.
+        settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    tls::install(settings.tls.as_ref())?;
     let runtime = runtime::build(settings.threads(), "semel-controller")?;
-    let code = runtime.block_on(serve(settings));
+    let code = runtime.block_on(serve(settings, &report));
     runtime.shutdown_timeout(Duration::from_secs(1));
     code
 }
@@ -61,8 +79,9 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     Ok(ExitCode::SUCCESS)
 }
 
-async fn serve(settings: settings::Settings) -> anyhow::Result<ExitCode> {
+async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<ExitCode> {
     let telemetry = telemetry::init(&settings.telemetry())?;
+    report.log_warnings();
     let (registry, health) = (Registry::new(), Health::new());
     let stop = shutdown::on_signal()?;
     let grpc_listener = net::bind(settings.grpc_listen()).await?;

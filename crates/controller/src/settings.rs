@@ -6,16 +6,36 @@ use anyhow::{Context as _, bail};
 use clap::Parser;
 use semel_controller::Config;
 use semel_model::ControllerId;
-use semel_service::{config, telemetry::TelemetryConfig};
+use semel_service::{
+    config::{self, Key, Kind, Origin, Report, Sources, Topology, host_of},
+    net,
+    telemetry::TelemetryConfig,
+};
 use serde::Deserialize;
+
+/// The gRPC port of an address that names none.
+const PORT: u16 = 9191;
+
+/// The keys that Kafka has as settings, with Kafka's names.
+const KAFKA_NAMES: [(&str, &str); 6] = [
+    ("num-partitions", "num.partitions"),
+    ("default-replication-factor", "default.replication.factor"),
+    ("broker-session-timeout-ms", "broker.session.timeout.ms"),
+    ("auto-leader-rebalance-enable", "auto.leader.rebalance.enable"),
+    ("leader-imbalance-check-interval-seconds", "leader.imbalance.check.interval.seconds"),
+    ("leader-imbalance-per-broker-percentage", "leader.imbalance.per.broker.percentage"),
+];
 
 /// A controller of a Semel cluster: keeps the metadata by Raft.
 #[derive(Debug, Parser)]
 #[command(name = "semel-controller", version)]
 pub(crate) struct Flags {
-    /// A TOML file. `SEMEL_…` variables win over it, and flags over both.
-    #[arg(long)]
+    /// The configuration file, TOML or Kafka's properties. `SEMEL_…` variables win over it, and flags over both.
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    #[arg(long, conflicts_with = "recover")]
+    pub(crate) check_config: bool,
     /// This controller's id among the voters.
     #[arg(long)]
     node_id: Option<u64>,
@@ -72,6 +92,8 @@ pub(crate) struct Settings {
     snapshot_entries: u64,
     keep_entries: u64,
     threads: Option<NonZeroUsize>,
+    /// Kafka's settings, by Kafka's names; after loading, with those of [`KAFKA_NAMES`] that were given.
+    settings: BTreeMap<String, String>,
     /// Certificates: with them gRPC is mutual TLS.
     pub(crate) tls: Option<semel_service::tls::Settings>,
     /// Logs and traces.
@@ -129,44 +151,143 @@ impl Default for Settings {
             snapshot_entries: defaults.snapshot_entries,
             keep_entries: defaults.keep_entries,
             threads: NonZeroUsize::new(2),
+            settings: BTreeMap::new(),
             tls: None,
             telemetry: TelemetryConfig::default(),
         }
     }
 }
 
+fn keys() -> Vec<Key> {
+    let defaults = Settings::default();
+    vec![
+        Key::new("node-id", Kind::Integer).or(defaults.node_id),
+        Key::new("data", Kind::Path).or(defaults.data.display()),
+        Key::new("grpc.listen", Kind::Listen).or(defaults.grpc.listen),
+        Key::new("grpc.advertised", Kind::Advertised),
+        Key::new("http.listen", Kind::Listen).or(defaults.http.listen),
+        Key::new("voters", Kind::AddressesById(PORT)),
+        Key::new("join", Kind::Addresses(PORT)),
+        Key::new("cluster-id", Kind::Text),
+        Key::new("num-partitions", Kind::Integer),
+        Key::new("default-replication-factor", Kind::Integer),
+        Key::new("broker-session-timeout-ms", Kind::Millis),
+        Key::new("auto-leader-rebalance-enable", Kind::Boolean),
+        Key::new("leader-imbalance-check-interval-seconds", Kind::Seconds),
+        Key::new("leader-imbalance-per-broker-percentage", Kind::Integer),
+        Key::new("disconnect-grace-ms", Kind::Millis).or(defaults.disconnect_grace_ms),
+        Key::new("election-timeout-ms", Kind::Millis).or(defaults.election_timeout_ms),
+        Key::new("heartbeat-interval-ms", Kind::Millis).or(defaults.heartbeat_interval_ms),
+        Key::new("snapshot-entries", Kind::Integer).or(defaults.snapshot_entries),
+        Key::new("keep-entries", Kind::Integer).or(defaults.keep_entries),
+        Key::new("threads", Kind::Integer).or(defaults.threads.map_or(1, NonZeroUsize::get)),
+    ]
+}
+
 impl Flags {
     /// The file, the environment, and over them the flags.
-    pub(crate) fn load(self) -> anyhow::Result<Settings> {
-        let mut settings: Settings = config::load(self.config.as_deref())?;
-        settings.node_id = self.node_id.unwrap_or(settings.node_id);
-        settings.data = self.data.unwrap_or(settings.data);
-        settings.grpc.listen = self.grpc.unwrap_or(settings.grpc.listen);
-        settings.http.listen = self.http.unwrap_or(settings.http.listen);
-        if !self.voters.is_empty() {
-            let voter = |text: &String| {
-                let (id, address) = text.split_once('=')?;
-                Some((id.to_owned(), address.to_owned()))
-            };
-            let voters: Option<_> = self.voters.iter().map(voter).collect();
-            settings.voters = voters.context("--voters: expected ID=HOST:PORT,…")?;
-            settings.join.clear();
+    pub(crate) fn load(self) -> anyhow::Result<(Settings, Report)> {
+        let mut sources = Sources::read(keys(), self.config.as_deref(), config::variables())?;
+        sources.set_default("telemetry.service-name", "semel-controller", Origin::Default);
+        sources.set_flag("node-id", "--node-id", self.node_id);
+        sources.set_flag("data", "--data", self.data.as_ref().map(|data| data.display()));
+        sources.set_flag("grpc.listen", "--grpc", self.grpc);
+        sources.set_flag("http.listen", "--http", self.http);
+        let has_quorum = !self.voters.is_empty() || !self.join.is_empty();
+        for (key, flag, given, other) in
+            [("voters", "--voters", self.voters, "join"), ("join", "--join", self.join, "voters")]
+        {
+            if !given.is_empty() {
+                sources.set(key, &given.join(","), Origin::Flag(flag));
+                sources.unset(other);
+            }
         }
-        if !self.join.is_empty() {
-            settings.join = self.join;
-            settings.voters.clear();
+        let topology = Topology::take(&mut sources);
+        offer_node(&mut sources, &topology);
+        if !has_quorum {
+            offer_quorum(&mut sources, &topology);
         }
-        Ok(settings)
+        let mut own = Vec::new();
+        for (key, name) in KAFKA_NAMES {
+            let Some(value) = sources.value(key) else { continue };
+            if let Some(setting) = sources.take_setting(name) {
+                sources.offer(key, &setting.value, &setting);
+            }
+            own.push((key, name, value));
+        }
+        let (mut settings, mut report): (Settings, _) = sources.finish()?;
+        for (key, name, value) in own {
+            settings.settings.insert(name.to_owned(), value);
+            report.attribute(name, key);
+        }
+        if let Some(data) = self.data.filter(|data| data.to_str().is_none()) {
+            settings.data = data;
+        }
+        Ok((settings, report))
     }
 }
 
+/// Kafka's settings for the id, the directory, the listener and the election timeout.
+fn offer_node(sources: &mut Sources, topology: &Topology) {
+    topology.expect_role(sources, "controller", "broker");
+    let election = sources.take_setting("controller.quorum.election.timeout.ms");
+    for (key, setting) in [("node-id", &topology.node_id), ("election-timeout-ms", &election)] {
+        setting.iter().for_each(|setting| sources.offer(key, &setting.value, setting));
+    }
+    if let Some((dir, from)) = topology.controller_dir(sources, topology.has_role("broker")) {
+        if sources.origin("data").is_none() {
+            Topology::refuse_kafkas_metadata(sources, from);
+        }
+        sources.offer("data", &dir.to_string_lossy(), from);
+    }
+    topology.listeners.offer_controller(sources);
+    topology.listeners.secure_grpc(sources, false);
+}
+
+fn offer_quorum(sources: &mut Sources, topology: &Topology) {
+    topology.voters.iter().for_each(|voters| sources.offer("voters", &voters.value, voters));
+    let Some(servers) = &topology.bootstrap_servers else { return };
+    let own = |key| sources.value(key).unwrap_or_default();
+    let (listen, advertised) = (own("grpc.listen"), own("grpc.advertised"));
+    let (only, port) = (servers.value.trim(), &listen[host_of(&listen).len()..]);
+    // Kafka's example names itself alone, and is formatted with --standalone.
+    let is_itself = only == advertised
+        || only == listen
+        || matches!(only.strip_suffix(port), Some("localhost" | "127.0.0.1"));
+    if is_itself {
+        return;
+    }
+    if sources.origin("voters").is_none() {
+        sources.warn(format!(
+            "{} makes this controller join a cluster that exists; a new cluster begins with controller.quorum.voters",
+            servers.as_origin()
+        ));
+    }
+    sources.offer("join", &servers.value, servers);
+}
+
 impl Settings {
+    /// `[settings]` and, under Kafka's names, the own keys that were given, which win over it.
+    pub(crate) fn given(&self) -> BTreeMap<String, String> {
+        self.settings.clone()
+    }
+
+    /// The address that others are told, if it is configured.
+    pub(crate) fn advertised(&self) -> Option<&str> {
+        self.grpc.advertised.as_ref().or(self.voters.get(&self.node_id.to_string())).map(String::as_str)
+    }
+
+    /// Whether it names no other controller.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.voters.len() <= 1 && self.join.is_empty()
+    }
+
     pub(crate) fn threads(&self) -> Option<NonZeroUsize> {
         self.threads
     }
 
     pub(crate) fn telemetry(&self) -> TelemetryConfig {
-        TelemetryConfig { service_name: "semel-controller".to_owned(), ..self.telemetry.clone() }
+        self.telemetry.clone()
     }
 
     pub(crate) fn grpc_listen(&self) -> &str {
@@ -189,13 +310,13 @@ impl Settings {
         if !begins && !self.join.is_empty() {
             voters.clear();
         }
-        let advertised = self.grpc.advertised.as_ref();
-        match (voters.get(&node_id), advertised) {
+        let advertised = self.grpc.advertised.as_ref().map(|told| net::with_port_of(bound, told));
+        match (voters.get(&node_id), &advertised) {
             (Some(voter), Some(told)) if voter != told => {
                 bail!("grpc.advertised is {told}, but voters has {voter} for controller {node_id}")
             }
             (None, _) if voters.is_empty() => {
-                let address = advertised.cloned().unwrap_or_else(|| reachable(bound));
+                let address = advertised.clone().unwrap_or_else(|| reachable(bound));
                 voters.insert(node_id, address);
             }
             // A node that is not among its voters is refused below.
@@ -252,7 +373,7 @@ mod tests {
         file.write_all(text.as_bytes())?;
         let path = file.path().to_str().context("a UTF-8 path")?;
         let arguments = ["semel-controller", "--config", path];
-        Flags::try_parse_from(arguments.iter().chain(flags))?.load()
+        Ok(Flags::try_parse_from(arguments.iter().chain(flags))?.load()?.0)
     }
 
     fn voters(text: &str, flags: &[&str]) -> Result<Vec<(u64, String)>, String> {
@@ -324,7 +445,8 @@ mod tests {
         let first = load(&both.replace("c4", "c1"), &["--node-id", "1"]).unwrap();
         let first = first.controller(BOUND.parse().unwrap()).unwrap();
         assert_eq!((first.voters.len(), first.join.len()), (2, 0));
-        assert!(voters("join = [\"c1\"]", &[]).unwrap_err().contains("expected host:port"));
+        assert_eq!(load("join = [\"c1\"]", &[]).unwrap().join, ["c1:9191"]);
+        assert!(voters("join = [\"c 1\"]", &[]).unwrap_err().contains("expected HOST or HOST:PORT"));
     }
 
     #[test]
@@ -338,6 +460,44 @@ mod tests {
         assert!(replicated.contains("from 1 to 32767"), "{replicated}");
         for unknown in ["otlp-endpoint = \"x\"", "[log]\njson = true", "[http]\nport = 1"] {
             assert!(load(unknown, &[]).is_err(), "{unknown}");
+        }
+    }
+
+    #[test]
+    fn only_what_was_given_has_a_kafka_name_and_the_own_key_wins() {
+        assert_eq!(load("", &[]).unwrap().given(), BTreeMap::new());
+        let text = "num-partitions = 3\nbroker-session-timeout-ms = \"1m\"\n[settings]\nnum.partitions = 6\nnode.id = 7\nlog.retention.hours = 1";
+        let settings = load(text, &[]).unwrap();
+        let given: Vec<_> = settings.given().iter().map(|(name, value)| format!("{name}={value}")).collect();
+        assert_eq!(given, ["broker.session.timeout.ms=60000", "log.retention.hours=1", "num.partitions=3"]);
+        assert_eq!((settings.node_id, settings.num_partitions), (7, 3));
+    }
+
+    #[test]
+    fn kafkas_properties_describe_a_controller() {
+        let alone = "process.roles=controller\nnode.id=2\ncontroller.quorum.bootstrap.servers=localhost:9093\n\
+                     listeners=CONTROLLER://:9093\nadvertised.listeners=CONTROLLER://localhost:9093\nlog.dirs=/a,/b\n";
+        let settings = load(alone, &[]).unwrap();
+        assert_eq!((settings.grpc_listen(), settings.data.to_str()), ("0.0.0.0:9093", Some("/a")));
+        assert!(settings.is_alone() && settings.given().is_empty());
+        assert_eq!(voters(alone, &[]).unwrap(), [(2, "localhost:9093".to_owned())]);
+
+        let with = |more: &str| load(&format!("{alone}{more}"), &[]);
+        let data = |more: &str| with(more).unwrap().data;
+        assert_eq!(data("process.roles=broker,controller"), PathBuf::from("/a/semel-controller"));
+        assert_eq!(data("process.roles=broker,controller\nmetadata.log.dir=/m"), PathBuf::from("/m"));
+        assert_eq!(
+            with("controller.quorum.bootstrap.servers=c1:9093,c2:9093").unwrap().join,
+            ["c1:9093", "c2:9093"]
+        );
+        assert_eq!(with("controller.quorum.voters=1@c1:9093, 2@localhost:9093").unwrap().voters.len(), 2);
+        for (more, expected) in [
+            ("process.roles=broker", "run semel-broker"),
+            ("listener.security.protocol.map=CONTROLLER:SSL", "semel.tls.dir"),
+            ("listeners=PLAINTEXT://:9092", "none of controller.listener.names"),
+        ] {
+            let error = with(more).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

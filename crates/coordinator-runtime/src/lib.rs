@@ -16,6 +16,7 @@
 pub mod carried;
 mod checkpoints;
 pub mod config;
+mod config_file;
 pub mod error;
 pub mod host;
 mod log;

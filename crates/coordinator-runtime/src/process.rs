@@ -5,7 +5,7 @@ use std::{future::Future, net::SocketAddr, path::PathBuf, process::ExitCode};
 use anyhow::Context as _;
 use clap::Parser;
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry,
+    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,11 @@ pub trait Coordinator: Sized + Send + Sync + 'static {
     /// services. Called within a runtime. Errors: [`StartError`]; [`StartError::Setting`] for the role's own settings.
     fn start(config: Config, surroundings: &Surroundings) -> Result<Self, StartError>;
 
+    /// Checks the role's own settings as [`start`](Self::start) does, for `--check-config`.
+    fn check(_config: &Config) -> Result<(), StartError> {
+        Ok(())
+    }
+
     /// Adds the role's services.
     fn add_to(&self, server: grpc::Server) -> grpc::Server;
 
@@ -36,9 +41,12 @@ pub trait Coordinator: Sized + Send + Sync + 'static {
 
 #[derive(Parser)]
 struct Arguments {
-    /// The TOML configuration file; variables that begin with SEMEL_ win over it.
-    #[arg(long)]
+    /// The configuration file, TOML or Kafka's server.properties; variables that begin with SEMEL_ win over it.
+    #[arg(long, value_name = "FILE")]
     config: PathBuf,
+    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    #[arg(long)]
+    check_config: bool,
 }
 
 /// Runs a coordinator until it is told to stop; all of a role's `main`.
@@ -55,14 +63,22 @@ pub fn main<C: Coordinator>() -> ExitCode {
 }
 
 fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
-    let file: File = config::load(Some(&arguments.config))?;
-    semel_service::tls::install(file.tls.as_ref())?;
+    let (file, mut report) = File::load::<C>(&arguments.config, config::variables())?;
+    let advertised = file.grpc.advertised.as_deref();
+    let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
+    report.warn(tls::check(file.tls.as_ref(), usage)?);
+    if arguments.check_config {
+        report.warn(telemetry::check(&file.telemetry)?);
+        report.print(&file.settings);
+        let config = config_of(&file, SocketAddr::from(([127, 0, 0, 1], C::GRPC_PORT)));
+        config.validate()?;
+        return Ok(C::check(&config)?);
+    }
+    tls::install(file.tls.as_ref())?;
     let runtime = runtime::build(None, C::NAME).context("cannot start the runtime")?;
     let _entered = runtime.enter();
-    let telemetry = telemetry::init(&telemetry::TelemetryConfig {
-        service_name: C::NAME.to_owned(),
-        ..file.telemetry.clone()
-    })?;
+    let telemetry = telemetry::init(&file.telemetry)?;
+    report.log_warnings();
     let served = runtime.block_on(serve::<C>(&file));
     telemetry.shutdown();
     served
@@ -82,12 +98,7 @@ async fn serve<C: Coordinator>(file: &File) -> anyhow::Result<()> {
     let http =
         tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
 
-    let advertised = file.grpc.advertised.clone().unwrap_or_else(|| reachable(grpc_address));
-    let config = Config {
-        checkpoints: file.checkpoints.clone(),
-        settings: file.settings.clone(),
-        ..Config::new(file.controllers.clone(), advertised)
-    };
+    let config = config_of(file, grpc_address);
     let surroundings = Surroundings::real(registry.clone(), health.clone());
     let coordinator = C::start(config, &surroundings)?;
     let server = coordinator.add_to(grpc::Server::new(grpc::ServerConfig::default(), &registry, &health));
@@ -109,6 +120,16 @@ async fn serve<C: Coordinator>(file: &File) -> anyhow::Result<()> {
     grpc.await.context("the gRPC server panicked")??;
     http.await.context("the HTTP server panicked")??;
     Ok(())
+}
+
+fn config_of(file: &File, bound: SocketAddr) -> Config {
+    let advertised =
+        file.grpc.advertised.as_ref().map_or_else(|| reachable(bound), |told| net::with_port_of(bound, told));
+    Config {
+        checkpoints: file.checkpoints.clone(),
+        settings: file.settings.clone(),
+        ..Config::new(file.controllers.clone(), advertised)
+    }
 }
 
 /// What others are told of a bound address: `localhost` for all addresses of a host, since nobody can connect to those.

@@ -63,6 +63,10 @@ impl Coordinator for GroupCoordinator {
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })
     }
 
+    fn check(config: &Config) -> Result<(), StartError> {
+        settings::config_of(&config.settings).map(drop).map_err(StartError::Setting)
+    }
+
     fn add_to(&self, server: Server) -> Server {
         let calls = GroupCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)

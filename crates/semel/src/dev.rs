@@ -1,121 +1,106 @@
 //! `semel dev`: a controller, a broker and both coordinators in one process, on one data folder. They talk to each other
 //! over gRPC on loopback, as they do on separate hosts: there is no second code path.
 
-use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
+mod config;
+
+use std::{
+    collections::BTreeMap,
+    net::{Ipv4Addr, SocketAddr, SocketAddrV4},
+    time::Duration,
+};
 
 use anyhow::Context as _;
-use clap::Args;
-use semel_broker::{Broker, FrontDoor, ListenerConfig, StartError, Surroundings};
+use semel_broker::{Broker, FrontDoor, StartError, Surroundings};
 use semel_controller::{Controller, Environment, Stopped};
 use semel_coordinator_runtime::{Coordinator as _, process::reachable};
 use semel_env::{Disk as _, RealDisk};
 use semel_group_coordinator::GroupCoordinator;
-use semel_model::{BrokerId, ControllerId};
+use semel_model::ControllerId;
 use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls};
 use semel_transaction_coordinator::TransactionCoordinator;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::config::Arguments;
+use self::config::Node;
+
 /// The controller of a development node.
 const CONTROLLER: ControllerId = ControllerId(1);
+/// Stands for the gRPC address in checks that come before it is bound.
+const UNBOUND: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1));
 /// How long the servers may take to end.
 const SERVER_GRACE: Duration = Duration::from_secs(10);
 
-/// Options of `semel dev`.
-#[derive(Args, Clone, Debug)]
-pub(crate) struct Arguments {
-    /// Where everything is kept
-    #[arg(long, value_name = "DIR", default_value = "semel-data")]
-    data: PathBuf,
-    /// Where Kafka clients are served; port 0 takes a free one
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
-    kafka: String,
-    /// Where gRPC clients are served
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190")]
-    grpc: String,
-    /// Where metrics and health are served
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9290")]
-    http: String,
-    /// The broker's id, for tests that expect a certain one; the data folder stays bound to it
-    #[arg(long, value_name = "ID", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..))]
-    broker_id: i32,
-    /// Sets one of Kafka's broker settings, such as num.partitions=4; may be repeated
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
-    settings: Vec<(String, String)>,
-    /// Which log lines are written, in the syntax of RUST_LOG
-    #[arg(long, value_name = "FILTER", default_value = "info")]
-    log: String,
-    /// The gRPC address of an OpenTelemetry collector, to export traces to
-    #[arg(long, value_name = "URL")]
-    otlp: Option<String>,
-}
-
-fn setting(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(format!("expected NAME=VALUE, found {text:?}")),
-    }
-}
-
 pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -> anyhow::Result<()> {
-    tls::install(certificates)?;
+    let (node, mut report) = arguments.load(certificates, semel_service::config::variables())?;
+    // Its roles call each other at the local address, whatever is advertised.
+    let own = node.grpc.listen.parse().ok().map(local);
+    let usage = tls::Usage { advertised: own.as_deref(), is_client: true, is_strict: arguments.check_config };
+    report.warn(tls::check(node.tls.as_ref(), usage)?);
+    if arguments.check_config {
+        report.warn(telemetry::check(&node.telemetry)?);
+        report.print(&node.settings);
+        return check(&node);
+    }
+    // Before the controller writes anything: the directories may be Kafka's.
+    node.broker(UNBOUND).check(node.tls.is_some())?;
+    tls::install(node.tls.as_ref())?;
     let runtime = runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
-        telemetry::init(&telemetry::TelemetryConfig {
-            log_filter: arguments.log.clone(),
-            otlp_endpoint: arguments.otlp.clone(),
-            ..Default::default()
-        })?
+        telemetry::init(&node.telemetry)?
     };
-    let served = runtime.block_on(serve(arguments));
+    report.log_warnings();
+    let served = runtime.block_on(serve(&node));
     telemetry.shutdown();
     served
 }
 
-async fn serve(arguments: &Arguments) -> anyhow::Result<()> {
+/// What each role checks when it starts.
+fn check(node: &Node) -> anyhow::Result<()> {
+    node.broker(UNBOUND).check(node.tls.is_some())?;
+    controller_config(node, &node.settings, UNBOUND)?.validate()?;
+    let config = Coordinators::config(&node.settings, UNBOUND, UNBOUND.to_string());
+    TransactionCoordinator::check(&config)?;
+    Ok(GroupCoordinator::check(&config)?)
+}
+
+async fn serve(node: &Node) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
     RealDisk
-        .create_dir_durably(&arguments.data)
-        .with_context(|| format!("cannot make the data folder {}", arguments.data.display()))?;
-    let http = net::bind(&arguments.http)
-        .await
-        .with_context(|| format!("cannot listen for HTTP on {}", arguments.http))?;
-    let grpc = net::bind(&arguments.grpc)
-        .await
-        .with_context(|| format!("cannot listen for gRPC on {}", arguments.grpc))?;
+        .create_dir_durably(&node.controller_dir)
+        .with_context(|| format!("cannot make the data folder {}", node.controller_dir.display()))?;
+    let (http, grpc) = (&node.http.listen, &node.grpc.listen);
+    let http = net::bind(http).await.with_context(|| format!("cannot listen for HTTP on {http}"))?;
+    let grpc = net::bind(grpc).await.with_context(|| format!("cannot listen for gRPC on {grpc}"))?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
     let stop_servers = CancellationToken::new();
     let http =
         tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
 
-    let settings: BTreeMap<String, String> = arguments.settings.iter().cloned().collect();
+    let broker = node.broker(grpc_address);
+    let advertised = match &broker.grpc_advertised {
+        Some(told) => {
+            let told = net::with_port_of(grpc_address, told);
+            grpc::connect_locally(vec![told.clone(), grpc_address.to_string()], local(grpc_address));
+            told
+        }
+        None => reachable(grpc_address),
+    };
+    let settings = &node.settings;
     let controller = Controller::start(
-        controller_config(arguments, &settings, grpc_address)?,
+        controller_config(node, settings, grpc_address)?,
         Environment::real(registry.clone(), health.clone()),
     )?;
-    let coordinators = Coordinators::start(&settings, grpc_address, &registry, &health)?;
+    let coordinators =
+        Coordinators::start(Coordinators::config(settings, grpc_address, advertised), &registry, &health)?;
     let door = FrontDoor::new();
     let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
     let server = coordinators.add_to(door.add_to(controller.serve_on(server)));
     let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
 
     let started = Broker::start(
-        semel_broker::Config {
-            id: BrokerId(arguments.broker_id),
-            log_dirs: vec![arguments.data.join("log")],
-            kafka: ListenerConfig {
-                name: semel_broker::security_protocol(tls::own().is_some(), &settings).to_owned(),
-                bind: arguments.kafka.clone(),
-                advertised: None,
-            },
-            grpc_advertised: None,
-            controllers: vec![grpc_address.to_string()],
-            rack: None,
-            // There is no other broker.
-            stop_patience: Duration::ZERO,
-            settings,
-        },
+        broker,
         Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() },
         &door,
     )
@@ -154,19 +139,25 @@ struct Coordinators {
 }
 
 impl Coordinators {
-    fn start(
+    fn config(
         settings: &BTreeMap<String, String>,
         grpc_address: SocketAddr,
-        registry: &Registry,
-        health: &Health,
-    ) -> anyhow::Result<Self> {
+        advertised: String,
+    ) -> semel_coordinator_runtime::Config {
         let mut settings = settings.clone();
         // Nobody else is on the way to join a developer's group; Kafka's example configuration says the same.
         settings.entry("group.initial.rebalance.delay.ms".to_owned()).or_insert_with(|| "0".to_owned());
-        let config = semel_coordinator_runtime::Config {
+        semel_coordinator_runtime::Config {
             settings,
-            ..semel_coordinator_runtime::Config::new(vec![grpc_address.to_string()], reachable(grpc_address))
-        };
+            ..semel_coordinator_runtime::Config::new(vec![grpc_address.to_string()], advertised)
+        }
+    }
+
+    fn start(
+        config: semel_coordinator_runtime::Config,
+        registry: &Registry,
+        health: &Health,
+    ) -> anyhow::Result<Self> {
         let surroundings = semel_coordinator_runtime::Surroundings::real(registry.clone(), health.clone());
         Ok(Self {
             transactions: TransactionCoordinator::start(config.clone(), &surroundings)?,
@@ -185,12 +176,12 @@ impl Coordinators {
 
 /// A quorum of one. The broker settings that a controller acts on count for it too.
 fn controller_config(
-    arguments: &Arguments,
+    node: &Node,
     settings: &BTreeMap<String, String>,
     grpc_address: SocketAddr,
 ) -> anyhow::Result<semel_controller::Config> {
     let voters = BTreeMap::from([(CONTROLLER, grpc_address.to_string())]);
-    let mut config = semel_controller::Config::new(CONTROLLER, arguments.data.join("controller"), voters);
+    let mut config = semel_controller::Config::new(CONTROLLER, node.controller_dir.clone(), voters);
     let number = |name: &str, default: i32| match settings.get(name) {
         None => Ok(default),
         Some(text) => text.parse().with_context(|| format!("--set {name}={text}: not a whole number")),
@@ -199,6 +190,15 @@ fn controller_config(
     config.control.default_replication_factor =
         number("default.replication.factor", config.control.default_replication_factor)?;
     Ok(config)
+}
+
+/// Where this process reaches its own listener.
+fn local(bound: SocketAddr) -> String {
+    match bound {
+        _ if !bound.ip().is_unspecified() => bound.to_string(),
+        SocketAddr::V4(any) => format!("127.0.0.1:{}", any.port()),
+        SocketAddr::V6(any) => format!("[::1]:{}", any.port()),
+    }
 }
 
 /// A server task's end as one result.

@@ -13,7 +13,7 @@
 //! - a server that was told to stop ends within its grace: connections that are still open then are cut;
 //! - nothing a client sends creates a metric series: labels come from what the process serves.
 //!
-//! Start with [`grpc::Server`] and [`http::serve`]; a role's `main` is [`config::load`], [`telemetry::init`],
+//! Start with [`grpc::Server`] and [`http::serve`]; a role's `main` is [`config::Sources`], [`telemetry::init`],
 //! [`runtime::build`], the two servers, and [`shutdown::on_signal`].
 
 pub mod config;
@@ -21,6 +21,7 @@ pub mod controllers;
 pub mod grpc;
 pub mod health;
 pub mod http;
+mod log_format;
 pub mod metrics;
 pub mod net;
 pub mod runtime;

@@ -29,6 +29,14 @@ pub async fn bind(address: &str) -> io::Result<TcpListener> {
         .map_err(|cause| io::Error::new(cause.kind(), format!("cannot listen on {address}: {cause}")))
 }
 
+/// An advertised address, whose port 0 stands for the port that was bound.
+#[must_use]
+pub fn with_port_of(bound: SocketAddr, advertised: &str) -> String {
+    advertised
+        .strip_suffix(":0")
+        .map_or_else(|| advertised.to_owned(), |host| format!("{host}:{}", bound.port()))
+}
+
 /// How long to wait after accept failed `failures` times in a row (≥ 1): out of file descriptors (EMFILE, ENFILE)
 /// stays true until something closes, and accept reports it again at once.
 #[must_use]

@@ -9,7 +9,11 @@ use opentelemetry_sdk::{
     trace::{Sampler, SdkTracerProvider},
 };
 use serde::Deserialize;
-use tracing_subscriber::{EnvFilter, Layer as _, layer::SubscriberExt as _, util::SubscriberInitExt as _};
+use tracing_subscriber::{
+    EnvFilter, Layer as _, filter::LevelFilter, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+};
+
+use crate::log_format::{EscapedFields, EscapedJson};
 
 /// The variable that OpenTelemetry defines for the collector's address.
 const OTLP_ENDPOINT_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
@@ -64,7 +68,7 @@ impl std::str::FromStr for LogFormat {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
+        match text.to_lowercase().as_str() {
             "text" => Ok(Self::Text),
             "json" => Ok(Self::Json),
             other => Err(format!("expected text or json, found {other}")),
@@ -105,13 +109,21 @@ pub enum TelemetryError {
 ///
 /// With a collector it must be called within a runtime (`runtime.enter()` is enough). Errors: [`TelemetryError`].
 pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
-    // An empty RUST_LOG is how scripts unset it.
-    let chosen = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
-    let log_filter = filter(chosen.as_deref().unwrap_or(&config.log_filter))?;
-    let format = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let (log_filter, warning) = log_filter(config)?;
+    let format = tracing_subscriber::fmt::layer();
     let log = match config.log_format {
-        LogFormat::Text => format.with_ansi(std::io::stderr().is_terminal()).with_filter(log_filter).boxed(),
-        LogFormat::Json => format.json().flatten_event(true).with_filter(log_filter).boxed(),
+        LogFormat::Text => format
+            .with_writer(std::io::stderr)
+            .with_ansi(std::io::stderr().is_terminal())
+            .fmt_fields(EscapedFields)
+            .with_filter(log_filter)
+            .boxed(),
+        LogFormat::Json => format
+            .with_writer(|| EscapedJson(std::io::stderr()))
+            .json()
+            .flatten_event(true)
+            .with_filter(log_filter)
+            .boxed(),
     };
 
     let endpoint = config
@@ -129,12 +141,65 @@ pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
         None => None,
     };
     tracing_subscriber::registry().with(log).with(traces).try_init().map_err(TelemetryError::Twice)?;
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
+    }
     Ok(Guard { provider })
+}
+
+/// Checks the filters as [`init`] does, and returns the warning that it would log.
+pub fn check(config: &TelemetryConfig) -> Result<Option<String>, TelemetryError> {
+    if config.otlp_endpoint.as_ref().is_some_and(|endpoint| !endpoint.is_empty()) {
+        filter(&config.trace_filter)?;
+    }
+    Ok(log_filter(config)?.1)
+}
+
+fn log_filter(config: &TelemetryConfig) -> Result<(EnvFilter, Option<String>), TelemetryError> {
+    // An empty RUST_LOG is how scripts unset it.
+    let chosen = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
+    let text = chosen.as_deref().unwrap_or(&config.log_filter);
+    let (meant, warning) = with_a_level(text);
+    Ok((filter(&meant)?, warning))
+}
+
+/// To `RUST_LOG`'s syntax a word that is no level is a module, so a misspelt level would turn the log off.
+fn with_a_level(text: &str) -> (String, Option<String>) {
+    let directives = directives(text);
+    let is_level = |word: &String| word.parse::<LevelFilter>().is_ok();
+    let is_stray = |word: &&String| !word.contains(['=', ':', '[']) && !word.starts_with("semel");
+    match directives.iter().find(is_stray).filter(|_| !directives.iter().any(is_level)) {
+        Some(word) => (
+            format!("info,{text}"),
+            Some(format!(
+                "log filter: {word:?} is none of error, warn, info, debug, trace and off, so the level is info"
+            )),
+        ),
+        None if directives.is_empty() => ("info".to_owned(), None),
+        None => (text.to_owned(), None),
+    }
+}
+
+/// Trimmed, and with the levels of Log4j, Python and syslog under their names here.
+fn directives(text: &str) -> Vec<String> {
+    let directive = |text: &str| {
+        let (target, level) = text.split_at(text.rfind('=').map_or(0, |at| at + 1));
+        let level = match level.trim().to_lowercase().as_str() {
+            "warning" => "warn",
+            "fatal" | "critical" | "severe" | "err" => "error",
+            "information" | "notice" => "info",
+            "all" => "trace",
+            "none" => "off",
+            _ => level.trim(),
+        };
+        format!("{}{level}", target.replace(" =", "="))
+    };
+    text.split(',').map(str::trim).filter(|text| !text.is_empty()).map(directive).collect()
 }
 
 fn filter(text: &str) -> Result<EnvFilter, TelemetryError> {
     EnvFilter::builder()
-        .parse(text)
+        .parse(directives(text).join(","))
         .map_err(|cause| TelemetryError::Filter { filter: text.to_owned(), cause })
 }
 
@@ -180,6 +245,33 @@ impl Drop for Guard {
             && let Err(error) = provider.shutdown_with_timeout(FLUSH_MAX)
         {
             tracing::info!(%error, "last traces not exported");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_spelling_of_a_level_turns_the_log_off() {
+        for (text, expected, warns) in [
+            ("warning", "warn", false),
+            ("WARNING", "warn", false),
+            ("INFO, semel_broker = Warning", "semel_broker=warn,info", false),
+            ("fatal", "error", false),
+            ("", "info", false),
+            ("off", "off", false),
+            ("semel_broker", "semel_broker=trace", false),
+            ("h2=debug", "h2=debug", false),
+            ("verbose", "verbose=trace,info", true),
+        ] {
+            let (meant, warning) = with_a_level(text);
+            assert_eq!(
+                (filter(&meant).unwrap().to_string().as_str(), warning.is_some()),
+                (expected, warns),
+                "{text}"
+            );
         }
     }
 }

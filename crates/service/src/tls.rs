@@ -17,6 +17,36 @@ pub fn install(settings: Option<&Settings>) -> Result<(), Error> {
     Ok(())
 }
 
+/// How a node uses its certificates.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage<'a> {
+    /// The gRPC address that other nodes are told, if it is configured.
+    pub advertised: Option<&'a str>,
+    /// Whether it calls any node, itself included.
+    pub is_client: bool,
+    /// `--check-config`: whatever peers will refuse is an error.
+    pub is_strict: bool,
+}
+
+/// Loads a node's certificates and verifies them as its peers will. Returns warnings for what a renewal may mend while it runs.
+///
+/// Errors: the files cannot be used, or the node could call no other.
+pub fn check(settings: Option<&Settings>, usage: Usage<'_>) -> Result<Vec<String>, Error> {
+    let Some(settings) = settings else { return Ok(Vec::new()) };
+    Tls::load(settings)?;
+    let flaws = semel_tls::inspect(settings, usage.advertised.map(crate::config::host_of))?;
+    let is_fatal = flaws.iter().any(|flaw| usage.is_strict || flaw.is_server_only && usage.is_client);
+    let messages: Vec<String> = flaws.into_iter().map(|flaw| flaw.message).collect();
+    if is_fatal {
+        return Err(Error::Unusable { dir: settings.dir.clone(), cause: messages.join("; ").into() });
+    }
+    let dir = settings.dir.display();
+    Ok(messages
+        .iter()
+        .map(|message| format!("peers will refuse the certificate in {dir}: {message}"))
+        .collect())
+}
+
 /// What was installed.
 #[must_use]
 pub fn own() -> Option<&'static Tls> {

@@ -66,6 +66,10 @@ impl Coordinator for TransactionCoordinator {
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })
     }
 
+    fn check(config: &Config) -> Result<(), StartError> {
+        settings::config_of(&config.settings).map(drop).map_err(StartError::Setting)
+    }
+
     fn add_to(&self, server: Server) -> Server {
         let calls =
             TransactionCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))

@@ -1,6 +1,6 @@
 //! Channels to other processes.
 
-use std::time::Duration;
+use std::{sync::OnceLock, time::Duration};
 
 use tonic::{
     service::interceptor::InterceptedService,
@@ -46,10 +46,21 @@ pub struct ChannelError {
     pub cause: transport::Error,
 }
 
+/// This process's own addresses, and the local one that its channels use instead.
+static OWN_ADDRESSES: OnceLock<(Vec<String>, String)> = OnceLock::new();
+
+/// Makes channels to any of `own` connect to `local`, for a process whose roles call each other: a container cannot reach the port
+/// that its host maps to it. To be called once, before anything connects.
+pub fn connect_locally(own: Vec<String>, local: String) {
+    OWN_ADDRESSES.get_or_init(|| (own, local));
+}
+
 /// A channel to `address` (`host:port` or `http://host:port`). Does not connect yet.
 ///
 /// Must be called within a runtime. Errors: [`ChannelError`].
 pub fn channel(address: &str, config: &ChannelConfig) -> Result<Channel, ChannelError> {
+    let own = OWN_ADDRESSES.get().filter(|(own, _)| own.iter().any(|one| one == address));
+    let address = own.map_or(address, |(_, local)| local);
     let uri = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
     let endpoint =
         Endpoint::from_shared(uri).map_err(|cause| ChannelError { address: address.to_owned(), cause })?;

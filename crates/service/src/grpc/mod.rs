@@ -6,7 +6,7 @@ mod observe;
 mod server;
 
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
-pub use client::{Channel, ChannelConfig, ChannelError, channel};
+pub use client::{Channel, ChannelConfig, ChannelError, channel, connect_locally};
 pub use server::{GrpcError, Server, ServerConfig};
 
 /// The most one message may hold, in bytes, unless a service says otherwise: pass it to a generated service's

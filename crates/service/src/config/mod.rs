@@ -1,7 +1,19 @@
-//! Loading a role's configuration: a TOML file, then environment variables over it.
+//! Loading a role's configuration: a TOML or properties file, environment variables over it, and flags over both.
 //!
-//! `SEMEL_KAFKA__MAX_CONNECTIONS=10` sets `max-connections` in `[kafka]`: two underscores go one table deeper, one
-//! stands for the hyphen.
+//! `SEMEL_KAFKA__LISTEN=:9092` sets `listen` in `[kafka]`: two underscores go one table deeper, one stands for the hyphen.
+//!
+//! A role declares its [`Key`]s and collects its [`Sources`]. [`Topology`] and [`Listeners`] turn the Kafka settings that describe
+//! the node into those keys. [`Sources::finish`] gives the role's struct and a [`Report`] of where each value came from. [`load`]
+//! reads any serde struct without such a declaration, and so takes each value only in the type of its field.
+
+mod file;
+mod key;
+mod listeners;
+mod report;
+mod sources;
+#[cfg(test)]
+mod sources_tests;
+mod topology;
 
 use std::{
     collections::BTreeMap,
@@ -11,11 +23,19 @@ use std::{
 
 use figment::{
     Figment, Metadata, Profile, Provider,
-    error::Kind,
+    error::Kind as ErrorKind,
     providers::{Format as _, Toml},
     value::{Dict, Map, Value},
 };
 use serde::de::DeserializeOwned;
+
+pub use self::{
+    key::{Key, Kind, host_of},
+    listeners::Listeners,
+    report::{Report, describe_settings},
+    sources::{Origin, Setting, Sources},
+    topology::Topology,
+};
 
 /// The prefix of the environment variables that set configuration.
 pub const ENV_PREFIX: &str = "SEMEL_";
@@ -64,14 +84,19 @@ impl fmt::Display for Problem {
 }
 
 fn list(problems: &[Problem]) -> String {
-    problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("; ")
+    semel_input::escaped(&problems.iter().map(Problem::to_string).collect::<Vec<_>>().join("; ")).into_owned()
 }
 
 /// Reads `path` (if given, it must exist) and this process's `SEMEL_` variables, which win over it.
 ///
 /// Errors: [`ConfigError::Read`] names the file; [`ConfigError::Invalid`] names source, key and expectation.
 pub fn load<T: DeserializeOwned>(path: Option<&Path>) -> Result<T, ConfigError> {
-    load_with(path, ENV_PREFIX, std::env::vars())
+    load_with(path, ENV_PREFIX, variables())
+}
+
+/// This process's environment. Unlike [`std::env::vars`] it does not panic on another program's variable that is not UTF-8.
+pub fn variables() -> impl Iterator<Item = (String, String)> {
+    std::env::vars_os().map(|(name, value)| (name.to_string_lossy().into(), value.to_string_lossy().into()))
 }
 
 /// [`load`] with the environment as an argument.
@@ -86,14 +111,18 @@ pub fn load_with<T: DeserializeOwned>(
 ) -> Result<T, ConfigError> {
     let mut figment = Figment::new();
     if let Some(path) = path {
-        let text = std::fs::read_to_string(path)
-            .map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })?;
+        let text = file::text(path, &file::bytes(path)?)?;
         // Parsed from text, not by figment from the file, so that a file that can't be read is told from a bad one.
         figment = figment.merge(Named { name: path.display().to_string(), inner: Toml::string(&text) });
     }
     for (name, key, value) in selected(prefix, variables) {
-        figment = figment.merge(Variable { name, key, value });
+        let Ok(value) = value.parse();
+        figment = figment.merge(Single { source: Origin::Variable(name).to_string(), key, value });
     }
+    extract(&figment)
+}
+
+fn extract<T: DeserializeOwned>(figment: &Figment) -> Result<T, ConfigError> {
     figment.extract().map_err(|error| ConfigError::Invalid(error.into_iter().map(|e| problem(&e)).collect()))
 }
 
@@ -102,14 +131,14 @@ fn problem(error: &figment::Error) -> Problem {
     // A missing field's path is that of the table; the field's own name is in the kind.
     let mut key = error.path.join(".");
     let message = match &error.kind {
-        Kind::MissingField(field) => {
+        ErrorKind::MissingField(field) => {
             if !key.is_empty() {
                 key.push('.');
             }
             key.push_str(field);
             "missing, and it has no default".to_owned()
         }
-        Kind::UnknownField(field, expected) => {
+        ErrorKind::UnknownField(field, expected) => {
             // figment puts the unknown field itself into the path when it knows it.
             if error.path.last() != Some(field) {
                 if !key.is_empty() {
@@ -119,8 +148,8 @@ fn problem(error: &figment::Error) -> Problem {
             }
             format!("unknown key; expected one of {}", expected.join(", "))
         }
-        Kind::InvalidType(found, expected) => format!("expected {expected}, found {found}"),
-        Kind::InvalidValue(found, expected) => format!("expected {expected}, found {found}"),
+        ErrorKind::InvalidType(found, expected) => format!("expected {expected}, found {found}"),
+        ErrorKind::InvalidValue(found, expected) => format!("expected {expected}, found {found}"),
         other => other.to_string(),
     };
     Problem { source, key, message }
@@ -169,24 +198,20 @@ impl<P: Provider> Provider for Named<P> {
     }
 }
 
-/// One environment variable.
-struct Variable {
-    name: String,
+/// A provider of one key.
+struct Single {
+    source: String,
     key: String,
-    value: String,
+    value: Value,
 }
 
-impl Provider for Variable {
+impl Provider for Single {
     fn metadata(&self) -> Metadata {
-        Metadata::named(format!("environment variable {}", self.name))
+        Metadata::named(self.source.clone())
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
-        let value: Value = match self.value.parse() {
-            Ok(value) => value,
-            Err(never) => match never {},
-        };
-        let dict = figment::util::nest(&self.key, value).into_dict().unwrap_or_default();
+        let dict = figment::util::nest(&self.key, self.value.clone()).into_dict().unwrap_or_default();
         Ok(Profile::Default.collect(dict))
     }
 }

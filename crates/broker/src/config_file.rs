@@ -1,0 +1,75 @@
+//! Loading a broker's file: TOML or Kafka's `server.properties`, with variables over it.
+
+use std::{path::Path, sync::Arc};
+
+use semel_log::survey::KAFKA_METADATA;
+use semel_metadata::{ClusterImage, config::resolve_broker};
+use semel_service::config::{self, Key, Kind, Origin, Report, Sources, Topology};
+
+use crate::{
+    config::{Config, ConfigError, File},
+    startup::{self, StartError},
+};
+
+impl File {
+    /// Reads the file and the `SEMEL_` variables. Kafka's settings for the node's id, directories, listeners, rack and quorum fill
+    /// in the keys that are absent, and are not among [`File::settings`].
+    pub fn load(
+        path: &Path,
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<(Self, Report), config::ConfigError> {
+        let keys = vec![
+            Key::new("node-id", Kind::Integer).required("node.id"),
+            Key::new("log-dirs", Kind::Paths).required("log.dirs"),
+            Key::new("controllers", Kind::Addresses(9191)).required("controller.quorum.bootstrap.servers"),
+            Key::new("rack", Kind::Text),
+            Key::new("stop-patience-seconds", Kind::Seconds).or(10),
+            Key::new("kafka.listen", Kind::Listen).or("0.0.0.0:9092"),
+            Key::new("kafka.advertised", Kind::Advertised),
+            Key::new("grpc.listen", Kind::Listen).or("0.0.0.0:9190"),
+            Key::new("grpc.advertised", Kind::Advertised),
+            Key::new("http.listen", Kind::Listen).or("0.0.0.0:9290"),
+            // It has always been taken, and nobody is told it.
+            Key::new("http.advertised", Kind::Text),
+        ];
+        let mut sources = Sources::read(keys, Some(path), variables)?;
+        sources.set_default("telemetry.service-name", "semel-broker", Origin::Default);
+        sources.ignore("http.advertised", "nobody is told the HTTP address");
+        let topology = Topology::take(&mut sources);
+        topology.expect_role(&mut sources, "broker", "controller");
+        for (key, setting) in
+            [("node-id", &topology.node_id), ("log-dirs", &topology.log_dirs), ("rack", &topology.rack)]
+        {
+            setting.iter().for_each(|setting| sources.offer(key, &setting.value, setting));
+        }
+        topology.offer_controllers(&mut sources);
+        let has_run = sources.list("log-dirs").iter().any(|dir| stored_broker_id(dir.as_ref()).is_some());
+        topology.listeners.offer_kafka(&mut sources, has_run);
+        topology.listeners.secure_grpc(&mut sources, has_run);
+        topology.listeners.derive_grpc_hosts(&mut sources);
+        sources.finish()
+    }
+}
+
+impl Config {
+    /// Everything that a start checks before it binds an address or opens a directory. `has_tls`: the process has certificates.
+    pub fn check(&self, has_tls: bool) -> Result<(), StartError> {
+        self.validate()?;
+        if let Some(path) = self.log_dirs.iter().find(|path| path.join(KAFKA_METADATA).exists()) {
+            return Err(StartError::NotImported(path.clone()));
+        }
+        let effective = resolve_broker(&ClusterImage::new(), self.id, &Arc::new(self.settings.clone()));
+        startup::gateway_config(&effective, u64::MAX).validate()?;
+        if !has_tls && effective.text("ssl.client.auth").map(str::trim) != Some("none") {
+            return Err(ConfigError::InvalidSetting("ssl.client.auth needs [tls]".to_owned()).into());
+        }
+        Ok(())
+    }
+}
+
+/// The broker that a log directory belongs to; `None` if it is new or cannot be read.
+#[must_use]
+pub fn stored_broker_id(log_dir: &Path) -> Option<i32> {
+    let entries = semel_input::properties(&std::fs::read(log_dir.join("meta.properties")).ok()?).ok()?;
+    entries.iter().find(|entry| ["node.id", "broker.id"].contains(&entry.name.as_str()))?.value.parse().ok()
+}

@@ -1,0 +1,88 @@
+//! What loading found: the warnings for the log, and the output of `--check-config`.
+
+use std::{collections::BTreeMap, io::Write as _};
+
+use semel_input::escaped;
+
+use super::sources::Origin;
+
+const HIDDEN: &str = "[hidden]";
+
+/// Where each value of a configuration came from, and what is doubtful in it.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub(super) values: Vec<(&'static str, String, Origin)>,
+    /// Of the settings, by name.
+    pub(super) origins: BTreeMap<String, Origin>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Report {
+    /// What is doubtful, and does not keep the node from starting.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Adds warnings.
+    pub fn warn(&mut self, warnings: impl IntoIterator<Item = String>) {
+        self.warnings.extend(warnings);
+    }
+
+    /// To be called once the log is set up.
+    pub fn log_warnings(&self) {
+        for warning in &self.warnings {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    /// Notes that a setting has the value of one of the role's keys.
+    pub fn attribute(&mut self, setting: &str, key: &str) {
+        if let Some((_, _, origin)) = self.values.iter().find(|(name, ..)| *name == key) {
+            self.origins
+                .insert(setting.to_owned(), Origin::Setting(key.to_owned(), Box::new(origin.clone())));
+        }
+    }
+
+    /// The role's keys and then `settings`, a line each.
+    #[must_use]
+    pub fn describe(&self, settings: &BTreeMap<String, String>) -> String {
+        let keys: String =
+            self.values.iter().map(|(name, value, origin)| line(name, value, origin)).collect();
+        format!("{keys}\n[settings]\n{}", describe_settings(settings, &self.origins))
+    }
+
+    /// [`describe`](Self::describe) to standard output, the warnings to standard error.
+    pub fn print(&self, settings: &BTreeMap<String, String>) {
+        // A reader that has gone changes nothing about the verdict.
+        drop(std::io::stdout().write_all(self.describe(settings).as_bytes()));
+        for warning in &self.warnings {
+            drop(writeln!(std::io::stderr(), "warning: {}", escaped(warning)));
+        }
+    }
+}
+
+/// The settings' part of `--check-config`, for every role.
+#[must_use]
+pub fn describe_settings(settings: &BTreeMap<String, String>, origins: &BTreeMap<String, Origin>) -> String {
+    let origin = |name| origins.get(name).unwrap_or(&Origin::Default);
+    settings.iter().map(|(name, value)| line(name, value, origin(name))).collect()
+}
+
+fn line(name: &str, value: &str, origin: &Origin) -> String {
+    let assignment = format!("{name} = {}", without_secrets(name, value));
+    format!("{:<64}  # {}\n", escaped(&assignment), escaped(&origin.to_string()))
+}
+
+/// By the name's words and not by a list, since plug-ins of Kafka bring passwords of their own.
+fn without_secrets(name: &str, value: &str) -> String {
+    const SECRET: [&str; 8] =
+        ["passw", "secret", "jaas", "credential", "token", ".key", "user.info", "passphrase"];
+    if SECRET.iter().any(|word| name.contains(word)) || value.to_lowercase().contains("password") {
+        return HIDDEN.to_owned();
+    }
+    match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
+        Some((scheme, host)) => format!("{scheme}://{HIDDEN}@{host}"),
+        None => value.to_owned(),
+    }
+}
