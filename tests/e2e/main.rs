@@ -9,6 +9,7 @@ mod bank;
 mod cli;
 mod clients;
 mod cluster;
+mod configuration;
 mod consumers;
 mod coordinators;
 mod damage;
