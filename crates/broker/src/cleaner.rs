@@ -139,7 +139,7 @@ fn clean_one(
             tracing::warn!(
                 partition = partition.name(),
                 error = chain(&error),
-                "compaction gave up, tried again later"
+                "compaction failed, will retry"
             );
             // It would be the dirtiest again, and no other log would ever be cleaned.
             resting.insert(partition.id, now.plus(REST_AFTER_ERROR));

@@ -237,7 +237,7 @@ impl Coordinators {
                 return Ok(addresses);
             }
             if tokio::time::timeout_at(deadline, applied.changed()).await.is_err() {
-                return Err(unavailable(kind, &format!("nobody holds the shard of {key:?}")));
+                return Err(unavailable(kind, &format!("no coordinator owns the shard of {key:?}")));
             }
         }
     }
@@ -252,7 +252,7 @@ impl Coordinators {
     ) -> Result<(), Failure> {
         let kind = CoordinatorKind::Group;
         let owner = Owner::of(&self.metadata.image(), Shard { kind, index })
-            .ok_or_else(|| unavailable(kind, &format!("nobody holds shard {index}")))?;
+            .ok_or_else(|| unavailable(kind, &format!("no coordinator owns shard {index}")))?;
         let channel = self.links.channel(&self.metadata.image(), &owner.address, 0);
         let channel = channel.map_err(|status| refusal(v1::Error::from_status(&status)))?;
         let mut client = GroupCoordinatorServiceClient::new(channel);
@@ -281,7 +281,7 @@ impl Coordinators {
         let mut addresses = std::collections::BTreeSet::new();
         for shard in image.shards(kind) {
             let Some(owner) = Owner::of(&image, shard) else {
-                return Err(unavailable(kind, &format!("nobody holds shard {}", shard.index)));
+                return Err(unavailable(kind, &format!("no coordinator owns shard {}", shard.index)));
             };
             addresses.insert(owner.address);
         }

@@ -69,7 +69,7 @@ impl Directory {
     /// A write went through again.
     pub(crate) fn fine(&self) {
         if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::Relaxed) {
-            tracing::info!(directory = %self.dir.path().display(), "disk has room again");
+            tracing::info!(directory = %self.dir.path().display(), "disk has free space again");
         }
     }
 

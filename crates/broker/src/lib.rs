@@ -479,7 +479,7 @@ fn millis(effective: &Effective, name: &str, default: u64) -> Duration {
 async fn serve_kafka(gateway: Gateway<KafkaBackend>, listening: Listening, stop: CancellationToken) {
     match gateway.serve(vec![listening], stop).await {
         Ok(0) => {}
-        Ok(cut) => tracing::warn!(connections = cut, "connections with requests in flight were cut"),
+        Ok(cut) => tracing::warn!(connections = cut, "closed connections with requests in flight"),
         Err(error) => tracing::error!(%error, "kafka listener failed"),
     }
 }

@@ -317,7 +317,7 @@ pub(crate) async fn heartbeats(
         let Err(error) = ended else { continue };
         match error.error_code() {
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
-                warn!(%error, "the controller knows another life of this broker, registering again");
+                warn!(%error, "stale broker epoch, registering again");
                 node.pulse.beat(true);
                 match register(node.id, &node.controller, &node.registration, &identity, &stop).await {
                     Ok(_) => {}
@@ -406,7 +406,7 @@ impl Life for Heartbeats<'_> {
 pub(crate) async fn hand_over(wish: &watch::Sender<Wish>, mut released: watch::Receiver<bool>) {
     wish.send_replace(Wish::Shutdown);
     if tokio::time::timeout(HANDOVER_WAIT, released.wait_for(|released| *released)).await.is_err() {
-        warn!("the controller has not released this broker in time, stopping all the same");
+        warn!("controlled shutdown timed out, stopping anyway");
     }
 }
 

@@ -83,7 +83,7 @@ async fn serve(file: &File) -> anyhow::Result<()> {
             health.set_stopping();
             broker.stop().await;
         }
-        Err(StartError::Stopped) => tracing::info!("told to stop before the start was done"),
+        Err(StartError::Stopped) => tracing::info!("shutdown requested during startup"),
         Err(error) => return Err(error.into()),
     }
     stop_servers.cancel();

@@ -52,14 +52,10 @@ impl PartitionMetrics {
                 "replication_bytes_in_total",
                 "Bytes of batches that followers here got from leaders",
             ),
-            isr_shrinks: registry.counter(
-                "isr_shrinks_total",
-                "Changes by which a leader here asked to drop a replica as out of sync",
-            ),
-            isr_expands: registry.counter(
-                "isr_expands_total",
-                "Changes by which a leader here asked to take a replica as in sync",
-            ),
+            isr_shrinks: registry
+                .counter("isr_shrinks_total", "ISR shrinks requested by leaders on this broker"),
+            isr_expands: registry
+                .counter("isr_expands_total", "ISR expansions requested by leaders on this broker"),
         }
     }
 

@@ -343,7 +343,7 @@ impl Partitions {
             }
             partition.take_role(self.me, state, self.clock.now());
             if let Err(error) = partition.go_on_copying(self.me, state, self.clock.now()) {
-                tracing::warn!(partition = partition.name(), %error, "cannot go on copying the log");
+                tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
             }
             self.fetchers.follow(&partition, state.leader, state.leader_epoch);
         }
@@ -558,7 +558,7 @@ impl Partitions {
         if recovery.truncated_bytes > 0 {
             tracing::warn!(
                 partition = %name, bytes = recovery.truncated_bytes, log_end_offset = %log.log_end_offset(),
-                "cut a torn tail that was never acknowledged"
+                "truncated an incomplete write that was never acknowledged"
             );
         }
         for damaged in &recovery.corrupt {
@@ -571,7 +571,7 @@ impl Partitions {
             tracing::error!(partition = %name, from = %lost.start, to = %lost.end, "offsets that were on stable storage are gone");
         }
         if recovery.rebuilt_indexes > 0 {
-            tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "built indexes anew");
+            tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
         }
         log.set_awaits_checkpoint(true);
         let config = self.partition_config(&settings);
@@ -752,7 +752,7 @@ impl Partitions {
                 continue;
             }
             if let Err(error) = directory.dir.mark_clean(broker_epoch) {
-                tracing::warn!(error = chain(&error), "cannot mark the log directory as cleanly ended");
+                tracing::warn!(error = chain(&error), "cannot write the clean shutdown file");
             }
         }
     }

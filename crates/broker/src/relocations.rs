@@ -132,7 +132,9 @@ pub(crate) fn relocate_one(
             Err(error) if goes_on() => {
                 tracing::warn!(partition = name, to = %path, error = format!("{error:#}"), "cannot move log");
             }
-            Ok(false) | Err(_) => tracing::info!(partition = name, to = %path, "move was given up"),
+            Ok(false) | Err(_) => {
+                tracing::info!(partition = name, to = %path, "move between log directories was cancelled")
+            }
         }
     }
     node.relocations.wanted.lock().retain(|other, target| *other != id || !Arc::ptr_eq(target, &to));

@@ -62,7 +62,7 @@ pub enum StartError {
     #[error("the controller refused this broker")]
     Refused(#[source] semel_proto::v1::Error),
     /// The broker was told to stop before it served. Nothing failed, and its logs are as they were.
-    #[error("told to stop before the start was done")]
+    #[error("shutdown requested during startup")]
     Stopped,
 }
 
@@ -230,7 +230,7 @@ fn clean_mark(found: &Opened) -> Option<BrokerEpoch> {
 pub(crate) fn mark_again(dir: &LogDir<RealDisk>, mark: Option<BrokerEpoch>) {
     let Some(epoch) = mark else { return };
     if let Err(error) = dir.mark_clean(epoch) {
-        tracing::warn!(error = chain(&error), "cannot mark the log directory as cleanly ended");
+        tracing::warn!(error = chain(&error), "cannot write the clean shutdown file");
     }
 }
 
@@ -266,7 +266,7 @@ pub(crate) fn grpc_address(config: &Config, bound: SocketAddr) -> Result<String,
         address: config.grpc_advertised.clone().unwrap_or_default(),
     })?;
     if config.grpc_advertised.is_none() && bound.ip().is_unspecified() {
-        tracing::warn!(%bound, told = host, "grpc.advertised is not set: only clients on this host can follow it");
+        tracing::warn!(%bound, told = host, "grpc.advertised is not set: only clients on this host can connect");
     }
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }

@@ -56,7 +56,7 @@ pub(crate) fn check<S: LogStore>(raft: &Raft<RaftLog<S>>, message: &pb::Message)
             let log = &raft.raft_log;
             let is_candidate = matches!(raft.state, StateRole::Candidate | StateRole::PreCandidate);
             if is_candidate && log.persisted != log.last_index() {
-                return Err("it is a vote that nobody asked for");
+                return Err("it is an unrequested vote");
             }
             Ok(())
         }

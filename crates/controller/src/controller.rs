@@ -217,7 +217,7 @@ fn spawn(event_loop: EventLoop, stopped: watch::Sender<Option<Stopped>>) -> Resu
             Ok(()) => Stopped::Cleanly,
             Err(error) => {
                 let text = chain(&error);
-                tracing::error!(error = text, "controller cannot go on");
+                tracing::error!(error = text, "controller failed");
                 Stopped::Failed(text)
             }
         };
@@ -276,10 +276,10 @@ async fn join(
             async move { client.change_voters(request).await }
         });
         match ask.await {
-            Ok(_) => tracing::info!("the cluster gives this controller its log"),
+            Ok(_) => tracing::info!("joined the cluster, fetching its log"),
             Err(error) if last_error.as_ref() == Some(&error.code) => {}
             Err(error) => {
-                tracing::warn!(%error, "the cluster does not take this controller yet");
+                tracing::warn!(%error, "cannot join the quorum yet");
                 last_error = Some(error.code);
             }
         }
@@ -307,9 +307,9 @@ async fn report_health(
             was_ready = true;
             component.ready();
         } else if was_ready {
-            component.not_ready("no controller leads");
+            component.not_ready("there is no active controller");
         } else {
-            component.set(Component::Starting("no controller leads".to_owned()));
+            component.set(Component::Starting("there is no active controller".to_owned()));
         }
         tokio::select! {
             changed = view.changed() => if changed.is_err() { break },

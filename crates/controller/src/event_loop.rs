@@ -267,7 +267,7 @@ impl EventLoop {
             self.follow_controllers(message);
             let cut = self.watchers.publish(message);
             if cut > 0 {
-                tracing::info!(cut, "watchers cut off: they did not keep up");
+                tracing::info!(cut, "disconnected metadata watchers that fell behind");
                 self.metrics.watchers_cut.inc_by(cut as u64);
             }
         }

@@ -37,7 +37,10 @@ impl Metrics {
             first: gauge("first_index", "The first metadata index that is kept in the log"),
             in_flight: gauge("changes_in_flight", "Changes handed to the log and not yet decided"),
             watchers: gauge("watchers", "Nodes that watch the metadata"),
-            watchers_cut: counter("watchers_cut_total", "Watchers that were too slow and were cut off"),
+            watchers_cut: counter(
+                "watchers_cut_total",
+                "Metadata watchers that were disconnected for falling behind",
+            ),
             leader_changes: counter("leader_changes_total", "Changes of the leader this controller knows"),
             changes: counter("changes_total", "Metadata changes applied"),
             refused: counter("refused_requests_total", "Requests answered with an error"),
@@ -54,11 +57,11 @@ impl Metrics {
             ),
             leaderless: gauge(
                 "partitions_without_leader",
-                "Partitions that nobody leads, so that nobody can write or read them; told by the leading controller, else 0",
+                "Offline partitions, which have no leader; reported by the active controller, else 0",
             ),
             absent: gauge(
                 "brokers_absent",
-                "Registered brokers that are fenced: down, or not heard of; told by the leading controller, else 0",
+                "Registered brokers that are fenced; reported by the active controller, else 0",
             ),
         }
     }

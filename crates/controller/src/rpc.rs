@@ -377,7 +377,7 @@ impl RaftService for RaftRpc {
                         ours,
                         theirs = message.cluster_id,
                         from = message.from,
-                        "a controller of another cluster takes this one for one of its own"
+                        "refused a controller with a different cluster id"
                     );
                 }
                 // Asked again with the next stream.

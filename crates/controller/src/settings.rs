@@ -26,7 +26,7 @@ const KAFKA_NAMES: [(&str, &str); 6] = [
     ("leader-imbalance-per-broker-percentage", "leader.imbalance.per.broker.percentage"),
 ];
 
-/// A controller of a Semel cluster: keeps the metadata by Raft.
+/// A controller of a Semel cluster: replicates the metadata log with Raft.
 #[derive(Debug, Parser)]
 #[command(name = "semel-controller", version)]
 pub(crate) struct Flags {
@@ -39,22 +39,22 @@ pub(crate) struct Flags {
     /// This controller's id among the voters.
     #[arg(long)]
     node_id: Option<u64>,
-    /// Where its log lies.
+    /// The directory of its metadata log.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where it listens for controllers and brokers.
+    /// The gRPC listener, for controllers, brokers and coordinators.
     #[arg(long, value_name = "HOST:PORT")]
     grpc: Option<String>,
-    /// Where it serves metrics and health.
+    /// The HTTP listener, for metrics and health.
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Every controller that a new cluster begins with: 1=host:9191,2=host:9191,…
+    /// The initial voters of a new cluster: 1=host:9191,2=host:9191,…
     #[arg(long, value_name = "ID=HOST:PORT,…", value_delimiter = ',')]
     voters: Vec<String>,
     /// Join the cluster of these controllers: host:9191,…
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', conflicts_with = "voters")]
     join: Vec<String>,
-    /// Do not start: show what the cluster would go on with if this controller's log, or a backup of one, were its only copy.
+    /// Do not start: show the metadata that the cluster would have if this controller's log, or a backup of one, were its only copy.
     /// For when a majority of the controllers is gone for good.
     #[arg(long)]
     pub(crate) recover: bool,
@@ -323,9 +323,7 @@ impl Settings {
             _ => {}
         }
         if let Some(address) = voters.get(&node_id).filter(|address| is_unspecified(address)) {
-            bail!(
-                "controller {node_id} is told to others as {address}, where nobody can connect: name its host"
-            );
+            bail!("controller {node_id} advertises {address}, where nobody can connect: name its host");
         }
         let mut config = Config::new(node_id, self.data.clone(), voters);
         if !begins {

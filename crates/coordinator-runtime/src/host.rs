@@ -249,7 +249,7 @@ impl<R: Role> Host<R> {
                 || may_leave.wait_for(|may| *may).await.is_ok()
         };
         if tokio::time::timeout(self.inner.handover, left).await.is_err() {
-            tracing::warn!("the shards were not handed over in time, stopping all the same");
+            tracing::warn!("the shards were not handed over in time, stopping anyway");
         }
         for shard in self.inner.shards.read().values() {
             shard.ended.cancel();

@@ -44,7 +44,7 @@ impl Metrics {
             append_bytes: histogram("coordinator_append_bytes", "Sizes of these appends", SIZE_BUCKETS),
             appends_failed: counter(
                 "coordinator_appends_failed_total",
-                "Appends that were refused or whose fate was not known at once",
+                "Appends that were refused or whose outcome was not known at once",
             ),
             requests: counter("coordinator_requests_total", "Requests to the shards that are held here"),
             refused: counter(

@@ -152,7 +152,7 @@ impl Nodes {
 fn owner_of(image: &ClusterImage, kind: CoordinatorKind, index: PartitionIndex) -> Result<&Arc<str>, Error> {
     let owner = image.lease(Shard { kind, index }).and_then(|lease| image.coordinator(lease.owner?));
     owner.map(|owner| &owner.grpc_address).ok_or_else(|| {
-        let what = format!("nobody holds shard {index} of {} just now", kind.topic());
+        let what = format!("no coordinator owns shard {index} of {} at present", kind.topic());
         Error::new(ErrorCode::CoordinatorNotAvailable, what)
     })
 }

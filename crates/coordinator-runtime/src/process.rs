@@ -112,7 +112,7 @@ async fn serve<C: Coordinator>(file: &File) -> anyhow::Result<()> {
             println!("{} ready grpc={grpc_address} http={http_address}", C::NAME);
             stop.cancelled().await;
         }
-        () = stop.cancelled() => tracing::info!("told to stop before a controller was reached"),
+        () = stop.cancelled() => tracing::info!("shutdown requested before a controller was reached"),
     }
     health.set_stopping();
     coordinator.stop().await;

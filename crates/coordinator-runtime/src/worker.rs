@@ -351,7 +351,7 @@ impl<R: Role> Worker<R> {
             let performed = AssertUnwindSafe(performer.perform(tenure, effects)).catch_unwind().await;
             // What it owes is still owed.
             let requests = performed.unwrap_or_else(|_| {
-                tracing::error!("performing effects had panicked");
+                tracing::error!("the task for pending effects panicked");
                 Vec::new()
             });
             (call, requests)

@@ -138,7 +138,7 @@ async fn ask(hosts: &[Host<Counting>], shard: i32, request: Ask) -> (i64, Durati
                 Err(error) => panic!("{error:?}"),
             }
         }
-        assert!(began.elapsed() < LONG, "nobody holds shard {shard}");
+        assert!(began.elapsed() < LONG, "no coordinator owns shard {shard}");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

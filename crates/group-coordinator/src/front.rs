@@ -154,6 +154,6 @@ pub(crate) fn partitions_of(image: &ClusterImage, kind: CoordinatorKind) -> i32 
 
 /// A reply that its request never has: a defect here, told as one.
 pub(crate) fn unexpected(reply: &Reply) -> Error {
-    tracing::error!(?reply, "the core gave an answer to another question");
+    tracing::error!(?reply, "internal error: the response does not match the request");
     Error::InvalidRequest("the coordinator answered another question".to_owned())
 }

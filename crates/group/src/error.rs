@@ -34,13 +34,13 @@ pub enum Error {
     #[error("Group {0} not found.")]
     GroupIdNotFound(String),
     /// `GROUP_MAX_SIZE_REACHED`: see `Config::max_size`.
-    #[error("the group has as many members as it may have")]
+    #[error("the group has reached its maximum size")]
     GroupMaxSizeReached,
     /// `GROUP_SUBSCRIBED_TO_TOPIC`.
     #[error("the group is subscribed to the topic")]
     GroupSubscribedToTopic,
     /// `ILLEGAL_GENERATION`.
-    #[error("the generation is not the group's")]
+    #[error("illegal generation: it is not the group's current one")]
     IllegalGeneration,
     /// `INCONSISTENT_GROUP_PROTOCOL`.
     #[error("the member's protocols do not fit the group's")]
@@ -81,7 +81,7 @@ pub enum Error {
     #[error("the group is rebalancing")]
     RebalanceInProgress,
     /// `STALE_MEMBER_EPOCH`: the member is to learn its epoch and try again.
-    #[error("the member epoch is older than the member's")]
+    #[error("the member epoch is stale")]
     StaleMemberEpoch,
     /// `STREAMS_INVALID_TOPOLOGY`.
     #[error("invalid topology: {0}")]

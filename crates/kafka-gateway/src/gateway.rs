@@ -176,7 +176,7 @@ impl<B: Backend> Gateway<B> {
             tracing::warn!(
                 connections = left,
                 ?grace,
-                "requests still in flight after the grace, connections cut"
+                "requests still in flight after the grace period, closing connections"
             );
         }
         Ok(left)
@@ -210,7 +210,7 @@ async fn accept<B: Backend>(
                 shared.metrics.accepted.inc();
                 let Some(place) = Place::take(&shared, peer.ip(), permit) else {
                     shared.metrics.refused.inc();
-                    tracing::info!(%peer, listener = &*name, "connection refused, its address has too many");
+                    tracing::info!(%peer, listener = &*name, "connection refused: max.connections.per.ip is reached");
                     continue;
                 };
                 let info = Arc::new(ConnectionInfo {

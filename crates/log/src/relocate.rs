@@ -62,10 +62,10 @@ pub enum SwitchError {
     #[error("cannot finish the copy")]
     Stayed(#[source] StorageError),
     /// The old directory must be taken as failed: only the next start can tell whether the log is still there.
-    #[error("cannot give up the log's old place")]
+    #[error("cannot remove the log from its old directory")]
     Leaving(#[source] StorageError),
     /// The log is in the new directory, which must be taken as failed: the next start finds it there.
-    #[error("cannot open the log in its new place")]
+    #[error("cannot open the log in its new directory")]
     Arriving(#[source] ReadError),
 }
 

@@ -230,7 +230,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Builds both indexes from the log's headers. Damage is noted and passed over; it ends them only if nothing whole
     /// is found behind it.
     fn rebuild_indexes(&self, file: &D::File, base_offset: Offset, size: u32) -> Result<Indexed, ReadError> {
-        tracing::info!(log = %self.dir.display(), segment = %base_offset, "indexes are built again");
+        tracing::info!(log = %self.dir.display(), segment = %base_offset, "rebuilding indexes");
         let mut indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
         let mut headers = Headers::new(file, 0, size).not_below(base_offset);
         loop {

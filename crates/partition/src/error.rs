@@ -9,7 +9,7 @@ use semel_model::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Another broker leads, or none is known to.
-    #[error("this replica does not lead the partition")]
+    #[error("this replica is not the partition's leader")]
     NotLeaderOrFollower,
     /// The caller knows an older leadership.
     #[error("leader epoch {given} is older than {current}")]
@@ -102,7 +102,7 @@ pub enum Error {
         current: CoordinatorEpoch,
     },
     /// Every remembered producer has an open transaction and there is no room for another.
-    #[error("{max} producers have open transactions, there is no room for another")]
+    #[error("{max} producers have open transactions, which is the limit")]
     TooManyProducers {
         /// The bound.
         max: usize,
@@ -127,7 +127,7 @@ pub enum Error {
         broker: BrokerId,
     },
     /// A position that was held up on its way: its follower has restarted since, and may have lost what it had.
-    #[error("broker {broker} was there in its life {given}, it lives on as {current}")]
+    #[error("stale broker epoch {given} from broker {broker}; its current epoch is {current}")]
     StaleBrokerEpoch {
         /// Who fetched.
         broker: BrokerId,

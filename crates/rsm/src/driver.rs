@@ -55,7 +55,7 @@ pub enum DriverError {
     #[error("batch {} is not the one the log decides next", .0.0)]
     NotNext(BatchNumber),
     /// Its fate is not known, so it can't be taken back: fence and load again.
-    #[error("the fate of batch {} is unknown: it cannot be taken back", .0.0)]
+    #[error("the outcome of batch {} is unknown: it cannot be reverted", .0.0)]
     UnknownFate(BatchNumber),
     /// Not in this phase.
     #[error("not possible while {0:?}")]

@@ -29,7 +29,7 @@ pub enum Unavailable {
     #[error("the shard was lost while the change was being written")]
     Unknown,
     /// Another request took the place of this parked one. UNKNOWN_SERVER_ERROR unless the role has a better name.
-    #[error("another request took the place of this one")]
+    #[error("superseded by another request")]
     Superseded,
     /// The change does not fit the internal topic's largest batch: nothing happened. RECORD_LIST_TOO_LARGE.
     #[error("the change is too large for the log")]

@@ -515,7 +515,7 @@ impl<R: Role, T> Shard<R, T> {
         let decision = appending.map(|batch| (batch.number, codec::written::<R::Machine>(batch.records)));
         if let Some((number, written)) = decision {
             let pushed = written.map_err(|error| {
-                tracing::error!(%error, shard = %self.id.index, "the role breaks its contract");
+                tracing::error!(%error, shard = %self.id.index, "internal error in the coordinator");
             });
             let pushed = pushed.and_then(|written| {
                 hold.outbox.push(number, written, at.now, self.bytes_max).map_err(|error| {

@@ -29,7 +29,7 @@ pub enum SessionError {
     #[error("the share session's epoch is not the next one")]
     InvalidShareSessionEpoch,
     /// `group.share.max.share.sessions`.
-    #[error("there are as many share sessions, or partitions in them, as there may be")]
+    #[error("the limit of share sessions, or of partitions in them, is reached")]
     ShareSessionLimitReached,
 }
 

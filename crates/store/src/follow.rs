@@ -31,13 +31,13 @@ pub enum FollowError {
     #[error(transparent)]
     Write(#[from] WriteError),
     /// The log could not be cut.
-    #[error("cannot cut the log where it parts from its leader's")]
+    #[error("cannot truncate the log where it diverges from the leader's")]
     Cut(#[from] TruncateError),
     /// The log could not be read after a cut.
-    #[error("cannot read the log after a cut")]
+    #[error("cannot read the log after truncation")]
     Read(#[from] ReadError),
     /// The log could not begin anew.
-    #[error("cannot begin the log anew")]
+    #[error("cannot truncate the log fully")]
     StartOver(#[source] StorageError),
     /// What the leader has deleted could not be deleted here.
     #[error("cannot delete what the leader has deleted")]

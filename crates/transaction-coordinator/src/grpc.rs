@@ -55,7 +55,7 @@ fn invalid(why: impl Into<String>) -> Status {
 }
 
 fn unexpected(reply: &Reply) -> Status {
-    tracing::error!(?reply, "the core gave an answer to another question");
+    tracing::error!(?reply, "internal error: the response does not match the request");
     v1::Error::new(ErrorCode::UnknownServerError, "the coordinator answered another question").into_status()
 }
 

@@ -150,7 +150,7 @@ fn standing(mut markers: Sending, response: &WriteMarkersResponse) -> Vec<Marker
         let Some((marker, _)) = markers.remove(&(result.producer_id, identity)) else { continue };
         let code = i16::try_from(result.error_code).ok().and_then(ErrorCode::from_code);
         if code == Some(ErrorCode::InvalidProducerEpoch) {
-            tracing::warn!(partition = %marker.partition, producer = %marker.producer, "a newer producer has written already: nothing is left to be marked");
+            tracing::warn!(partition = %marker.partition, producer = %marker.producer, "transaction marker skipped: the partition has a newer producer epoch");
         }
         if code.is_some_and(is_settled) {
             standing.push(marker);

@@ -173,7 +173,7 @@ impl FrontDoor {
         let State::Open { working, mut done, .. } = was else { return };
         drop(working);
         if tokio::time::timeout(CLOSE_GRACE, done.recv()).await.is_err() {
-            tracing::warn!("gRPC producers still wait for acknowledgements, closing all the same");
+            tracing::warn!("gRPC producers still wait for acknowledgements, closing anyway");
         }
     }
 

@@ -138,7 +138,7 @@ impl KafkaBackend {
         Reply::later(async move {
             match tokio::task::spawn_blocking(move || answer(&node)).await {
                 Ok(response) => Reply::now(response),
-                Err(error) => Reply::Close { reason: format!("the answer was given up: {error}") },
+                Err(error) => Reply::Close { reason: format!("the response was abandoned: {error}") },
             }
         })
     }

@@ -48,7 +48,7 @@ pub(crate) fn security(
     }
     if tls.is_none() {
         tracing::warn!(
-            "Kafka clients need a password, but without [tls] whoever reaches a gRPC port needs nothing"
+            "SASL is enabled for Kafka clients, but without [tls] the gRPC ports are unauthenticated"
         );
     }
     let mechanisms = settings.list("sasl.enabled.mechanisms").filter_map(Mechanism::named).collect();

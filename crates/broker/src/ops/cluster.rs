@@ -132,6 +132,6 @@ impl Node {
                 None => tokio::time::sleep(Duration::from_millis(100)).await,
             }
         }
-        Err(Failure::new(ErrorCode::NotController, "no controller leads now"))
+        Err(Failure::new(ErrorCode::NotController, "there is no active controller"))
     }
 }

@@ -353,7 +353,7 @@ impl Partition {
         let _flushing = self.flushing.lock();
         let dropped = self.state.lock().store.go_on_copying(standing, now);
         if dropped.map_err(|error| self.follow_failed(&error))? {
-            tracing::info!(partition = self.name(), "compacted log is copied anew under its new leadership");
+            tracing::info!(partition = self.name(), "compacted log is replicated again from its new leader");
         }
         Ok(())
     }
@@ -374,7 +374,7 @@ impl Partition {
         changed.map_err(|error| self.follow_failed(&error))?;
         tracing::info!(
             partition = self.name(), %from, %to, %high_watermark, %leader_epoch,
-            "log cut to where it is the leader's"
+            "truncated the log to match the leader's"
         );
         Ok(())
     }

@@ -222,7 +222,7 @@ impl Fetcher {
     /// A panic over one partition must not end the following of all others.
     async fn run_always(self: Arc<Self>) {
         while let Err(error) = tokio::spawn(self.clone().run()).await {
-            tracing::error!(leader = %self.leader, %error, "following had panicked, it begins anew");
+            tracing::error!(leader = %self.leader, %error, "the replica fetcher panicked, restarting it");
             self.begin_all();
             tokio::time::sleep(PANIC_PAUSE).await;
         }
@@ -304,7 +304,7 @@ impl Fetcher {
             };
             let positions = tokio::select! {
                 message = parts.message() => {
-                    let Some(message) = message? else { return Err(Status::unavailable("the leader ended it")) };
+                    let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
                     for part in message.parts {
                         self.take(part);
                     }
@@ -324,7 +324,7 @@ impl Fetcher {
                 messages
                     .send(message)
                     .await
-                    .map_err(|_| Status::unavailable("the leader listens no more"))?;
+                    .map_err(|_| Status::unavailable("the leader stopped reading"))?;
             }
         }
     }
@@ -514,7 +514,7 @@ impl Fetcher {
             // Retention there was faster than this follower.
             ErrorCode::OffsetOutOfRange => Duration::ZERO,
             _ => {
-                tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot follow");
+                tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot fetch from the leader");
                 self.common.backoff
             }
         };

@@ -82,10 +82,10 @@ async fn tell(node: &Node, request: GiveUpReplicasRequest) {
     });
     match asked.await {
         Ok(answer) => {
-            tracing::info!(given_up, returned, "told the controller which replicas can't be served");
+            tracing::info!(given_up, returned, "reported offline replicas to the controller");
             node.metadata.wait_for(MetadataIndex(answer.metadata_index), ATTEMPT).await;
         }
-        Err(error) => tracing::warn!(%error, given_up, returned, "cannot give up replicas yet"),
+        Err(error) => tracing::warn!(%error, given_up, returned, "cannot report offline replicas yet"),
     }
 }
 

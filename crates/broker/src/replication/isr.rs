@@ -160,7 +160,7 @@ async fn change(node: &Node, changes: Vec<(IsrChange, Arc<Partition>)>) -> Vec<A
             // Another life of this broker is registered: these leaderships are over, and the next image says so.
             Err(error) if error.error_code() == ErrorCode::StaleBrokerEpoch => return Vec::new(),
             Err(error) => {
-                tracing::warn!(%error, partitions = changes.len(), "in-sync replicas can't be changed yet");
+                tracing::warn!(%error, partitions = changes.len(), "cannot change the ISR yet");
                 tokio::time::sleep(REFUSED_PAUSE).await;
             }
         }

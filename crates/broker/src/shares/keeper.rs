@@ -33,7 +33,7 @@ pub(super) async fn keep(node: Weak<Node>, shared: Arc<Shared>, stored: watch::S
     if let Err(failure) = run(&node, &shared, &stored).await {
         let (group, partition) = (&*shared.group, shared.partition.name());
         if shared.state.lock().queue.take().is_some() {
-            tracing::info!(group, partition, %failure, "share group's records are taken back");
+            tracing::info!(group, partition, %failure, "share partition state is discarded");
         } else {
             tracing::debug!(group, partition, %failure, "cannot load share group's progress");
             tokio::time::sleep(PAUSE).await;

@@ -146,7 +146,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         }
         match self.check_change(&change) {
             Ok(()) => {
-                tracing::info!(?change, "change of the controllers begins");
+                tracing::info!(?change, "voter change started");
                 let deadline = moment.monotonic + CHANGE_WITHIN;
                 self.change = Some(Pending { change, token, deadline });
                 self.pursue_change(moment)
@@ -195,7 +195,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         if moment.monotonic >= pending.deadline {
             let text = match &pending.change {
                 VoterChange::Add { id, .. } => format!(
-                    "controller {id} has not caught up within {CHANGE_WITHIN:?}: it goes on as an observer: add it again \
+                    "controller {id} has not caught up within {CHANGE_WITHIN:?}: it remains an observer: add it again \
                      when it has, or remove it"
                 ),
                 _ => format!("the change was not in force within {CHANGE_WITHIN:?}: it may still come"),
@@ -286,7 +286,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     /// Answers the change under way.
     pub(super) fn end_change(&mut self, answer: Result<Reply, Error>) {
         if let Some(pending) = self.change.take() {
-            tracing::info!(change = ?pending.change, ?answer, "change of the controllers ended");
+            tracing::info!(change = ?pending.change, ?answer, "voter change finished");
             self.answer(Token::Caller(pending.token), Ended::Answered(answer));
         }
     }
@@ -325,7 +325,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let own = self.config.id.0;
         let is_voter = members.voters.contains(&own);
         let is_known = is_voter || members.learners.contains(&own);
-        tracing::info!(voters = ?members.voters, observers = ?members.learners, "the controllers have changed");
+        tracing::info!(voters = ?members.voters, observers = ?members.learners, "the voters have changed");
         if !is_known && change.node_id == own {
             tracing::warn!("this controller was removed from the cluster: it may be switched off");
         }

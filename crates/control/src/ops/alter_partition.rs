@@ -93,7 +93,7 @@ fn alter(changes: &mut Changes<'_>, from: BrokerId, change: &IsrChange) -> Resul
         )));
     }
     if let Some((broker, _)) = joining().find(|(broker, _)| image.is_offline(id, *broker)) {
-        return Err(Error::IneligibleReplica(format!("broker {broker} has given up its replica of {id}")));
+        return Err(Error::IneligibleReplica(format!("broker {broker} has an offline replica of {id}")));
     }
     // One that has restarted since it was in sync may have lost what it had (KIP-903).
     let is_of_now = |broker: &BrokerId, epoch: &BrokerEpoch| {
@@ -101,7 +101,7 @@ fn alter(changes: &mut Changes<'_>, from: BrokerId, change: &IsrChange) -> Resul
     };
     if let Some((broker, epoch)) = joining().find(|(broker, epoch)| !is_of_now(broker, epoch)) {
         return Err(Error::IneligibleReplica(format!(
-            "broker {broker} was in sync with {id} in its life {epoch}, which is over"
+            "broker {broker} was in sync with {id} under broker epoch {epoch}, which is stale"
         )));
     }
     if current.isr[..] == new_isr[..] {

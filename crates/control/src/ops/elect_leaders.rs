@@ -96,7 +96,7 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
     match settle_one(changes, id, draft) {
         Some(next) if !needs(&next, election) => Ok(()),
         _ if election == Election::Unclean => {
-            Err(Error::EligibleLeadersNotAvailable(format!("no replica of {id} lives")))
+            Err(Error::EligibleLeadersNotAvailable(format!("no replica of {id} is online")))
         }
         _ => Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} is not in sync"))),
     }

@@ -289,7 +289,7 @@ fn a_broker_gives_up_what_it_cannot_serve() {
         &expect![[r#"
         2 1 [2] of [1, 2]; - 1 [1] of [1]
         EligibleLeadersNotAvailable: no replica of umnskOtPT4ic3piFLmADSw-0 lives
-        IneligibleReplica: broker 1 has given up its replica of 6bMWKQckShuWvckMRPZrCQ-0
+        IneligibleReplica: broker 1 has an offline replica of 6bMWKQckShuWvckMRPZrCQ-0
         2 1 [2] of [1, 2]; 1 2 [1] of [1]
         ok"#]],
     );

@@ -163,7 +163,7 @@ impl<'a> Turn<'a> {
         let late: Vec<MemberId> =
             self.group.members.iter().filter(late).map(|member| member.id.clone()).collect();
         for id in late {
-            tracing::info!(group = %self.id, member = %id, "did not join again in time");
+            tracing::info!(group = %self.id, member = %id, "did not rejoin within the rebalance timeout");
             self.remove(&id);
         }
         if self.group.members.is_empty() {
@@ -210,7 +210,7 @@ impl<'a> Turn<'a> {
         group.state = ClassicState::Empty;
         group.state_since = now;
         group.initial_delay = None;
-        tracing::info!(group = %self.id, "the last member has gone");
+        tracing::info!(group = %self.id, "the group is empty");
         self.store();
     }
 

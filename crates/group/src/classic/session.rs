@@ -94,7 +94,7 @@ impl Turn<'_> {
         let is_lost = |member: &Arc<super::Member>| member.waiting == Waiting::No || member.is_new;
         if self.group().member(id).is_some_and(is_lost) {
             self.remove(id);
-            self.members_went(&format!("{id} was not heard of for its session timeout"));
+            self.members_went(&format!("{id} sent no heartbeat within its session timeout"));
         }
     }
 }

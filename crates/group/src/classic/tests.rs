@@ -76,7 +76,7 @@ fn a_member_that_leaves_or_falls_silent_has_the_others_join_again() {
               a: ok
             wait 10000
             describe
-              describe: Empty "consumer" "" [] because: a was not heard of for its session timeout
+              describe: Empty "consumer" "" [] because: a sent no heartbeat within its session timeout
             a beat
               a: UNKNOWN_MEMBER_ID
         "#]],

@@ -54,13 +54,13 @@ impl Group {
         let Some(group) = self.consumer_group(group_id) else { return nothing() };
         let Some(current) = group.currents.get(id) else { return nothing() };
         let why = match timer {
-            Timer::Session(..) => "was not heard of for its session timeout",
+            Timer::Session(..) => "sent no heartbeat within its session timeout",
             // It may have acknowledged while this was on its way.
             Timer::Rebalance(..) if current.state != MemberState::UnrevokedPartitions => return nothing(),
-            Timer::Rebalance(..) => "did not give its partitions up in time",
+            Timer::Rebalance(..) => "did not revoke its partitions within the rebalance timeout",
             Timer::Join(..) if current.epoch >= group.epoch.epoch => return nothing(),
-            Timer::Join(..) => "did not join again in time",
-            Timer::Sync(..) => "did not ask for its assignment in time",
+            Timer::Join(..) => "did not rejoin within the rebalance timeout",
+            Timer::Sync(..) => "did not send SyncGroup in time",
         };
         let mut turn = self.consumer_turn(ctx, group_id, (**group).clone());
         turn.remove(id);

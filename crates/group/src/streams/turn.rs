@@ -40,7 +40,7 @@ impl Group {
     ) -> Outcome<Self> {
         let group = self.streams_group(group_id).ok();
         let why = match (group.and_then(|group| group.currents.get(id)), late) {
-            (Some(_), Late::Session) => "was not heard of for its session timeout",
+            (Some(_), Late::Session) => "sent no heartbeat within its session timeout",
             (Some(current), Late::Rebalance) if current.is_revoking() => "did not give its tasks up in time",
             // It may have gone, or acknowledged, while this was on its way.
             (Some(_) | None, _) => return Outcome::read(Reply::Done),

@@ -73,7 +73,7 @@ pub enum CleanError {
         map_bytes_max: usize,
     },
     /// Whoever runs it asked it to stop.
-    #[error("compaction was told to stop")]
+    #[error("compaction was aborted")]
     Stopped,
     /// The log could not be read.
     #[error(transparent)]

@@ -53,11 +53,11 @@ pub async fn live<L: Life>(
     };
     let silent = || {
         controllers.forget(&address);
-        Error::new(ErrorCode::NetworkException, format!("controller {address} does not answer signs of life"))
+        Error::new(ErrorCode::NetworkException, format!("controller {address} does not answer heartbeats"))
     };
     sender
         .try_send(life.beat())
-        .map_err(|_| Error::new(ErrorCode::NetworkException, "the queue of signs of life is full"))?;
+        .map_err(|_| Error::new(ErrorCode::NetworkException, "the heartbeat queue is full"))?;
     let opened = tokio::time::timeout(ANSWER_WITHIN, L::open(client, ReceiverStream::new(receiver))).await;
     let mut answers = opened.map_err(|_| silent())?.map_err(failed)?.into_inner();
     let mut unanswered = 1_usize;

@@ -248,7 +248,7 @@ where
         // Not an async block, which would hold `work` twice.
         let answer = work.map(move |ended| {
             // One that panics must not end the others' stream.
-            let result = match ended.unwrap_or_else(|_| Err(Status::internal("the answer was given up"))) {
+            let result = match ended.unwrap_or_else(|_| Err(Status::internal("the response was abandoned"))) {
                 Ok(response) => Outcome::Response(response.encode_to_vec().into()),
                 Err(status) => Outcome::Error(Error::from_status(&status)),
             };

@@ -102,6 +102,6 @@ fn refusal(failure: Failure, version: i16, fenced_from: i16) -> Result<ErrorCode
 
 /// A reply that its request never has: a defect here, told as one.
 fn unexpected(reply: &semel_txn::Reply) -> ErrorCode {
-    tracing::error!(?reply, "the core gave an answer to another question");
+    tracing::error!(?reply, "internal error: the response does not match the request");
     ErrorCode::UnknownServerError
 }

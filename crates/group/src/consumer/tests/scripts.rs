@@ -355,7 +355,7 @@ fn static_members_come_back_to_what_they_had() {
               epoch -2, again in 0
             wait 45000
             describe
-              Empty 5 by uniform because b was not heard of for its session timeout
+              Empty 5 by uniform because b sent no heartbeat within its session timeout
         "#]],
     );
 }
