@@ -11,6 +11,7 @@ mod cli_input;
 mod clients;
 mod cluster;
 mod cluster_settings;
+mod configuration;
 mod consumers;
 mod coordinators;
 mod damage;

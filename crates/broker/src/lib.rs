@@ -18,6 +18,7 @@
 mod assignment;
 mod cleaner;
 mod config;
+mod config_file;
 mod coordinators;
 mod directory;
 mod failure;
@@ -62,6 +63,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub use config::{Config, ConfigError, File, Listener, security_protocol};
+pub use config_file::stored_broker_id;
 pub use grpc::{FrontDoor, Limits};
 pub use semel_kafka_gateway::ListenerConfig;
 pub use startup::StartError;
@@ -465,7 +467,7 @@ async fn close(closing: impl FnOnce() + Send + 'static) {
 async fn serve_kafka(gateway: Gateway<KafkaBackend>, listening: Listening, stop: CancellationToken) {
     match gateway.serve(vec![listening], stop).await {
         Ok(0) => {}
-        Ok(cut) => tracing::warn!(connections = cut, "connections with requests in flight were cut"),
+        Ok(cut) => tracing::warn!(connections = cut, "closed connections with requests in flight"),
         Err(error) => tracing::error!(%error, "kafka listener failed"),
     }
 }

@@ -62,15 +62,6 @@ pub enum TxnCommand {
     },
 }
 
-fn seconds(text: &str) -> Result<u64, String> {
-    // Any number that fits has always been taken.
-    text.parse().or_else(|_| match semel_input::duration(text, Duration::from_secs(1)) {
-        Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration.as_secs()),
-        Ok(_) => Err("expected whole seconds".to_owned()),
-        Err(error) => Err(error.to_string()),
-    })
-}
-
 pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let cluster = global.connect().await?;
     let json = global.output == Output::Json;

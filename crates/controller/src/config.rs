@@ -161,10 +161,14 @@ impl Config {
                 ),
             ]
         };
-        let mut reviewed = review(Role::Controller, settings).map_err(ConfigError::Setting)?;
         let defaults = named(&semel_control::Config::default());
-        let changed = named(&self.control).into_iter().filter(|own| !defaults.contains(own));
-        reviewed.settings.extend(changed.map(|(name, value)| (name.to_owned(), value)));
+        let changed: Vec<_> =
+            named(&self.control).into_iter().filter(|own| !defaults.contains(own)).collect();
+        // Own keys have wider bounds, which `validate` checks.
+        let mut others = settings.clone();
+        others.retain(|name, _| changed.iter().all(|(own, _)| own != name));
+        let mut reviewed = review(Role::Controller, &others).map_err(ConfigError::Setting)?;
+        reviewed.settings.extend(changed.into_iter().map(|(name, value)| (name.to_owned(), value)));
         Ok(reviewed)
     }
 

@@ -25,6 +25,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, NothingOwed, StartError, Surroundings};
 use semel_group::GroupRole;
+use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
     internal::v1::group_coordinator_service_server::GroupCoordinatorServiceServer,
     v1::group_service_server::GroupServiceServer,
@@ -53,9 +54,10 @@ impl Coordinator for GroupCoordinator {
     const NAME: &'static str = "semel-group-coordinator";
     const GRPC_PORT: u16 = 9193;
     const HTTP_PORT: u16 = 9293;
+    const ROLE: Role = Role::GroupCoordinator;
 
     fn start(mut config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
-        let derived = config.derive(semel_metadata::CoordinatorKind::Group, settings::config_of)?;
+        let derived = config.derive(CoordinatorKind::Group, settings::config_of)?;
         let role = GroupRole::following(derived.clone()).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
         let host = Host::start(role, NothingOwed, config, surroundings)?;
@@ -64,6 +66,11 @@ impl Coordinator for GroupCoordinator {
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
         let counting = tokio::spawn(count(host.clone(), metrics));
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })
+    }
+
+    fn check(config: &Config) -> Result<(), StartError> {
+        let derived = config.clone().derive(CoordinatorKind::Group, settings::config_of)?;
+        GroupRole::following(derived).map(drop).map_err(StartError::Setting)
     }
 
     fn add_to(&self, server: Server) -> Server {

@@ -182,7 +182,7 @@ impl<B: Backend> Gateway<B> {
             tracing::warn!(
                 connections = left,
                 ?grace,
-                "requests still in flight after the grace, connections cut"
+                "requests still in flight after the grace period, closing connections"
             );
         }
         Ok(left)
@@ -216,7 +216,7 @@ async fn accept<B: Backend>(
                 shared.metrics.accepted.inc();
                 let Some(permit) = permit else {
                     shared.metrics.refused.inc();
-                    tracing::info!(%peer, listener = &*name, "connection refused, its address has too many");
+                    tracing::info!(%peer, listener = &*name, "connection refused: max.connections.per.ip is reached");
                     continue;
                 };
                 let info = Arc::new(ConnectionInfo {

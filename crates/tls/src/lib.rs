@@ -11,8 +11,11 @@
 
 mod certificates;
 mod expiry;
+mod files;
+mod inspect;
 mod socket;
 
 pub use certificates::{Error, Settings, Speaks, Tls};
 pub use expiry::Expiry;
+pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};

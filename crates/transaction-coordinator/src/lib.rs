@@ -22,6 +22,7 @@ mod settings;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, StartError, Surroundings};
+use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
     internal::v1::transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
     v1::transaction_service_server::TransactionServiceServer,
@@ -51,15 +52,21 @@ impl Coordinator for TransactionCoordinator {
     const NAME: &'static str = "semel-transaction-coordinator";
     const GRPC_PORT: u16 = 9192;
     const HTTP_PORT: u16 = 9292;
+    const ROLE: Role = Role::TransactionCoordinator;
 
     fn start(mut config: Config, surroundings: &Surroundings) -> Result<Self, StartError> {
-        let derived = config.derive(semel_metadata::CoordinatorKind::Transaction, settings::config_of)?;
+        let derived = config.derive(CoordinatorKind::Transaction, settings::config_of)?;
         let role = TransactionRole::following(derived).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
         let host = Host::start(role, MarkerWriter::new(metrics.clone()), config, surroundings)?;
         let front = Arc::new(Front::new(role::Hosted::new(host.clone())));
         let counting = tokio::spawn(count(host.clone(), metrics));
         Ok(Self { host, front, counting, stopped: CancellationToken::new() })
+    }
+
+    fn check(config: &Config) -> Result<(), StartError> {
+        let derived = config.clone().derive(CoordinatorKind::Transaction, settings::config_of)?;
+        TransactionRole::following(derived).map(drop).map_err(StartError::Setting)
     }
 
     fn add_to(&self, server: Server) -> Server {

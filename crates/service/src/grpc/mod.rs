@@ -7,7 +7,7 @@ mod probe;
 mod server;
 
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
-pub use client::{Channel, ChannelConfig, ChannelError, channel};
+pub use client::{Channel, ChannelConfig, ChannelError, channel, connect_locally};
 pub use probe::probe_process;
 pub use server::{GrpcError, Server, ServerConfig};
 
