@@ -41,6 +41,7 @@ mod replication;
 mod restore;
 mod rot;
 mod security;
+mod settings;
 mod shard_leaders;
 mod shares;
 mod suites;

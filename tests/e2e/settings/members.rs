@@ -1,0 +1,239 @@
+//! Members of each kind of group, one request at a time.
+
+use anyhow::{Context as _, Result};
+use semel_kafka_wire::messages::streams_group_heartbeat::{Subtopology, TaskIds, TopicInfo, Topology};
+use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_tests::typed::{Client, is_early};
+use semel_tests::wait;
+use semel_tests::wire::{self, Body};
+
+use super::cases::same;
+use super::node::Node;
+
+/// The topic that every member subscribes to.
+pub(super) const INPUT: &str = "input";
+const CHANGELOG: &str = "changelog";
+
+/// A node with the members' topics and a group coordinator that has loaded its state.
+pub(super) fn start(settings: &[&str]) -> Result<Node> {
+    let node = Node::start(settings)?;
+    node.conn()?.create_topic(INPUT, 1, &[])?;
+    node.conn()?.create_topic(CHANGELOG, 1, &[])?;
+    node.await_coordinator(0)?;
+    same(commit(&mut node.client()?, "first", INPUT, "")?, E::None)?;
+    Ok(node)
+}
+
+/// Repeats a request while its coordinator is not ready.
+pub(super) fn patiently<T>(mut ask: impl FnMut() -> Result<(E, T)>) -> Result<(E, T)> {
+    wait::until("a coordinator", wire::LIMIT, || Ok(Some(ask()?).filter(|(code, _)| !is_early(*code))))
+}
+
+/// Commits offset 1 of partition 0 for a group without members.
+pub(super) fn commit(client: &mut Client, group: &str, topic: &str, metadata: &str) -> Result<E> {
+    let partitions = vec![m::offset_commit::OffsetCommitRequestPartition {
+        committed_offset: 1,
+        committed_metadata: Some(metadata.into()),
+        ..Default::default()
+    }];
+    let topics = vec![m::offset_commit::OffsetCommitRequestTopic {
+        name: topic.into(),
+        partitions,
+        ..Default::default()
+    }];
+    let request = m::OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    Ok(patiently(|| Ok((client.ask(8, request.clone())?.topics[0].partitions[0].error_code, ())))?.0)
+}
+
+/// A group's entry in ListGroups.
+pub(super) fn listed(client: &mut Client, group: &str) -> Result<Option<m::list_groups::ListedGroup>> {
+    let answer = client.ask(5, m::ListGroupsRequest::default())?;
+    same(answer.error_code, E::None)?;
+    Ok(answer.groups.into_iter().find(|listed| listed.group_id == group))
+}
+
+/// A member of the classic protocol.
+pub(super) struct Classic {
+    pub(super) client: Client,
+    request: m::JoinGroupRequest,
+    generation: i32,
+}
+
+impl Classic {
+    pub(super) fn new(node: &Node, group: &str, session_timeout_ms: i32) -> Result<Self> {
+        // A subscription of version 0, without user data.
+        let metadata = Body::new().i16(0).i32(1).str(INPUT).i32(-1).0.into();
+        let request = m::JoinGroupRequest {
+            group_id: group.into(),
+            session_timeout_ms,
+            rebalance_timeout_ms: 60_000,
+            protocol_type: "consumer".into(),
+            protocols: vec![m::join_group::JoinGroupRequestProtocol { name: "range".into(), metadata }],
+            ..Default::default()
+        };
+        Ok(Self { client: node.client()?, request, generation: -1 })
+    }
+
+    /// The first JoinGroup, which an acceptable member ends with MEMBER_ID_REQUIRED.
+    pub(super) fn request_id(&mut self) -> Result<E> {
+        let answer = self.client.ask(7, self.request.clone())?;
+        self.request.member_id = answer.member_id;
+        Ok(answer.error_code)
+    }
+
+    pub(super) fn join(&mut self) -> Result<E> {
+        let code = self.request_id()?;
+        if code != E::MemberIdRequired {
+            return Ok(code);
+        }
+        let answer = self.client.ask(7, self.request.clone())?;
+        self.generation = answer.generation_id;
+        Ok(answer.error_code)
+    }
+
+    /// Joins a group as its only member, and makes it stable.
+    pub(super) fn lead(&mut self) -> Result<()> {
+        same(self.join()?, E::None).context("JoinGroup")?;
+        let assignment = Body::new().i16(0).i32(1).str(INPUT).i32(1).i32(0).i32(-1).0.into();
+        let member_id = self.request.member_id.clone();
+        let request = m::SyncGroupRequest {
+            group_id: self.request.group_id.clone(),
+            generation_id: self.generation,
+            member_id: member_id.clone(),
+            assignments: vec![m::sync_group::SyncGroupRequestAssignment { member_id, assignment }],
+            ..Default::default()
+        };
+        same(self.client.ask(4, request)?.error_code, E::None).context("SyncGroup")
+    }
+
+    pub(super) fn heartbeat(&mut self) -> Result<E> {
+        let request = m::HeartbeatRequest {
+            group_id: self.request.group_id.clone(),
+            generation_id: self.generation,
+            member_id: self.request.member_id.clone(),
+            group_instance_id: None,
+        };
+        Ok(self.client.ask(4, request)?.error_code)
+    }
+
+    pub(super) fn leave(&mut self) -> Result<()> {
+        let (group_id, member_id) = (self.request.group_id.clone(), self.request.member_id.clone());
+        same(
+            self.client
+                .ask(2, m::LeaveGroupRequest { group_id, member_id, ..Default::default() })?
+                .error_code,
+            E::None,
+        )
+    }
+}
+
+/// The protocols whose members join by a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Consumer,
+    Share,
+    Streams,
+}
+
+/// A member of one of those. A streams member runs one stateful task.
+pub(super) struct Member {
+    pub(super) client: Client,
+    protocol: Protocol,
+    group: String,
+    id: String,
+    /// 0 joins, -1 leaves.
+    pub(super) epoch: i32,
+    pub(super) assignor: Option<&'static str>,
+    /// From the last response.
+    pub(super) interval_ms: i32,
+    pub(super) active: Vec<TaskIds>,
+    pub(super) standby: Vec<TaskIds>,
+}
+
+impl Member {
+    pub(super) fn new(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
+        Ok(Self {
+            client: node.client()?,
+            protocol,
+            group: group.to_owned(),
+            id: id.to_owned(),
+            epoch: 0,
+            assignor: None,
+            interval_ms: 0,
+            active: Vec::new(),
+            standby: Vec::new(),
+        })
+    }
+
+    pub(super) fn joined(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
+        let mut member = Self::new(node, protocol, group, id)?;
+        same(member.heartbeat()?, E::None).context("joining")?;
+        Ok(member)
+    }
+
+    pub(super) fn heartbeat(&mut self) -> Result<E> {
+        let (code, (epoch, interval_ms)) = patiently(|| match self.protocol {
+            Protocol::Consumer => self.as_consumer(),
+            Protocol::Share => self.as_share_consumer(),
+            Protocol::Streams => self.as_streams_client(),
+        })?;
+        if code == E::None {
+            (self.epoch, self.interval_ms) = (epoch, interval_ms);
+        }
+        Ok(code)
+    }
+
+    fn as_consumer(&mut self) -> Result<(E, (i32, i32))> {
+        let is_joining = self.epoch == 0;
+        let request = m::ConsumerGroupHeartbeatRequest {
+            group_id: self.group.as_str().into(),
+            member_id: self.id.as_str().into(),
+            member_epoch: self.epoch,
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: is_joining.then(|| vec![INPUT.into()]),
+            server_assignor: self.assignor.map(Into::into),
+            topic_partitions: is_joining.then(Vec::new),
+            ..Default::default()
+        };
+        let answer = self.client.ask(1, request)?;
+        Ok((answer.error_code, (answer.member_epoch, answer.heartbeat_interval_ms)))
+    }
+
+    fn as_share_consumer(&mut self) -> Result<(E, (i32, i32))> {
+        let request = m::ShareGroupHeartbeatRequest {
+            group_id: self.group.as_str().into(),
+            member_id: self.id.as_str().into(),
+            member_epoch: self.epoch,
+            subscribed_topic_names: Some(vec![INPUT.into()]),
+            ..Default::default()
+        };
+        let answer = self.client.ask(1, request)?;
+        Ok((answer.error_code, (answer.member_epoch, answer.heartbeat_interval_ms)))
+    }
+
+    fn as_streams_client(&mut self) -> Result<(E, (i32, i32))> {
+        let subtopology = Subtopology {
+            subtopology_id: "0".into(),
+            source_topics: vec![INPUT.into()],
+            state_changelog_topics: vec![TopicInfo { name: CHANGELOG.into(), ..Default::default() }],
+            ..Default::default()
+        };
+        let request = m::StreamsGroupHeartbeatRequest {
+            group_id: self.group.as_str().into(),
+            member_id: self.id.as_str().into(),
+            member_epoch: self.epoch,
+            rebalance_timeout_ms: 60_000,
+            topology: (self.epoch == 0).then(|| Topology { epoch: 0, subtopologies: vec![subtopology] }),
+            active_tasks: Some(self.active.clone()),
+            standby_tasks: Some(self.standby.clone()),
+            warmup_tasks: Some(Vec::new()),
+            process_id: Some(self.id.as_str().into()),
+            ..Default::default()
+        };
+        let answer = self.client.ask(0, request)?;
+        if let (Some(active), Some(standby)) = (answer.active_tasks, answer.standby_tasks) {
+            (self.active, self.standby) = (active, standby);
+        }
+        Ok((answer.error_code, (answer.member_epoch, answer.heartbeat_interval_ms)))
+    }
+}
