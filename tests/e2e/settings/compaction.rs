@@ -105,16 +105,17 @@ fn the_cleaner_keeps_to_ratio_lags_and_tombstone_retention() -> Result<()> {
     }))
 }
 
-/// A value and its tombstone lie in the active segment, and nothing else is written.
+/// A value and its tombstone lie in the active segment, and one more record comes a minute later.
 #[test]
 fn the_largest_compaction_lag_rolls_the_active_segment() -> Result<()> {
     let node = Node::start(&["log.cleaner.max.compaction.lag.ms=1000"])?;
     let written = |lag| -> Result<Topic> {
         let mut topic = topic_with(&node, &[("segment.ms", None), ("max.compaction.lag.ms", lag)])?;
-        append(&mut topic, 0, &[(Some(b"k"), Some(b"1")), (Some(b"k"), None)])?;
+        append(&mut topic, MINUTE, &[(Some(b"k"), Some(b"1")), (Some(b"k"), None)])?;
+        append(&mut topic, 0, &[(Some(b"x"), Some(b"1"))])?;
         Ok(topic)
     };
     let (mut kept, mut own, mut default) = (written(Some("3600000"))?, written(Some("1"))?, written(None)?);
-    becomes(["k".to_owned(), "k".to_owned()], || Ok([contents(&mut own)?, contents(&mut default)?]))?;
-    stays("k1 k".to_owned(), QUIET, || contents(&mut kept))
+    becomes(["k x1"; 2].map(String::from), || Ok([contents(&mut own)?, contents(&mut default)?]))?;
+    stays("k1 k x1".to_owned(), QUIET, || contents(&mut kept))
 }

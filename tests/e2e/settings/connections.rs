@@ -65,6 +65,20 @@ fn the_limits_of_connections_change_while_the_broker_runs() -> Result<()> {
 }
 
 #[test]
+fn a_limit_of_zero_connections_serves_nobody() -> Result<()> {
+    same(probe(&mut Node::start(&["max.connections=0"])?.conn()?, QUIET)?, Fate::Silent)
+}
+
+#[test]
+fn limits_that_no_client_can_meet_close_every_connection_or_stop_the_start() -> Result<()> {
+    let refusal =
+        Node::start(&["max.connections.per.ip=0"]).err().context("a node without connections started")?;
+    same(format!("{refusal:#}").contains("max.connections.per.ip"), true)
+        .with_context(|| format!("{refusal:#}"))?;
+    same(probe(&mut Node::start(&["socket.request.max.bytes=1"])?.conn()?, wire::LIMIT)?, Fate::Closed)
+}
+
+#[test]
 fn an_idle_connection_is_closed() -> Result<()> {
     let node = Node::start(&["connections.max.idle.ms=1500"])?;
     takes_at_least(1500, || same(served(&node)?.fate(wire::LIMIT)?, Fate::Closed))
@@ -119,7 +133,8 @@ fn requests_are_limited_in_size_and_in_sum() -> Result<()> {
 
 #[test]
 fn fetches_are_limited_in_size_and_in_sessions() -> Result<()> {
-    each(&[(1024, 1, 0), (2200, 3, 1)], |(bytes, batch_count, slots)| {
+    // Kafka divides the slots among eight shards.
+    each(&[(1024, 1, 0), (2200, 3, 8)], |(bytes, batch_count, slots)| {
         let node = Node::start(&[
             &format!("fetch.max.bytes={bytes}"),
             &format!("max.incremental.fetch.session.cache.slots={slots}"),
@@ -135,10 +150,13 @@ fn fetches_are_limited_in_size_and_in_sessions() -> Result<()> {
             ..Default::default()
         }];
         let request = m::FetchRequest { session_epoch: 0, topics, ..Default::default() };
-        let mut has_session = || topic.client.ask(11, request.clone()).map(|answer| answer.session_id != 0);
+        let mut sessions = 0;
+        for _ in 0..16 {
+            sessions += i32::from(topic.client.ask(11, request.clone())?.session_id != 0);
+        }
         all([
             same(batches(&fetched.records).count(), batch_count).context("batches"),
-            same([has_session()?, has_session()?], [slots > 0, false]).context("sessions"),
+            same(sessions, slots).context("sessions"),
         ])
     })
 }

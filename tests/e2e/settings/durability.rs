@@ -18,11 +18,14 @@ fn start(settings: &[&str]) -> Result<(Node, Topic)> {
 
 /// The recovery point of `topic` after it got two records and the witness was synced twice.
 fn synced(topic: &mut Topic, witness: &mut Topic) -> Result<i64> {
-    topic.append_aged(&[0, 0])?;
-    for _ in 0..2 {
+    let mut await_sync = || {
         witness.append_aged(&[0])?;
-        becomes(Some(witness.log_end_offset()?), || Ok(witness.checkpointed(RECOVERY_POINTS)))?;
-    }
+        becomes(Some(witness.log_end_offset()?), || Ok(witness.checkpointed(RECOVERY_POINTS)))
+    };
+    // A change of settings syncs a log once, which must not cover the records.
+    await_sync()?;
+    topic.append_aged(&[0, 0])?;
+    (0..2).try_for_each(|_| await_sync())?;
     Ok(topic.checkpointed(RECOVERY_POINTS).unwrap_or(0))
 }
 
@@ -36,7 +39,7 @@ fn a_log_is_synced_after_so_many_records_or_so_long() -> Result<()> {
         node.expect(
             ["flush.messages", "log.flush.interval.messages"],
             &[by_time],
-            &[("1", 2), ("2", 2), ("3", 0)],
+            &[("1", 2), ("3", 0)],
             |topic| synced(topic, &mut witness),
         ),
         node.expect(

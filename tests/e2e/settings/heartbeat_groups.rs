@@ -34,6 +34,8 @@ fn members_get_the_interval_and_the_session_of_their_group_or_else_the_brokers()
         "group.share.session.timeout.ms=1000",
         "group.streams.heartbeat.interval.ms=203",
         "group.streams.session.timeout.ms=1000",
+        // Semel tells a member that waits for its first assignment to come sooner.
+        "group.streams.initial.rebalance.delay.ms=0",
     ])?;
     let protocols = [
         (Consumer, 201, "consumer.heartbeat.interval.ms", "consumer.session.timeout.ms"),
@@ -148,15 +150,17 @@ fn groups_with_members_change_protocol_as_the_policy_allows() -> Result<()> {
 
 #[test]
 fn only_the_listed_rebalance_protocols_are_served() -> Result<()> {
-    each(
-        &[("classic,consumer", Consumer, Streams), ("classic,streams", Streams, Consumer)],
-        |(protocols, served, refused)| {
-            let node = start(&[&format!("group.coordinator.rebalance.protocols={protocols}")])?;
-            Classic::new(&node, "classic", 60_000)?.lead()?;
-            Member::joined(&node, served, "served", "a")?;
-            same(Member::new(&node, refused, "refused", "a")?.heartbeat()?, E::UnsupportedVersion)
-        },
-    )
+    let cases = [("classic,consumer", Consumer), ("classic,streams", Streams), ("classic,share", Share)];
+    each(&cases, |(protocols, listed)| {
+        let node = start(&[&format!("group.coordinator.rebalance.protocols={protocols}")])?;
+        Classic::new(&node, "classic", 60_000)?.lead()?;
+        each(&[Consumer, Streams, Share], |protocol| {
+            // Share groups depend on their feature alone.
+            let is_served = protocol == listed || protocol == Share;
+            let code = Member::new(&node, protocol, &node.unique_name(), "a")?.heartbeat()?;
+            same(code, if is_served { E::None } else { E::UnsupportedVersion })
+        })
+    })
 }
 
 /// Sends every member's heartbeat; gives the numbers of active and of standby tasks.

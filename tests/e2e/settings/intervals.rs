@@ -1,6 +1,9 @@
 //! Settings that say how often periodic work is done.
 
+use std::time::Duration;
+
 use anyhow::Result;
+use semel_tests::clock;
 
 use super::cases::{at_once, becomes, each, takes_at_least};
 use super::members::{Classic, listed, start};
@@ -41,27 +44,39 @@ fn await_run(node: &Node, job: Job) -> Result<()> {
     }
 }
 
-/// Two runs lie an interval apart. The built-in intervals are minutes, which no wait here outlasts, but for the checkpoint's 5 s.
+/// Two runs of a job lie an interval apart.
+fn runs_twice(node: &Node, job: Job, interval_ms: u64) -> Result<()> {
+    takes_at_least(interval_ms, || (0..2).try_for_each(|_| await_run(node, job)))
+}
+
+/// The built-in intervals are minutes, which no wait here outlasts, but for the checkpoint's 5 s.
 #[test]
 fn periodic_jobs_run_at_their_intervals() -> Result<()> {
-    each(&[(1, 1), (2000, 6000)], |(interval_ms, checkpoint_ms)| {
+    each(&[1, 1500], |interval_ms| {
         let node = start(&[
             &format!("log.retention.check.interval.ms={interval_ms}"),
             &format!("producer.id.expiration.check.interval.ms={interval_ms}"),
-            &format!("transaction.remove.expired.transaction.cleanup.interval.ms={interval_ms}"),
             &format!("offsets.retention.check.interval.ms={interval_ms}"),
-            &format!("replica.high.watermark.checkpoint.interval.ms={checkpoint_ms}"),
+            &format!("replica.high.watermark.checkpoint.interval.ms={interval_ms}"),
             "producer.id.expiration.ms=1",
-            "transactional.id.expiration.ms=1",
         ])?;
-        let jobs = [Job::Retention, Job::ProducerExpiry, Job::TransactionalIdExpiry, Job::GroupExpiry];
-        let cases: Vec<_> = jobs
-            .map(|job| (job, interval_ms))
-            .into_iter()
-            .chain([(Job::Checkpoint, checkpoint_ms)])
-            .collect();
-        at_once(&cases, |(job, millis)| {
-            takes_at_least(millis, || (0..2).try_for_each(|_| await_run(&node, job)))
+        let jobs = [Job::Retention, Job::ProducerExpiry, Job::GroupExpiry, Job::Checkpoint];
+        at_once(&jobs, |job| runs_twice(&node, job, interval_ms))?;
+        // A loaded machine may delay one checkpoint, but not all.
+        becomes(true, || {
+            let began = clock::now();
+            await_run(&node, Job::Checkpoint)?;
+            Ok(began.elapsed() < Duration::from_secs(3))
         })
+    })
+}
+
+#[test]
+fn transactional_ids_are_swept_at_their_interval() -> Result<()> {
+    each(&[1, 1500], |interval_ms| {
+        let interval = format!("transaction.remove.expired.transaction.cleanup.interval.ms={interval_ms}");
+        let node = Node::start(&[&interval, "transactional.id.expiration.ms=1"])?;
+        node.client()?.init_transactions("first")?;
+        runs_twice(&node, Job::TransactionalIdExpiry, interval_ms)
     })
 }

@@ -74,20 +74,15 @@ impl Classic {
         Ok(Self { client: node.client()?, request, generation: -1 })
     }
 
-    /// The first JoinGroup, which an acceptable member ends with MEMBER_ID_REQUIRED.
+    /// The first JoinGroup of a newer client, which gets MEMBER_ID_REQUIRED if the member is acceptable.
     pub(super) fn request_id(&mut self) -> Result<E> {
-        let answer = self.client.ask(7, self.request.clone())?;
-        self.request.member_id = answer.member_id;
-        Ok(answer.error_code)
+        Ok(self.client.ask(7, self.request.clone())?.error_code)
     }
 
     pub(super) fn join(&mut self) -> Result<E> {
-        let code = self.request_id()?;
-        if code != E::MemberIdRequired {
-            return Ok(code);
-        }
-        let answer = self.client.ask(7, self.request.clone())?;
-        self.generation = answer.generation_id;
+        // Version 3 needs no id first, so the group is never empty in between.
+        let answer = self.client.ask(3, self.request.clone())?;
+        (self.request.member_id, self.generation) = (answer.member_id, answer.generation_id);
         Ok(answer.error_code)
     }
 

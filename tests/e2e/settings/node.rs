@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::batch::Batch;
+use semel_tests::batch::{Batch, batches};
 use semel_tests::clock;
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::{Client, is_early};
@@ -248,8 +248,18 @@ impl Topic {
         ages.iter().try_for_each(|age| self.append(&sized(now - age, 10)))
     }
 
+    /// Every batch. Unlike `Conn::read_all` it sends no fetch at the end of the log, which would wait.
     pub(super) fn read(&mut self) -> Result<Vec<u8>> {
-        self.conn.read_all(&self.name, self.partition)
+        let (mut offset, end, mut log) = (self.log_start_offset()?, self.log_end_offset()?, Vec::new());
+        while offset < end {
+            let fetched = self.conn.fetch(&self.name, self.partition, offset, 1 << 20)?;
+            let last = batches(&fetched.records).last();
+            offset =
+                last.with_context(|| format!("no batch at {offset}: error {}", fetched.code))?.last_offset
+                    + 1;
+            log.extend(fetched.records);
+        }
+        Ok(log)
     }
 
     pub(super) fn log_start_offset(&mut self) -> Result<i64> {

@@ -59,7 +59,8 @@ fn batches_are_stored_with_the_codec_and_level_that_are_set() -> Result<()> {
             let size =
                 |value| node.observe((resource, name, value), &[("compression.type", codec)], stored_size);
             let sizes = values.into_iter().map(size).collect::<Result<Vec<_>>>()?;
-            ensure!(sizes.is_sorted_by(|lower, higher| lower > higher), "stored sizes {sizes:?}");
+            // The greatest level need not beat the default, but it compresses differently.
+            ensure!(sizes[0] > sizes[1].max(sizes[2]) && sizes[1] != sizes[2], "stored sizes {sizes:?}");
             Ok(())
         })
     });

@@ -1,4 +1,4 @@
-//! Settings of replication between two brokers. Broker 1 leads unless a test says otherwise.
+//! Settings of replication between brokers. Broker 1 leads unless a test says otherwise.
 
 use std::fs;
 
@@ -208,5 +208,24 @@ fn only_the_rack_aware_selector_sends_consumers_to_a_follower() -> Result<()> {
         let topics = vec![m::fetch::FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
         let request = m::FetchRequest { rack_id: "r2".into(), topics, ..Default::default() };
         same(client.ask(11, request)?.responses[0].partitions[0].preferred_read_replica, expected)
+    })
+}
+
+/// Without these settings, both topics would have a replica on each broker.
+#[test]
+fn the_coordinators_topics_have_the_replicas_that_are_set() -> Result<()> {
+    let settings = [
+        ("offsets.topic.replication.factor", "1"),
+        ("transaction.state.log.replication.factor", "2"),
+        ("offsets.topic.num.partitions", "1"),
+        ("transaction.state.log.num.partitions", "1"),
+    ];
+    let cluster = Cluster::of(1, 3, &settings)?;
+    let mut client = Client::open(cluster.kafka())?;
+    each(&[(0, "__consumer_offsets", 1), (1, "__transaction_state", 2)], |(key_type, topic, replicas)| {
+        becomes(Some(replicas), || {
+            client.ask(3, m::FindCoordinatorRequest { key: "any".into(), key_type, ..Default::default() })?;
+            Ok(metadata(&mut client, topic, false)?.partitions.first().map(|one| one.replica_nodes.len()))
+        })
     })
 }

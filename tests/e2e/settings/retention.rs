@@ -6,7 +6,7 @@ use semel_tests::batch::Batch;
 use semel_tests::clock;
 
 use super::cases::{all, becomes, each, same};
-use super::node::{Configs, DAY, HOUR, LONG_MAX, MINUTE, Node, Topic, sized};
+use super::node::{BROKER, Configs, DAY, HOUR, LONG_MAX, MINUTE, Node, TOPIC, Topic, sized};
 
 const OFTEN: &str = "log.retention.check.interval.ms=50";
 /// Batches of different ages get a segment each.
@@ -36,10 +36,15 @@ const AGES: &[i64] = &[3 * HOUR, 90 * MINUTE, MINUTE];
 fn segments_are_deleted_by_age() -> Result<()> {
     let node = Node::start(&[OFTEN])?;
     let mut witness = Witness::on(&node)?;
-    let cases = [("-1", 0), ("0", 3), ("3600000", 2), (LONG_MAX, 0)];
-    node.expect(["retention.ms", "log.retention.ms"], SEGMENT_EACH, &cases, |topic| {
-        witness.deleted(topic, AGES)
-    })
+    let mut deleted = |topic: &mut Topic| witness.deleted(topic, AGES);
+    let cases = [("-1", 0), ("3600000", 2), (LONG_MAX, 0)];
+    all([
+        node.expect(["retention.ms", "log.retention.ms"], SEGMENT_EACH, &cases, &mut deleted),
+        // The least of each: Kafka takes no 0 from a broker.
+        each(&[(TOPIC, "retention.ms", "0"), (BROKER, "log.retention.ms", "1")], |setting| {
+            same(node.observe(setting, SEGMENT_EACH, &mut deleted)?, 3)
+        }),
+    ])
 }
 
 #[test]

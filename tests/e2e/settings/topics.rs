@@ -2,11 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::clock;
 
 use super::cases::{QUIET, all, becomes, each, same, stays};
 use super::members::commit;
-use super::node::{Node, metadata, sized};
+use super::node::{INT_MAX, Node, metadata};
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
@@ -62,9 +61,10 @@ fn replication_factors_beyond_the_brokers_create_nothing() -> Result<()> {
 
 #[test]
 fn a_minimum_in_sync_above_the_replication_factor_counts_as_all_replicas() -> Result<()> {
-    Node::start(&[])?.expect(["min.insync.replicas"; 2], &[], &[("1", E::None), ("2", E::None)], |topic| {
-        topic.produce(&sized(clock::unix_ms(), 1))
-    })
+    let node = Node::start(&[])?;
+    node.set_default("min.insync.replicas", Some("2"))?;
+    node.topic(&[])?.append_aged(&[0])?;
+    node.topic(&[("min.insync.replicas", INT_MAX)])?.append_aged(&[0])
 }
 
 /// Writes a little over a mebibyte to one partition of each coordinator's topic; gives the most segments of a partition of each.

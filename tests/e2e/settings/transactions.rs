@@ -16,33 +16,32 @@ fn unannounced_batch(node: &Node) -> Result<E> {
 }
 
 #[test]
-fn transactions_are_limited_and_verified_as_set() -> Result<()> {
-    each(
-        &[(60_000, true, E::InvalidTxnState), (i32::MAX - 1, false, E::None)],
-        |(max_ms, verifies, expected)| {
-            let node = Node::start(&[
-                &format!("transaction.max.timeout.ms={max_ms}"),
-                &format!("transaction.partition.verification.enable={verifies}"),
-            ])?;
-            let verified = same(unannounced_batch(&node)?, expected);
-            let timeouts = [
-                (0, E::InvalidTransactionTimeout),
-                (1, E::None),
-                (max_ms, E::None),
-                (max_ms + 1, E::InvalidTransactionTimeout),
-            ];
-            let limited = each(&timeouts, |(transaction_timeout_ms, expected)| {
+fn a_transaction_timeout_above_the_maximum_is_refused() -> Result<()> {
+    each(&[1, 5_000_000], |max_ms| {
+        let node = Node::start(&[&format!("transaction.max.timeout.ms={max_ms}")])?;
+        node.await_coordinator(1)?;
+        let (mut client, refused) = (node.client()?, E::InvalidTransactionTimeout);
+        each(
+            &[(0, refused), (max_ms, E::None), (max_ms + 1, refused)],
+            |(transaction_timeout_ms, expected)| {
                 let transactional_id = Some(node.unique_name().into());
                 let request = m::InitProducerIdRequest {
                     transactional_id,
                     transaction_timeout_ms,
                     ..Default::default()
                 };
-                same(node.client()?.ask(4, request)?.error_code, expected)
-            });
-            all([verified, limited])
-        },
-    )
+                same(patiently(|| Ok((client.ask(4, request.clone())?.error_code, ())))?.0, expected)
+            },
+        )
+    })
+}
+
+#[test]
+fn an_unannounced_batch_enters_a_partition_only_without_verification() -> Result<()> {
+    each(&[(true, E::InvalidTxnState), (false, E::None)], |(verifies, expected)| {
+        let node = Node::start(&[&format!("transaction.partition.verification.enable={verifies}")])?;
+        same(unannounced_batch(&node)?, expected)
+    })
 }
 
 #[test]
