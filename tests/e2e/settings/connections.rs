@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::batch::batches;
 use semel_tests::wire::{self, Body, Conn, Fate, frame, produce_body};
@@ -64,17 +64,14 @@ fn the_limits_of_connections_change_while_the_broker_runs() -> Result<()> {
     })
 }
 
+/// Kafka's combined broker and controller starts with none of these.
 #[test]
-fn a_limit_of_zero_connections_serves_nobody() -> Result<()> {
-    same(probe(&mut Node::start(&["max.connections=0"])?.conn()?, QUIET)?, Fate::Silent)
-}
-
-#[test]
-fn limits_that_no_client_can_meet_close_every_connection_or_stop_the_start() -> Result<()> {
-    let refusal =
-        Node::start(&["max.connections.per.ip=0"]).err().context("a node without connections started")?;
-    same(format!("{refusal:#}").contains("max.connections.per.ip"), true)
-        .with_context(|| format!("{refusal:#}"))?;
+fn semel_refuses_to_start_without_connections_and_serves_no_request_above_one_byte() -> Result<()> {
+    each(&["max.connections", "max.connections.per.ip"], |name| {
+        let refusal = Node::start(&[&format!("{name}=0")]).err().context("the node started")?;
+        ensure!(format!("{refusal:#}").contains(name), "{refusal:#}");
+        Ok(())
+    })?;
     same(probe(&mut Node::start(&["socket.request.max.bytes=1"])?.conn()?, wire::LIMIT)?, Fate::Closed)
 }
 
