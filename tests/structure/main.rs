@@ -100,6 +100,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "demo",
             "import",
             "coordinator-runtime",
+            "metadata",
             "service",
             "env",
         ],

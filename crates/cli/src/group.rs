@@ -3,7 +3,7 @@
 mod describe;
 
 use clap::Subcommand;
-use semel_client::Cluster;
+use semel_client::{Cluster, v1};
 use serde_json::json;
 
 use crate::{

@@ -59,10 +59,10 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
 /// What each role checks when it starts.
 fn check(node: &Node) -> anyhow::Result<()> {
     node.broker(UNBOUND).check(node.tls.is_some())?;
-    controller_config(node, &node.settings, UNBOUND)?.validate()?;
-    let config = Coordinators::config(&node.settings, UNBOUND, UNBOUND.to_string());
-    TransactionCoordinator::check(&config)?;
-    Ok(GroupCoordinator::check(&config)?)
+    controller_config(node, UNBOUND).validate()?;
+    let [transactions, groups] = Coordinators::configs(node, UNBOUND, &UNBOUND.to_string())?;
+    TransactionCoordinator::check(&transactions)?;
+    Ok(GroupCoordinator::check(&groups)?)
 }
 
 async fn serve(node: &Node) -> anyhow::Result<()> {
@@ -88,14 +88,14 @@ async fn serve(node: &Node) -> anyhow::Result<()> {
         }
         None => reachable(grpc_address),
     };
-    let settings = &node.settings;
+    broker.validate()?;
     let controller = Controller::start(
-        controller_config(node, settings, grpc_address)?,
+        controller_config(node, grpc_address),
         Environment::real(registry.clone(), health.clone()),
     )?;
     let coordinators =
-        Coordinators::start(Coordinators::config(settings, grpc_address, advertised), &registry, &health)?;
-    let door = FrontDoor::new();
+        Coordinators::start(Coordinators::configs(node, grpc_address, &advertised)?, &registry, &health)?;
+    let door = FrontDoor::with_limits(semel_broker::Limits::of(&broker));
     let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
     let server = coordinators.add_to(door.add_to(controller.serve_on(server)));
     let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
@@ -140,29 +140,35 @@ struct Coordinators {
 }
 
 impl Coordinators {
-    fn config(
-        settings: &BTreeMap<String, String>,
+    /// Of the transaction and the group coordinator. Each gets only its own settings: the broker warns of the rest.
+    fn configs(
+        node: &Node,
         grpc_address: SocketAddr,
-        advertised: String,
-    ) -> semel_coordinator_runtime::Config {
-        let mut settings = settings.clone();
+        advertised: &str,
+    ) -> anyhow::Result<[semel_coordinator_runtime::Config; 2]> {
+        let mut settings = review(Role::Broker, &node.settings)?.settings;
         // Nobody else is on the way to join a developer's group; Kafka's example configuration says the same.
-        settings.entry("group.initial.rebalance.delay.ms".to_owned()).or_insert_with(|| "0".to_owned());
-        semel_coordinator_runtime::Config {
-            settings,
-            ..semel_coordinator_runtime::Config::new(vec![grpc_address.to_string()], advertised)
-        }
+        settings.entry(GROUP_INITIAL_REBALANCE_DELAY_MS.name().to_owned()).or_insert_with(|| "0".to_owned());
+        Ok([Role::TransactionCoordinator, Role::GroupCoordinator].map(|role| {
+            let mut config =
+                semel_coordinator_runtime::Config::new(vec![grpc_address.to_string()], advertised.to_owned());
+            config.settings = settings.clone();
+            config
+                .settings
+                .retain(|name, _| broker_setting(name).is_some_and(|setting| setting.role == role));
+            config
+        }))
     }
 
     fn start(
-        config: semel_coordinator_runtime::Config,
+        [transactions, groups]: [semel_coordinator_runtime::Config; 2],
         registry: &Registry,
         health: &Health,
     ) -> anyhow::Result<Self> {
         let surroundings = semel_coordinator_runtime::Surroundings::real(registry.clone(), health.clone());
         Ok(Self {
-            transactions: TransactionCoordinator::start(config.clone(), &surroundings)?,
-            groups: GroupCoordinator::start(config, &surroundings)?,
+            transactions: TransactionCoordinator::start(transactions, &surroundings)?,
+            groups: GroupCoordinator::start(groups, &surroundings)?,
         })
     }
 
@@ -175,22 +181,10 @@ impl Coordinators {
     }
 }
 
-/// A quorum of one. The broker settings that a controller acts on count for it too.
-fn controller_config(
-    node: &Node,
-    settings: &BTreeMap<String, String>,
-    grpc_address: SocketAddr,
-) -> anyhow::Result<semel_controller::Config> {
+/// A quorum of one. Its settings reach it from the broker.
+fn controller_config(node: &Node, grpc_address: SocketAddr) -> semel_controller::Config {
     let voters = BTreeMap::from([(CONTROLLER, grpc_address.to_string())]);
-    let mut config = semel_controller::Config::new(CONTROLLER, node.controller_dir.clone(), voters);
-    let number = |name: &str, default: i32| match settings.get(name) {
-        None => Ok(default),
-        Some(text) => text.parse().with_context(|| format!("--set {name}={text}: not a whole number")),
-    };
-    config.control.num_partitions = number("num.partitions", config.control.num_partitions)?;
-    config.control.default_replication_factor =
-        number("default.replication.factor", config.control.default_replication_factor)?;
-    Ok(config)
+    semel_controller::Config::new(CONTROLLER, node.controller_dir.clone(), voters)
 }
 
 /// Where this process reaches its own listener.

@@ -6,7 +6,6 @@ use der::{
     Decode as _, Reader as _, SliceReader, Tag, Tagged as _,
     asn1::{AnyRef, GeneralizedTime, UtcTime},
 };
-use rustls::pki_types::{CertificateDer, pem::PemObject as _};
 
 use crate::{Error, Settings, Tls};
 
@@ -28,7 +27,7 @@ impl Tls {
     pub fn expiries(&self) -> Result<[Expiry; 2], Error> {
         Self::load(&Settings { dir: self.dir.to_path_buf(), server_name: None })?;
         let [chain_path, ca_path] = ["tls.crt", "ca.crt"].map(|name| self.dir.join(name));
-        let (chain, cas) = (self.validities(&chain_path)?, self.validities(&ca_path)?);
+        let (chain, cas) = (self.validities("tls.crt")?, self.validities("ca.crt")?);
         let is_issuer = |ca: &&Validity| chain.iter().any(|one| one.issuer == ca.subject);
         let last_end = |cas: &mut dyn Iterator<Item = &Validity>| cas.map(|ca| ca.not_after).max();
         let ca_end = last_end(&mut cas.iter().filter(is_issuer)).or_else(|| last_end(&mut cas.iter()));
@@ -37,10 +36,8 @@ impl Tls {
             .map(|(path, end)| Expiry { path, not_after: end.unwrap_or_default() }))
     }
 
-    fn validities(&self, path: &PathBuf) -> Result<Vec<Validity>, Error> {
-        let certificates: Vec<_> = CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect)
-            .map_err(|cause| Error::File { path: path.clone(), cause })?;
+    fn validities(&self, name: &str) -> Result<Vec<Validity>, Error> {
+        let (path, certificates) = (self.dir.join(name), crate::files::certificates(&self.dir, name)?);
         let parsed: der::Result<_> = certificates.iter().map(|one| Validity::parse(one)).collect();
         parsed.map_err(|cause| Error::Unusable {
             dir: self.dir.to_path_buf(),

@@ -40,8 +40,8 @@ pub use self::{
 /// The prefix of the environment variables that set configuration.
 pub const ENV_PREFIX: &str = "SEMEL_";
 
-/// What follows the prefix in a variable of the command line, `SEMEL_SERVER`: where a cluster is, for those who ask it.
-const COMMAND_LINE: &str = "SERVER";
+/// What follows the prefix in the variables of the command line, which say where a cluster is.
+const COMMAND_LINE: [&str; 2] = ["SERVER", "PROFILE"];
 
 /// Why a configuration can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -171,7 +171,9 @@ fn selected(
         })
     };
     all.iter()
-        .filter(|(name, _)| !is_link(name) && !["", COMMAND_LINE].contains(&&name[prefix.len()..]))
+        .filter(|(name, _)| {
+            !is_link(name) && name.len() > prefix.len() && !COMMAND_LINE.contains(&&name[prefix.len()..])
+        })
         .map(|(name, value)| {
             let key = name[prefix.len()..].to_ascii_lowercase().replace("__", ".").replace('_', "-");
             (name.clone(), key, value.clone())
