@@ -171,8 +171,33 @@ fn what_does_not_act_is_said_once_and_an_unreadable_retention_deletes_nothing() 
         Client::open(node.kafka())?.ask(4, m::DescribeConfigsRequest { resources, ..Default::default() })?;
     ensure!(described.results[0].configs[0].value.as_deref() == Some("-1"), "{described:?}");
     let log = node.process()?.tail();
-    for said in ["ignored: num.network.threads", "ignored: ssl.key.password", "no record is deleted by age"] {
+    for said in ["ignored: num.network.threads", "ignored: ssl.key.password", "nothing is deleted by it"] {
         ensure!(log.matches(said).count() == 1 && !log.contains("hunter2"), "{said}: {log}");
     }
     node.stop()
+}
+
+#[test]
+fn a_setting_of_one_controller_outlasts_its_leadership() -> Result<()> {
+    let mut cluster = Cluster::planned(Programs::default(), [3, 1, 0], &[])?;
+    for (index, name) in ["log.retention.hours", "num.partitions", "log.roll.hours"].into_iter().enumerate() {
+        cluster.set_file(Node::Controller(index), &[(name, "999")]);
+    }
+    cluster.start_nodes(&cluster.nodes())?;
+    let await_all = |cluster: &Cluster| {
+        ["log.retention.hours", "num.partitions", "log.roll.hours"]
+            .iter()
+            .try_for_each(|name| await_reported(cluster, name, "999", Some("controller")))
+    };
+    await_all(&cluster)?;
+    let leader = cluster.leader()?;
+    cluster.kill_controller(leader)?;
+    // Decided by the next leader, after it has looked at the files.
+    wait::until("a new leader", LIMIT, || Ok(json_of(&cluster, "config set log.segment.bytes=64MiB").ok()))?;
+    await_reported(&cluster, "log.segment.bytes", "67108864", None)?;
+    await_all(&cluster)?;
+    cluster.start_node(Node::Controller(leader))?;
+    restart(&mut cluster, Node::Controller(0), &[])?;
+    await_reported(&cluster, "log.retention.hours", "168", None)?;
+    cluster.stop()
 }

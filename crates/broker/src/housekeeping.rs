@@ -109,7 +109,7 @@ fn run(node: &Arc<Node>, metrics: &PartitionMetrics, attention: &Attention) {
             flush_by_time(partition, wall);
         }
         if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
-            let late = Millis(i64::from(settings.value(TRANSACTION_MAX_TIMEOUT_MS)) + LATE_TRANSACTION);
+            let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
             for partition in &partitions {
                 enforce_retention(partition, wall, late, metrics);
             }

@@ -13,7 +13,10 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use semel_metadata::ClusterImage;
+use semel_metadata::{
+    ClusterImage,
+    config::broker::{BROKER_HEARTBEAT_INTERVAL_MS, BROKER_SESSION_TIMEOUT_MS},
+};
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex};
 use semel_proto::{
     internal::v1::{DescribeQuorumRequest, HeartbeatRequest, HeartbeatResponse, RegisterBrokerRequest},
@@ -380,7 +383,12 @@ impl Life for Heartbeats<'_> {
         if self.is_behind {
             return ControlFlow::Break(());
         }
+        // Another node's file may have shortened the session.
+        let settings = &self.node.settings;
+        let has_own_interval = settings.now().all.is_given(BROKER_HEARTBEAT_INTERVAL_MS);
+        let latest = settings.duration(BROKER_SESSION_TIMEOUT_MS) / 3;
         let changed = tokio::select! {
+            () = tokio::time::sleep(latest.max(RECONNECT_PAUSE)), if !has_own_interval => Ok(()),
             // A broker that has caught up is unfenced at once, not at its next beat.
             changed = self.applied.changed(), if self.fenced => changed,
             changed = self.wish.changed() => changed,

@@ -7,7 +7,7 @@ use semel_client::{
     Cluster, ConfigChange, Resource,
     v1::describe_configs_response::{Entry, Source},
 };
-use semel_metadata::config::{broker_setting, suggestion, topic_setting};
+use semel_metadata::config::{Support, broker_setting, group_setting, suggestion, topic_setting};
 use semel_model::BrokerId;
 use serde_json::{Value, json};
 
@@ -181,10 +181,21 @@ fn unknown(name: &str, resource: &Resource) -> Failure {
 async fn change(
     cluster: &Cluster,
     resource: &Resource,
-    changes: Vec<(String, Option<String>)>,
+    mut changes: Vec<(String, Option<String>)>,
     validate_only: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
+    let declared = |name: &str| match resource {
+        Resource::Topic(_) => topic_setting(name),
+        Resource::Group(_) => group_setting(name),
+        _ => broker_setting(name),
+    };
+    // A controller of an earlier release would store `30d` as it is. What cannot be read is left to it to refuse.
+    for (name, value) in changes.iter_mut().filter_map(|(name, value)| Some((&*name, value.as_mut()?))) {
+        if let Some(canonical) = declared(name).and_then(|setting| setting.canonical(value).ok()) {
+            *value = canonical;
+        }
+    }
     let admin = cluster.admin();
     let to_change = |(name, value): &(String, Option<String>)| match value {
         Some(value) => ConfigChange::Set(name.clone(), value.clone()),
@@ -197,32 +208,18 @@ async fn change(
         io.confirm(&losses)?;
     }
     admin.alter_configs(resource, &asked, validate_only).await?;
-    let declared = |name: &str| match resource {
-        Resource::Topic(_) => topic_setting(name),
-        Resource::Group(_) => semel_metadata::config::group_setting(name),
-        _ => broker_setting(name),
-    };
-    let mut said = Vec::new();
-    for (name, value) in &changes {
-        let setting = declared(name);
-        let value = value
-            .as_ref()
-            .map(|value| setting.and_then(|one| one.canonical(value).ok()).unwrap_or_else(|| value.clone()));
-        if let Some(inert) =
-            setting.filter(|one| value.is_some() && one.support != semel_metadata::config::Support::Acts)
-        {
-            io.tell(&format!("{name}: {}\n", inert.def.doc));
-        }
-        said.push((name, value));
+    let set = changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| declared(name));
+    for inert in set.filter(|setting| setting.support != Support::Acts) {
+        io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
     }
     if io.is_json {
         let changes: Vec<Value> =
-            said.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+            changes.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
         return io
             .json(&json!({"of": resource.to_string(), "changes": changes, "validated_only": validate_only}));
     }
     let verb = if validate_only { "would be" } else { "is" };
-    said.iter().try_for_each(|(name, value)| {
+    changes.iter().try_for_each(|(name, value)| {
         let now = value.as_ref().map_or_else(|| "unset".to_owned(), |value| with_unit(name, value));
         io.print(&format!("{}\n", semel_input::escaped(&format!("{resource}: {name} {verb} {now}"))))
     })

@@ -274,8 +274,8 @@ pub struct Node<S: LogStore, C: Codec, T> {
     heard: voters::Heard,
     /// What controllers have said that they run.
     builds: BTreeMap<ControllerId, NodeVersion>,
-    /// The cluster-wide settings in this controller's file.
-    file: Configs,
+    /// The cluster-wide settings in the files of this controller and of those that it has heard.
+    files: BTreeMap<ControllerId, Configs>,
     /// The term under which the driver is active.
     active_term: Option<u64>,
     applied: u64,
@@ -350,7 +350,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             change: None,
             heard: voters::Heard::default(),
             builds: BTreeMap::new(),
-            file: Configs::new(),
+            files: BTreeMap::new(),
             active_term: None,
             applied,
             readmission,
@@ -788,8 +788,9 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             let cluster_id = self.config.cluster_id.clone();
             self.decide(moment, Request::CreateCluster(CreateCluster { cluster_id }), Token::Own)?;
         }
-        self.follow_settings(moment)?;
-        self.tell_of_controllers(moment)
+        self.tell_of_controllers(moment)?;
+        self.note_controllers_versions(moment)?;
+        self.follow_settings(moment)
     }
 
     fn compact_if_due(&mut self) -> Result<(), NodeError> {

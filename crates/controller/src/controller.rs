@@ -125,7 +125,7 @@ impl Controller {
             metrics.sync_seconds.clone(),
         )?;
         let mut node = Node::new(config.node(), config.control.clone(), store, ProtoCodec)?;
-        node.set_file(semel_proto::files::recorded(&reviewed.settings));
+        node.set_file(config.node_id, semel_proto::files::recorded(&reviewed.settings));
         let inbox = Inbox::new(INBOX);
         let cluster_id = Arc::new(OnceLock::new());
         if let Some(known) = node.image().cluster_id() {
@@ -135,6 +135,7 @@ impl Controller {
         let sender = Sender {
             own_id: config.node_id,
             own_address: own_address.clone(),
+            settings: reviewed.settings,
             cluster_id: Arc::clone(&cluster_id),
             inbox: inbox.clone(),
         };

@@ -72,8 +72,8 @@ pub(crate) enum Event {
     Describe(oneshot::Sender<Described>),
     /// A controller is to join, to vote or to go.
     ChangeVoters(VoterChange, Caller),
-    /// A controller says where it is reached, and which build it runs.
-    Heard(ControllerId, String, Option<NodeVersion>),
+    /// A controller says where it is reached, which build it runs, and the cluster-wide settings in its file.
+    Heard(ControllerId, String, Option<(NodeVersion, Configs)>),
     /// A controller of another cluster, which has this id, takes this one for one of its own.
     Claimed(String),
     /// A peer cannot be reached.
@@ -215,10 +215,11 @@ impl EventLoop {
                 let moment = self.moment();
                 self.node.change_voters(&moment, change, caller)?;
             }
-            Event::Heard(id, address, version) => {
+            Event::Heard(id, address, told) => {
                 self.peers.learn(id, &address);
-                if let Some(version) = version {
+                if let Some((version, file)) = told {
                     self.node.controller_runs(id, version);
+                    self.node.set_file(id, file);
                 }
             }
             Event::Claimed(cluster_id) => self.node.claimed_by(&cluster_id)?,

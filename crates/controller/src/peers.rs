@@ -39,6 +39,8 @@ pub(crate) struct Sender {
     /// This controller, and where the others reach it.
     pub(crate) own_id: ControllerId,
     pub(crate) own_address: String,
+    /// Those of this controller's file.
+    pub(crate) settings: BTreeMap<String, String>,
     pub(crate) cluster_id: Arc<OnceLock<String>>,
     pub(crate) inbox: Inbox<Event>,
 }
@@ -190,6 +192,7 @@ impl Peer {
                 // Once for each stream is enough.
                 from_address: if sent == 0 { self.sender.own_address.clone() } else { String::new() },
                 build: if sent == 0 { own_build() } else { None },
+                settings: if sent == 0 { self.sender.settings.clone() } else { BTreeMap::new() },
             };
             let result = tokio::select! {
                 result = &mut call => {

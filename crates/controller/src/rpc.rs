@@ -390,12 +390,13 @@ impl RaftService for RaftRpc {
             }
             if std::mem::take(&mut is_first) && message.from != 0 && config::is_address(&message.from_address)
             {
-                let version = version::told(message.build.as_ref());
-                introduction = Some((ControllerId(message.from), message.from_address, version));
+                let told =
+                    (version::told(message.build.as_ref()), semel_proto::files::recorded(&message.settings));
+                introduction = Some((ControllerId(message.from), message.from_address, told));
             }
             // Tried with each message, until the inbox has room.
-            introduction.take_if(|(id, address, version)| {
-                self.inbox.offer(Event::Heard(*id, address.clone(), Some(version.clone()))).is_ok()
+            introduction.take_if(|(id, address, told)| {
+                self.inbox.offer(Event::Heard(*id, address.clone(), Some(told.clone()))).is_ok()
             });
             // Raft stands a lost message; a dead controller must end the stream, or its peers talk to a ghost.
             if self.inbox.offer(Event::Raft(message.message)) == Err(NotTaken::Closed) {

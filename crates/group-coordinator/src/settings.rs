@@ -20,7 +20,7 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
         consumers.heartbeat_interval_min = settings.millis(SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS);
     }
     let config = Config {
-        min_session_timeout: settings.millis(GROUP_MIN_SESSION_TIMEOUT_MS),
+        min_session_timeout: settings.millis(GROUP_MIN_SESSION_TIMEOUT_MS).max(Millis(0)),
         max_session_timeout: settings.millis(GROUP_MAX_SESSION_TIMEOUT_MS),
         max_size: max_size(settings, GROUP_MAX_SIZE),
         initial_rebalance_delay: settings.millis(GROUP_INITIAL_REBALANCE_DELAY_MS),

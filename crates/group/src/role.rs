@@ -33,7 +33,7 @@ impl GroupRole {
 
     /// The settings in this cluster, if they follow it.
     fn config_in(&self, image: &ClusterImage) -> Option<Arc<Config>> {
-        Some(self.derived.as_ref()?.of(image).map_or_else(|_| self.config.clone(), Arc::new))
+        self.derived.as_ref()?.as_far_as_possible(image).map(Arc::new)
     }
 }
 

@@ -68,6 +68,11 @@ helm.sh/chart: {{ .root.Chart.Name }}-{{ .root.Chart.Version }}
 {{- end }}
 
 {{- define "semel.replicationFactor" -}}
+{{- .Values.replicationFactor | default (min 3 .Values.broker.replicas) -}}
+{{- end }}
+
+{{- /* Of new topics. minInSyncReplicas does not follow the setting: it counts for the topics that exist, too. */ -}}
+{{- define "semel.defaultReplicationFactor" -}}
 {{- $asked := include "semel.setting" (list . "default.replication.factor") | int | default 3 }}
 {{- .Values.replicationFactor | default (min $asked .Values.broker.replicas) -}}
 {{- end }}

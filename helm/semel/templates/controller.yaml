@@ -4,7 +4,7 @@
 {{- define "semel.controllerConfig" }}
 data = "/var/lib/semel/controller"
 num-partitions = {{ include "semel.numPartitions" .root }}
-default-replication-factor = {{ include "semel.replicationFactor" .root }}
+default-replication-factor = {{ include "semel.defaultReplicationFactor" .root }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}

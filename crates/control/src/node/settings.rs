@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use semel_metadata::{
-    Configs,
+    ClusterImage, Configs, NodeId, NodeVersion,
     config::{FileOwner, broker},
+    version,
 };
+use semel_model::ControllerId;
 use semel_rsm::Phase;
 
 use super::{Codec, Moment, Node, NodeError, Token};
@@ -16,9 +18,11 @@ use crate::{
 };
 
 impl<S: LogStore, C: Codec, T> Node<S, C, T> {
-    /// The cluster-wide settings in this controller's file. They count while it leads, and come before those of other files.
-    pub fn set_file(&mut self, settings: Configs) {
-        self.file = settings;
+    /// The cluster-wide settings in a controller's file, this one's or another's.
+    pub fn set_file(&mut self, id: ControllerId, settings: Configs) {
+        if id == self.config.id || self.builds.contains_key(&id) {
+            self.files.insert(id, settings);
+        }
     }
 
     /// Records the file of the node that sends this heartbeat, before the heartbeat lets it serve.
@@ -45,9 +49,12 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.record_file(moment, RecordFile { owner, settings })
     }
 
-    /// Records the own file, and sets the timers by what all files say.
+    /// Records the controllers' files, and sets the timers by what all files say.
     pub(super) fn follow_settings(&mut self, moment: &Moment) -> Result<(), NodeError> {
-        self.record_file(moment, RecordFile { owner: FileOwner::Controller, settings: self.file.clone() })?;
+        self.record_file(
+            moment,
+            RecordFile { owner: FileOwner::Controller, settings: self.controllers_files() },
+        )?;
         let (image, own) = (self.driver.latest_state().image(), &self.control);
         let timeout = setting(image, broker::BROKER_SESSION_TIMEOUT_MS);
         self.brokers.set_timeout(
@@ -63,10 +70,45 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         Ok(())
     }
 
-    fn record_file(&mut self, moment: &Moment, file: RecordFile) -> Result<(), NodeError> {
-        if self.driver.phase() == Phase::Active && file.is_change(self.driver.latest_state().image()) {
-            self.decide(moment, Request::RecordFile(file), Token::Own)?;
+    /// A setting that only some controllers have must not come and go with the leadership. So it goes only when every controller
+    /// has been heard without it.
+    fn controllers_files(&self) -> Configs {
+        let image = self.driver.latest_state().image();
+        let others = image
+            .controllers()
+            .map(|known| self.files.get(&known.id).or_else(|| image.file(FileOwner::Controller)));
+        let mut all = Configs::new();
+        for (name, value) in self.files.get(&self.config.id).into_iter().chain(others.flatten()).flatten() {
+            all.entry(name.clone()).or_insert_with(|| value.clone());
         }
-        Ok(())
+        all
     }
+
+    fn record_file(&mut self, moment: &Moment, file: RecordFile) -> Result<(), NodeError> {
+        let image = self.driver.latest_state().image();
+        if self.driver.phase() != Phase::Active
+            || !file.is_change(image)
+            || !all_controllers_keep_files(image)
+        {
+            return Ok(());
+        }
+        for name in image
+            .file(file.owner)
+            .into_iter()
+            .flat_map(Configs::keys)
+            .filter(|name| !file.settings.contains_key(*name))
+        {
+            tracing::warn!(
+                "{name} is no longer in the file of {}: another file's value or the default acts",
+                file.owner
+            );
+        }
+        self.decide(moment, Request::RecordFile(file), Token::Own)
+    }
+}
+
+/// A controller that does not know the record would leave it out of what it serves to nodes, and out of its snapshots.
+fn all_controllers_keep_files(image: &ClusterImage) -> bool {
+    let tells_version = |id| image.version_of(NodeId::Controller(id)) != NodeVersion::untold();
+    image.metadata_version() > version::FIRST || image.controllers().all(|known| tells_version(known.id))
 }

@@ -41,7 +41,10 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             self.hold(Token::Caller(token), Ended::Answered(Err(error)));
             return Ok(());
         }
-        self.record_senders_file(moment, &request, file)?;
+        // An earlier build sends no settings, whatever its file says.
+        if version != NodeVersion::untold() {
+            self.record_senders_file(moment, &request, file)?;
+        }
         self.request(moment, request, token)?;
         if is_member { self.note_version(moment, node, version) } else { Ok(()) }
     }

@@ -18,7 +18,7 @@ settings! {
     AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "true");
     /// Whether leadership goes back to the preferred replica.
     AUTO_LEADER_REBALANCE_ENABLE: bool = plain("auto.leader.rebalance.enable", "true").decided_by(Controller);
-    /// How often a broker's heartbeat reaches the controller.
+    /// How often a broker sends the controller a heartbeat; unless set, at least three times in a session.
     BROKER_HEARTBEAT_INTERVAL_MS: i32 = millis("broker.heartbeat.interval.ms", "2000").at_least(1).of_node();
     /// The broker's id: see node.id.
     BROKER_ID: i32 = plain("broker.id", "-1").of_node();
@@ -286,7 +286,7 @@ settings! {
     /// Whether Kafka clients must show a certificate of a trusted CA.
     SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "required"]).of_node();
     /// The longest transaction timeout a producer may ask for.
-    TRANSACTION_MAX_TIMEOUT_MS: i32 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
+    TRANSACTION_MAX_TIMEOUT_MS: i64 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
     /// Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).
     TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool = plain("transaction.partition.verification.enable", "true").live();
     /// How often expired transactional ids are looked for.

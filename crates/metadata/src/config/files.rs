@@ -15,7 +15,7 @@ const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 pub enum FileOwner {
     /// A registered broker, running or not.
     Broker(BrokerId),
-    /// The controller that leads.
+    /// The controllers together. Where their files differ, the leader's comes first.
     Controller,
     /// The coordinator of this kind that joined last. Its settings outlast it, so that none lapses while all of them restart.
     Coordinator(CoordinatorKind),

@@ -8,26 +8,20 @@ use super::{Change, Kind, Setting, Support, setting::plain};
 struct Family {
     support: Support,
     doc: &'static str,
-    /// Those that Kafka lets change while it runs.
-    live: &'static str,
-    fixed: &'static str,
+    names: &'static str,
 }
 
 /// All of them, by name.
 pub(super) static KAFKA_ONLY: LazyLock<BTreeMap<&'static str, Setting>> = LazyLock::new(|| {
     let mut all = BTreeMap::new();
     for family in FAMILIES {
-        for (names, change) in [(family.live, Change::Dynamic), (family.fixed, Change::ReadOnly)] {
-            for entry in names.split_whitespace() {
-                let (name, default) = entry.split_once('=').unwrap_or((entry, ""));
-                let mut setting = plain(name, default).finish(Kind::String, family.doc);
-                setting.support = family.support;
-                setting.def.change = match (change, family.support) {
-                    (Change::Dynamic, Support::Unsupported | Support::Critical) => Change::DefaultOnly,
-                    _ => change,
-                };
-                all.insert(name, setting);
-            }
+        for entry in family.names.split_whitespace() {
+            let (name, default) = entry.split_once('=').unwrap_or((entry, ""));
+            let mut setting = plain(name, default).finish(Kind::String, family.doc);
+            setting.support = family.support;
+            setting.def.change =
+                if family.support == Support::NoEffect { Change::Dynamic } else { Change::DefaultOnly };
+            all.insert(name, setting);
         }
     }
     all
@@ -37,84 +31,74 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: it has no ACLs, so every client could do everything.",
-        live: "",
-        fixed: "authorizer.class.name",
+        names: "authorizer.class.name",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: it runs no Java classes, so what this one guards would be unguarded.",
-        live: "\
-            config.providers principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder \
-            ssl.engine.factory.class",
-        fixed: "\
-            alter.config.policy.class.name create.topic.policy.class.name sasl.server.callback.handler.class security.providers",
+        names: "\
+            alter.config.policy.class.name config.providers create.topic.policy.class.name \
+            principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder \
+            sasl.server.callback.handler.class security.providers ssl.engine.factory.class",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: TLS is set up by PEM files in tls.dir, and would be off without them.",
-        live: "\
-            ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location ssl.truststore.certificates \
-            ssl.truststore.location",
-        fixed: "security.inter.broker.protocol=PLAINTEXT",
+        names: "\
+            security.inter.broker.protocol=PLAINTEXT ssl.keystore.certificate.chain ssl.keystore.key ssl.keystore.location \
+            ssl.truststore.certificates ssl.truststore.location",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: TLS 1.2 and 1.3 with forward secrecy are always offered.",
-        live: "ssl.cipher.suites ssl.enabled.protocols=TLSv1.2,TLSv1.3",
-        fixed: "",
+        names: "ssl.cipher.suites ssl.enabled.protocols=TLSv1.2,TLSv1.3",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: users are made by `semel user`, and log in once for each connection.",
-        live: "sasl.jaas.config",
-        fixed: "connections.max.reauth.ms=0",
+        names: "connections.max.reauth.ms=0 sasl.jaas.config",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: compacted topics are always compacted.",
-        live: "",
-        fixed: "log.cleaner.enable=true",
+        names: "log.cleaner.enable=true",
     },
     Family {
         support: Support::Critical,
         doc: "Not supported by Semel: it has no tiered storage.",
-        live: "",
-        fixed: "remote.log.storage.system.enable=false",
+        names: "remote.log.storage.system.enable=false",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: it has no tiered storage.",
-        live: "\
+        names: "\
             follower.fetch.last.tiered.offset.enable log.local.retention.bytes log.local.retention.ms log.remote.copy.lag.bytes \
             log.remote.copy.lag.ms remote.fetch.max.wait.ms remote.list.offsets.request.timeout.ms \
-            remote.log.index.file.cache.total.size.bytes remote.log.manager.copier.thread.pool.size \
-            remote.log.manager.copy.max.bytes.per.second remote.log.manager.expiration.thread.pool.size \
-            remote.log.manager.fetch.max.bytes.per.second remote.log.manager.follower.thread.pool.size remote.log.reader.threads",
-        fixed: "\
-            remote.log.index.file.cache.ttl.ms remote.log.manager.copy.quota.window.num \
-            remote.log.manager.copy.quota.window.size.seconds remote.log.manager.fetch.quota.window.num \
-            remote.log.manager.fetch.quota.window.size.seconds remote.log.manager.task.interval.ms \
+            remote.log.index.file.cache.total.size.bytes remote.log.index.file.cache.ttl.ms \
+            remote.log.manager.copier.thread.pool.size remote.log.manager.copy.max.bytes.per.second \
+            remote.log.manager.copy.quota.window.num remote.log.manager.copy.quota.window.size.seconds \
+            remote.log.manager.expiration.thread.pool.size remote.log.manager.fetch.max.bytes.per.second \
+            remote.log.manager.fetch.quota.window.num remote.log.manager.fetch.quota.window.size.seconds \
+            remote.log.manager.follower.thread.pool.size remote.log.manager.task.interval.ms \
             remote.log.manager.task.retry.backoff.max.ms remote.log.manager.task.retry.backoff.ms \
             remote.log.manager.task.retry.jitter remote.log.manager.thread.pool.size remote.log.metadata.custom.metadata.max.bytes \
             remote.log.metadata.manager.class.name remote.log.metadata.manager.class.path remote.log.metadata.manager.impl.prefix \
-            remote.log.metadata.manager.listener.name remote.log.reader.max.pending.tasks remote.log.storage.manager.class.name \
-            remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix",
+            remote.log.metadata.manager.listener.name remote.log.reader.max.pending.tasks remote.log.reader.threads \
+            remote.log.storage.manager.class.name remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix",
     },
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: clients log in by SCRAM or by a certificate only.",
-        live: "\
-            sasl.kerberos.kinit.cmd=/usr/bin/kinit sasl.kerberos.min.time.before.relogin=60000 \
-            sasl.kerberos.principal.to.local.rules=DEFAULT sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter=0.05 \
-            sasl.kerberos.ticket.renew.window.factor=0.8 sasl.login.refresh.buffer.seconds=300 \
-            sasl.login.refresh.min.period.seconds=60 sasl.login.refresh.window.factor=0.8 sasl.login.refresh.window.jitter=0.05 \
-            sasl.mechanism.inter.broker.protocol=GSSAPI",
-        fixed: "\
+        names: "\
             connection.failed.authentication.delay.ms=100 delegation.token.expiry.check.interval.ms=3600000 \
             delegation.token.expiry.time.ms=86400000 delegation.token.max.lifetime.ms=604800000 delegation.token.secret.key \
-            sasl.client.callback.handler.class sasl.login.callback.handler.class sasl.login.class sasl.login.connect.timeout.ms \
-            sasl.login.read.timeout.ms sasl.login.retry.backoff.max.ms=10000 sasl.login.retry.backoff.ms=100 \
-            sasl.mechanism.controller.protocol=GSSAPI sasl.oauthbearer.allow.unverified.audience=false \
+            sasl.client.callback.handler.class sasl.kerberos.kinit.cmd=/usr/bin/kinit sasl.kerberos.min.time.before.relogin=60000 \
+            sasl.kerberos.principal.to.local.rules=DEFAULT sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter=0.05 \
+            sasl.kerberos.ticket.renew.window.factor=0.8 sasl.login.callback.handler.class sasl.login.class \
+            sasl.login.connect.timeout.ms sasl.login.read.timeout.ms sasl.login.refresh.buffer.seconds=300 \
+            sasl.login.refresh.min.period.seconds=60 sasl.login.refresh.window.factor=0.8 sasl.login.refresh.window.jitter=0.05 \
+            sasl.login.retry.backoff.max.ms=10000 sasl.login.retry.backoff.ms=100 sasl.mechanism.controller.protocol=GSSAPI \
+            sasl.mechanism.inter.broker.protocol=GSSAPI sasl.oauthbearer.allow.unverified.audience=false \
             sasl.oauthbearer.allow.unverified.issuer=false sasl.oauthbearer.assertion.algorithm=RS256 \
             sasl.oauthbearer.assertion.claim.aud sasl.oauthbearer.assertion.claim.exp.seconds=300 \
             sasl.oauthbearer.assertion.claim.iss sasl.oauthbearer.assertion.claim.jti.include=false \
@@ -133,50 +117,45 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: TLS is set up by PEM files in tls.dir.",
-        live: "\
-            ssl.endpoint.identification.algorithm ssl.key.password ssl.keymanager.algorithm ssl.keystore.password ssl.keystore.type \
-            ssl.protocol ssl.provider ssl.secure.random.implementation ssl.trustmanager.algorithm ssl.truststore.password \
-            ssl.truststore.type",
-        fixed: "ssl.allow.dn.changes ssl.allow.san.changes",
+        names: "\
+            ssl.allow.dn.changes ssl.allow.san.changes ssl.endpoint.identification.algorithm ssl.key.password \
+            ssl.keymanager.algorithm ssl.keystore.password ssl.keystore.type ssl.protocol ssl.provider \
+            ssl.secure.random.implementation ssl.trustmanager.algorithm ssl.truststore.password ssl.truststore.type",
     },
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: connections are limited by max.connections and max.connections.per.ip only.",
-        live: "max.connection.creation.rate=2147483647 max.connections.per.ip.overrides",
-        fixed: "",
+        names: "max.connection.creation.rate=2147483647 max.connections.per.ip.overrides",
     },
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: it has no such feature.",
-        live: "cordoned.log.dirs log.cleaner.io.max.bytes.per.second=1.7976931348623157E308",
-        fixed: "\
-            client.quota.callback.class log.dir.failure.timeout.ms=30000 max.request.partition.size.limit=2000 \
-            offsets.topic.compression.codec=0 telemetry.max.bytes=1048576",
+        names: "\
+            client.quota.callback.class cordoned.log.dirs log.cleaner.io.max.bytes.per.second=1.7976931348623157E308 \
+            log.dir.failure.timeout.ms=30000 max.request.partition.size.limit=2000 offsets.topic.compression.codec=0 \
+            telemetry.max.bytes=1048576",
     },
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: share groups have no dead-letter topics.",
-        live: "\
-            errors.deadletterqueue.auto.create.topics.enable=false errors.deadletterqueue.topic.name.prefix=dlq.",
-        fixed: "\
+        names: "\
+            errors.deadletterqueue.auto.create.topics.enable=false errors.deadletterqueue.topic.name.prefix=dlq. \
             group.share.dlq.manager.class.name=org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: a group is assigned as soon as it changes.",
-        live: "\
-            group.consumer.assignment.interval.ms group.consumer.assignor.offload.enable group.share.assignment.interval.ms \
-            group.share.assignor.offload.enable group.streams.assignment.interval.ms group.streams.assignor.offload.enable",
-        fixed: "\
-            group.consumer.max.assignment.interval.ms group.consumer.min.assignment.interval.ms \
-            group.consumer.regex.refresh.interval.ms group.share.max.assignment.interval.ms group.share.min.assignment.interval.ms \
-            group.streams.max.assignment.interval.ms group.streams.min.assignment.interval.ms",
+        names: "\
+            group.consumer.assignment.interval.ms group.consumer.assignor.offload.enable group.consumer.max.assignment.interval.ms \
+            group.consumer.min.assignment.interval.ms group.consumer.regex.refresh.interval.ms group.share.assignment.interval.ms \
+            group.share.assignor.offload.enable group.share.max.assignment.interval.ms group.share.min.assignment.interval.ms \
+            group.streams.assignment.interval.ms group.streams.assignor.offload.enable group.streams.max.assignment.interval.ms \
+            group.streams.min.assignment.interval.ms",
     },
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: share and streams groups have one assignor each, without warm-up replicas or rack tags.",
-        live: "",
-        fixed: "\
+        names: "\
             group.share.assignors=simple group.streams.acceptable.recovery.lag=10000 group.streams.assignors=sticky \
             group.streams.max.warmup.replicas=20 group.streams.min.task.offset.interval.ms=15000 group.streams.num.warmup.replicas=2 \
             group.streams.rack.aware.assignment.tags group.streams.task.offset.interval.ms=60000 \
@@ -185,23 +164,20 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: it sizes its threads, queues and buffers itself.",
-        live: "\
-            background.threads group.coordinator.cached.buffer.max.bytes log.cleaner.dedupe.buffer.size \
-            log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.threads num.io.threads num.network.threads \
-            num.recovery.threads.per.data.dir share.coordinator.cached.buffer.max.bytes",
-        fixed: "\
-            delete.records.purgatory.purge.interval.requests fetch.purgatory.purge.interval.requests \
-            group.coordinator.background.threads group.coordinator.threads num.replica.alter.log.dirs.threads \
+        names: "\
+            background.threads delete.records.purgatory.purge.interval.requests fetch.purgatory.purge.interval.requests \
+            group.coordinator.background.threads group.coordinator.cached.buffer.max.bytes group.coordinator.threads \
+            log.cleaner.dedupe.buffer.size log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.threads \
+            num.io.threads num.network.threads num.recovery.threads.per.data.dir num.replica.alter.log.dirs.threads \
             offsets.load.buffer.size producer.purgatory.purge.interval.requests queued.max.requests \
-            replica.socket.receive.buffer.bytes share.coordinator.load.buffer.size share.coordinator.threads \
-            share.fetch.purgatory.purge.interval.requests socket.listen.backlog.size socket.receive.buffer.bytes \
-            socket.send.buffer.bytes transaction.state.log.load.buffer.size",
+            replica.socket.receive.buffer.bytes share.coordinator.cached.buffer.max.bytes share.coordinator.load.buffer.size \
+            share.coordinator.threads share.fetch.purgatory.purge.interval.requests socket.listen.backlog.size \
+            socket.receive.buffer.bytes socket.send.buffer.bytes transaction.state.log.load.buffer.size",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: the group coordinators keep the state of share groups.",
-        live: "",
-        fixed: "\
+        names: "\
             group.share.initialize.retry.interval.ms group.share.persister.class.name share.coordinator.append.linger.ms \
             share.coordinator.cold.partition.snapshot.interval.ms share.coordinator.snapshot.update.records.per.snapshot \
             share.coordinator.state.topic.compression.codec share.coordinator.state.topic.min.isr \
@@ -212,16 +188,14 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: addresses and directories have keys of their own, which a server.properties is mapped to.",
-        live: "listener.security.protocol.map",
-        fixed: "\
+        names: "\
             controller.listener.names controller.quorum.bootstrap.servers controller.quorum.voters early.start.listeners \
-            inter.broker.listener.name log.dir metadata.log.dir",
+            inter.broker.listener.name listener.security.protocol.map log.dir metadata.log.dir",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: quotas are token buckets, without windows.",
-        live: "",
-        fixed: "\
+        names: "\
             alter.log.dirs.replication.quota.window.num alter.log.dirs.replication.quota.window.size.seconds \
             controller.quota.window.num controller.quota.window.size.seconds quota.window.num quota.window.size.seconds \
             replication.quota.window.num replication.quota.window.size.seconds",
@@ -229,8 +203,7 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: its controllers have keys of their own for Raft and snapshots.",
-        live: "",
-        fixed: "\
+        names: "\
             controller.performance.always.log.threshold.ms controller.performance.sample.period.ms \
             controller.quorum.append.linger.ms controller.quorum.auto.join.enable controller.quorum.election.backoff.max.ms \
             controller.quorum.election.timeout.ms controller.quorum.fetch.max.bytes controller.quorum.fetch.snapshot.max.bytes \
@@ -243,30 +216,26 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: leaders stream records to their followers.",
-        live: "",
-        fixed: "\
+        names: "\
             replica.fetch.max.bytes replica.fetch.min.bytes replica.fetch.response.max.bytes replica.fetch.wait.max.ms \
             replica.socket.timeout.ms",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: metrics are served for Prometheus.",
-        live: "metric.reporters",
-        fixed: "\
-            kafka.metrics.polling.interval.secs kafka.metrics.reporters metrics.num.samples metrics.recording.level \
+        names: "\
+            kafka.metrics.polling.interval.secs kafka.metrics.reporters metric.reporters metrics.num.samples metrics.recording.level \
             metrics.sample.window.ms",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: it has no unstable APIs or features.",
-        live: "",
-        fixed: "unstable.api.versions.enable unstable.feature.versions.enable",
+        names: "unstable.api.versions.enable unstable.feature.versions.enable",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: it times this by itself.",
-        live: "",
-        fixed: "\
+        names: "\
             add.partitions.to.txn.retry.backoff.max.ms add.partitions.to.txn.retry.backoff.ms initial.broker.registration.timeout.ms \
             log.flush.offset.checkpoint.interval.ms log.flush.start.offset.checkpoint.interval.ms log.initial.task.delay.ms \
             offsets.commit.timeout.ms request.timeout.ms server.max.startup.time.ms socket.connection.setup.timeout.max.ms \
@@ -276,14 +245,12 @@ const FAMILIES: &[Family] = &[
     Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: it has no ACLs.",
-        live: "",
-        fixed: "allow.everyone.if.no.acl.found=true super.users",
+        names: "allow.everyone.if.no.acl.found=true super.users",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: Kafka 4 has dropped it too.",
-        live: "",
-        fixed: "\
+        names: "\
             broker.id.generation.enable control.plane.listener.name controlled.shutdown.max.retries \
             controlled.shutdown.retry.backoff.ms inter.broker.protocol.version leader.imbalance.per.broker.percentage \
             log.message.downconversion.enable log.message.format.version offsets.commit.required.acks reserved.broker.max.id \

@@ -225,6 +225,29 @@ impl<C> Derived<C> {
     pub fn of(&self, image: &ClusterImage) -> Result<C, String> {
         (self.derive)(&resolve_role(image, self.node, &self.own))
     }
+
+    /// As [`of`](Self::of); where the files disagree, without only those of the others' settings that do not fit. One mistake must
+    /// not take an unrelated retention back to its default. `None`: the own file alone is wrong.
+    #[must_use]
+    pub fn as_far_as_possible(&self, image: &ClusterImage) -> Option<C> {
+        let all = resolve_role(image, self.node, &self.own);
+        (self.derive)(&all).ok().or_else(|| {
+            let alone = |file: &StaticConfigs| {
+                (self.derive)(&resolve_role(&ClusterImage::new(), self.node, file)).ok()
+            };
+            let mut fitting = StaticConfigs::clone(&self.own);
+            let given = || all.iter().filter(|one| one.source != Source::Default);
+            // Twice: a heartbeat interval may fit only once its session timeout is there.
+            for one in given().chain(given()) {
+                let mut tried = fitting.clone();
+                tried.entry(one.def.name.to_owned()).or_insert_with(|| one.value.clone());
+                if alone(&tried).is_some() {
+                    fitting = tried;
+                }
+            }
+            alone(&fitting)
+        })
+    }
 }
 
 /// The sources of settings, as one node sees them.
@@ -441,6 +464,18 @@ mod tests {
         assert_eq!(retention(&image, &statics, &topic), (5, Source::StaticBroker));
         let statics = StaticConfigs::from([("log.retention.hours".into(), "1".into())]);
         assert_eq!(retention(&image, &statics, &topic), (3_600_000, Source::StaticBroker));
+    }
+
+    #[test]
+    fn a_setting_that_does_not_fit_takes_no_other_with_it() {
+        let node = FileOwner::Broker(BrokerId(1));
+        let image = with_files(&[(node, "group.max.size", "7"), (node, "offsets.retention.minutes", "99")]);
+        let derived =
+            Derived::new(FileOwner::Coordinator(CoordinatorKind::Group), StaticConfigs::new(), |settings| {
+                let fits = !settings.is_given(broker::GROUP_MAX_SIZE);
+                fits.then(|| settings.value(broker::OFFSETS_RETENTION_MINUTES)).ok_or_else(|| "no".to_owned())
+            });
+        assert_eq!((derived.of(&image).ok(), derived.as_far_as_possible(&image)), (None, Some(99)));
     }
 
     #[test]

@@ -81,7 +81,7 @@ impl Reviewed {
             Err(error) if is_coordinator || role == Role::Broker && setting.is_lenient => {
                 let safe = setting.safe_value();
                 let outcome = if safe.is_some() {
-                    "no record is deleted by age until it is corrected"
+                    "nothing is deleted by it until it is corrected"
                 } else {
                     "it is ignored"
                 };
@@ -98,9 +98,9 @@ impl Reviewed {
     fn keep_sessions_alive(&mut self) {
         let (timeout, interval) = (broker::BROKER_SESSION_TIMEOUT_MS, broker::BROKER_HEARTBEAT_INTERVAL_MS);
         let number = |text: &str| text.parse::<i64>().ok();
-        let beats =
-            number(self.settings.get(interval.name()).map_or(interval.setting.def.default, String::as_str));
-        if self.settings.get(timeout.name()).is_some_and(|session| number(session) <= beats) {
+        // Without an interval of its own a broker keeps to the session.
+        let Some(beats) = self.settings.get(interval.name()) else { return };
+        if self.settings.get(timeout.name()).is_some_and(|session| number(session) <= number(beats)) {
             self.settings.remove(timeout.name());
             self.warnings.push(format!(
                 "{} is ignored: it must be longer than {}",
@@ -132,11 +132,13 @@ mod tests {
     #[test]
     fn a_broker_names_what_does_not_act() {
         let file = "log.retention.hours=30d num.network.threads=3 num.io.threads=8 ssl.key.password=hunter2 log.cleaner.enable=true \
-                    max.connection.creation.rate=5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s";
+                    max.connection.creation.rate=5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s \
+                    broker.heartbeat.interval.ms=2s";
         expect![[r#"
+            broker.heartbeat.interval.ms=2000
             log.retention.hours=720
             log.retention.ms=-1
-            invalid value soon for configuration log.retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; no record is deleted by age until it is corrected
+            invalid value soon for configuration log.retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; nothing is deleted by it until it is corrected
             invalid value 0 for configuration log.roll.ms: must be at least 1; it is ignored
             ignored: ssl.key.password. Has no effect in Semel: TLS is set up by PEM files in tls.dir.
             ignored: num.io.threads, num.network.threads. Has no effect in Semel: it sizes its threads, queues and buffers itself.
@@ -169,7 +171,7 @@ mod tests {
             group.max.size=4000000000
             log.retention.hours=-1
             offsets.retention.minutes=20160
-            invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; no record is deleted by age until it is corrected
+            invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; nothing is deleted by it until it is corrected
             invalid value 0 for configuration num.partitions: must be at least 1; it is ignored
             ofsets.retention.minutes is ignored: there is no such setting; did you mean offsets.retention.minutes?
             ignored: node.id. Acts only in a broker's own file.

@@ -250,8 +250,12 @@ impl Setting {
 
     /// What counts in place of a value that cannot be read, where the default would delete records.
     pub(super) fn safe_value(&self) -> Option<&'static str> {
-        let name = self.def.name.strip_prefix("log.").unwrap_or(self.def.name);
-        matches!(name, "retention.ms" | "retention.minutes" | "retention.hours").then_some("-1")
+        match self.def.name.strip_prefix("log.").unwrap_or(self.def.name) {
+            "retention.ms" | "retention.minutes" | "retention.hours" => Some("-1"),
+            "offsets.retention.minutes" => Some("2147483647"),
+            "cleanup.policy" => Some(""),
+            _ => None,
+        }
     }
 
     pub(super) const fn bound(mut self, bound: Bound) -> Self {
