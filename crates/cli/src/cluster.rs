@@ -147,11 +147,15 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
 /// The cluster as the metadata describes it, and its health check. A broker of an earlier release has none.
 async fn survey(
     global: &Global,
+    io: &mut Io,
 ) -> Result<(Cluster, v1::DescribeClusterResponse, Result<v1::CheckHealthResponse, Failure>), Failure> {
     let cluster = global.connect().await?;
     let admin = cluster.admin();
     let (described, checked) = tokio::join!(admin.describe_cluster(), health::by_default(global));
     let mut described = described?;
+    if let Err(why) = &checked {
+        io.tell_line(&format!("warning: health is not checked, so a state may be worse than shown: {why}"));
+    }
     // A follower names a dead leader until its election timeout.
     for controller in &mut described.controllers {
         if let Some(state) = state_of(checked.as_ref().ok(), controller.id) {
@@ -172,7 +176,7 @@ fn causes_at<'a>(checked: Option<&'a v1::CheckHealthResponse>, subject: &str) ->
 }
 
 async fn status(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
-    let (cluster, described, checked) = survey(global).await?;
+    let (cluster, described, checked) = survey(global, io).await?;
     let topics = cluster.admin().list_topics().await?;
     let (mut leaderless, mut under_replicated) = (0, 0);
     for health in topics.iter().map(Health::of) {
@@ -230,7 +234,7 @@ fn feature(text: &str) -> Result<(String, i32), String> {
 
 async fn brokers(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
     let (cluster, v1::DescribeClusterResponse { mut brokers, versions, .. }, checked) =
-        survey(global).await?;
+        survey(global, io).await?;
     let admin = cluster.admin();
     brokers.sort_by_key(|broker| broker.id);
     let topics = admin.list_topics().await?;
@@ -347,7 +351,7 @@ pub(crate) fn broker_json(broker: &v1::describe_cluster_response::Broker) -> Val
 }
 
 async fn quorum(global: &Global, json: bool, io: &mut Io) -> Result<(), Failure> {
-    let (_, described, checked) = survey(global).await?;
+    let (_, described, checked) = survey(global, io).await?;
     let mut controllers = described.controllers;
     let version = |id| version_of(&described.versions, Node::ControllerId(id));
     controllers.sort_by_key(|controller| controller.id);
@@ -411,7 +415,7 @@ async fn log_dirs(
     json: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let (cluster, _, checked) = survey(global).await?;
+    let (cluster, _, checked) = survey(global, io).await?;
     let admin = cluster.admin();
     let ids: Vec<BrokerId> = if named.is_empty() {
         cluster.brokers().iter().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()

@@ -7,7 +7,7 @@ use semel_client::{
     Cluster, ConfigChange, Resource,
     v1::describe_configs_response::{Entry, Source},
 };
-use semel_metadata::config::{Support, broker_setting, group_setting, suggestion, topic_setting};
+use semel_metadata::config::{Setting, Support, broker_setting, group_setting, suggestion, topic_setting};
 use semel_model::BrokerId;
 use serde_json::{Value, json};
 
@@ -17,6 +17,9 @@ use crate::{
     output::{Io, Table, list},
     topic::{pair, with_unit},
 };
+
+/// How long one broker may take when all are asked.
+const BROKER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// The subcommands of `semel config`.
 #[derive(Subcommand, Debug)]
@@ -92,13 +95,13 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
     let cluster = global.connect().await?;
     match command {
         ConfigCommand::List { target, changed, verbose } => {
-            let mut rows = in_force(&cluster, &target.resource()).await?;
+            let mut rows = in_force(&cluster, &target.resource(), io).await?;
             rows.retain(|row| !changed || row.entry.source() != Source::Default);
             print(&rows, verbose, io)
         }
         ConfigCommand::Get { name, target } => {
             let resource = target.resource();
-            let rows = named(in_force(&cluster, &resource).await?, &name, &resource)?;
+            let rows = named(in_force(&cluster, &resource, io).await?, &name, &resource)?;
             match &rows[..] {
                 [row] if !io.is_json => io.print(&format!("{}\n", semel_input::escaped(&row.entry.value))),
                 _ => print(&rows, false, io),
@@ -110,8 +113,7 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
         }
         ConfigCommand::Unset { names, target, validate_only } => {
             let resource = target.resource();
-            let rows = in_force(&cluster, &resource).await?;
-            if let Some(name) = names.iter().find(|name| !rows.iter().any(|row| row.entry.name == **name)) {
+            if let Some(name) = names.iter().find(|name| declared(&resource, name).is_none()) {
                 return Err(unknown(name, &resource));
             }
             change(
@@ -137,17 +139,31 @@ impl ConfigTarget {
 }
 
 /// For the cluster, every broker that serves is asked: their files may differ.
-async fn in_force(cluster: &Cluster, resource: &Resource) -> Result<Vec<Row>, Failure> {
+async fn in_force(cluster: &Cluster, resource: &Resource, io: &mut Io) -> Result<Vec<Row>, Failure> {
     let admin = cluster.admin();
     if *resource != Resource::ClusterDefault {
         let entries = admin.describe_configs(resource).await?;
         return Ok(entries.into_iter().map(|entry| Row { entry, brokers: Vec::new() }).collect());
     }
-    let brokers: Vec<i32> =
-        cluster.brokers().iter().filter(|one| !one.fenced).map(|one| one.id.get()).collect();
-    let mut rows: BTreeMap<(String, String, i32), Row> = BTreeMap::new();
-    for &id in &brokers {
-        for entry in admin.describe_configs(&Resource::Broker(BrokerId(id))).await? {
+    let mut asking = tokio::task::JoinSet::new();
+    for id in cluster.brokers().iter().filter(|one| !one.fenced).map(|one| one.id) {
+        let admin = cluster.admin();
+        asking.spawn(async move {
+            (
+                id.get(),
+                tokio::time::timeout(BROKER_TIMEOUT, admin.describe_configs(&Resource::Broker(id))).await,
+            )
+        });
+    }
+    let answers: BTreeMap<_, _> = asking.join_all().await.into_iter().collect();
+    let (mut rows, mut brokers) = (BTreeMap::<(String, String, i32), Row>::new(), Vec::new());
+    for (id, answer) in answers {
+        let Ok(Ok(entries)) = answer else {
+            io.tell_line(&format!("warning: broker {id} does not respond, and is left out"));
+            continue;
+        };
+        brokers.push(id);
+        for entry in entries {
             let key = (entry.name.clone(), entry.value.clone(), entry.source);
             let row = rows.entry(key).or_insert_with(|| Row { entry: entry.clone(), brokers: Vec::new() });
             if row.entry.file_of != entry.file_of {
@@ -156,6 +172,9 @@ async fn in_force(cluster: &Cluster, resource: &Resource) -> Result<Vec<Row>, Fa
             row.brokers.push(id);
         }
     }
+    if brokers.is_empty() {
+        return Err(Failure::other("no broker has described its settings"));
+    }
     rows.values_mut().filter(|row| row.brokers == brokers).for_each(|row| row.brokers.clear());
     Ok(rows.into_values().collect())
 }
@@ -163,6 +182,14 @@ async fn in_force(cluster: &Cluster, resource: &Resource) -> Result<Vec<Row>, Fa
 fn named(mut rows: Vec<Row>, name: &str, resource: &Resource) -> Result<Vec<Row>, Failure> {
     rows.retain(|row| row.entry.name.eq_ignore_ascii_case(name));
     if rows.is_empty() { Err(unknown(name, resource)) } else { Ok(rows) }
+}
+
+fn declared(resource: &Resource, name: &str) -> Option<&'static Setting> {
+    match resource {
+        Resource::Topic(_) => topic_setting(name),
+        Resource::Group(_) => group_setting(name),
+        _ => broker_setting(name),
+    }
 }
 
 fn unknown(name: &str, resource: &Resource) -> Failure {
@@ -185,14 +212,9 @@ async fn change(
     validate_only: bool,
     io: &mut Io,
 ) -> Result<(), Failure> {
-    let declared = |name: &str| match resource {
-        Resource::Topic(_) => topic_setting(name),
-        Resource::Group(_) => group_setting(name),
-        _ => broker_setting(name),
-    };
     // A controller of an earlier release would store `30d` as it is. What cannot be read is left to it to refuse.
     for (name, value) in changes.iter_mut().filter_map(|(name, value)| Some((&*name, value.as_mut()?))) {
-        if let Some(canonical) = declared(name).and_then(|setting| setting.canonical(value).ok()) {
+        if let Some(canonical) = declared(resource, name).and_then(|setting| setting.canonical(value).ok()) {
             *value = canonical;
         }
     }
@@ -208,7 +230,8 @@ async fn change(
         io.confirm(&losses)?;
     }
     admin.alter_configs(resource, &asked, validate_only).await?;
-    let set = changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| declared(name));
+    let set =
+        changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| declared(resource, name));
     for inert in set.filter(|setting| setting.support != Support::Acts) {
         io.tell_line(&format!("{}: {}", inert.def.name, inert.def.doc));
     }

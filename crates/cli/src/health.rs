@@ -16,7 +16,7 @@ use crate::{
     output::{Io, Table, many},
 };
 
-/// A broker gives each node 2 s.
+/// A broker gives each node 2 s: with a shorter `--timeout` the broker that waits would be blamed.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The thresholds of `semel cluster health`.
@@ -79,7 +79,7 @@ pub(crate) async fn by_default(global: &Global) -> Result<v1::CheckHealthRespons
 
 async fn check(args: &HealthArgs, global: &Global) -> Result<v1::CheckHealthResponse, Failure> {
     let config = Config {
-        request_timeout: TIMEOUT.min(global.timeout()),
+        request_timeout: TIMEOUT,
         user_agent: concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
         tls: global.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
         ..Config::default()

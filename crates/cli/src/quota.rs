@@ -1,7 +1,7 @@
 //! `semel quota`: limits on the bytes a second of Kafka clients.
 
 use clap::{ArgGroup, Args, Subcommand};
-use semel_client::{Admin, ConfigChange, Resource};
+use semel_client::{Admin, ConfigChange};
 use semel_metadata::config::quota::{CONSUMER_BYTE_RATE, Entity, PRODUCER_BYTE_RATE, Who};
 use serde_json::json;
 
@@ -85,7 +85,7 @@ pub(crate) async fn run(command: QuotaCommand, global: &Global, io: &mut Io) -> 
             (entity, gone.map(|(name, _)| ConfigChange::Delete(name.to_owned())).collect())
         }
     };
-    admin.alter_configs(&Resource::Quota(entity.clone()), &changes, false).await?;
+    admin.alter_quota(&entity, &changes).await?;
     print(&admin, Some(&entity), io).await
 }
 

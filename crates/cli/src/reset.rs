@@ -34,6 +34,8 @@ pub struct ResetArgs {
     dry_run: bool,
 }
 
+const RANGE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
 pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, json: bool, io: &mut Io) -> Result<(), Failure> {
     let to = args.to.at(cluster.now());
     to.announce(cluster.now(), io);
@@ -48,8 +50,18 @@ pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, json: bool, io: &mu
     for partition in partitions {
         let offset = to.resolve(cluster, &args.topic, partition, Isolation::ReadUncommitted).await?;
         if matches!(to, Position::Offset(_)) {
-            let log = cluster.offsets(&args.topic, partition, Isolation::ReadUncommitted).await?;
-            check_range(offset, &log, &format!("{}-{partition}", args.topic), io)?;
+            let name = format!("{}-{partition}", args.topic);
+            // Committing needs no leader of the partition, and no wait for one.
+            let log = tokio::time::timeout(
+                RANGE_TIMEOUT,
+                cluster.offsets(&args.topic, partition, Isolation::ReadUncommitted),
+            );
+            match log.await {
+                Ok(Ok(log)) => check_range(offset, &log, &name, io)?,
+                _ => io.tell_line(&format!(
+                    "warning: the leader of {name} does not tell whether it has offset {offset}"
+                )),
+            }
         }
         after.push(GroupPosition::new(&args.topic, partition, offset));
     }
@@ -109,8 +121,11 @@ fn check_range(offset: Offset, log: &Range<Offset>, partition: &str, io: &mut Io
     );
     let as_time =
         time::parse(&offset.to_string()).map(|parsed| parsed.time).filter(|time| RECENT.contains(time));
-    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get()) {
-        let next = format!("it looks like the time {}: for that, write --to @{offset}", time::format(time));
+    if let Some(time) = as_time.filter(|_| offset.get() / 2 > log.end.get() && !io.options.is_given("yes")) {
+        let next = format!(
+            "it looks like the time {}: for that, write --to @{offset}; for the offset, add --yes",
+            time::format(time)
+        );
         return Err(Failure::Other { what, next: Some(next) });
     }
     io.tell_line(&format!("warning: {what}; a consumer that finds it so follows its auto.offset.reset"));

@@ -46,8 +46,6 @@ pub enum Resource {
     Group(String),
     /// A user, by name: see [`ConfigChange::password`]. It can't be described.
     User(String),
-    /// A quota: `users/NAME`, `clients/NAME` or `users/NAME/clients/NAME`. [`Admin::describe_quotas`] reads them.
-    Quota(String),
 }
 
 /// One change of one entry; the other entries stay.
@@ -383,6 +381,28 @@ impl Admin {
         .map(|response| response.users)
     }
 
+    /// Changes the rates of a quota. `entity` is `users/NAME`, `clients/NAME` or `users/NAME/clients/NAME`.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// # use semel_client::ConfigChange;
+    /// admin.alter_quota("users/billing", &[ConfigChange::Set("producer_byte_rate".into(), "1000000".into())]).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn alter_quota(&self, entity: &str, changes: &[ConfigChange]) -> Result<(), Error> {
+        let request = &v1::AlterConfigsRequest {
+            r#type: v1::ResourceType::Quota.into(),
+            name: entity.to_owned(),
+            changes: changes.iter().map(ConfigChange::to_proto).collect(),
+            validate_only: false,
+        };
+        self.ask_any(&format!("change the quota of {entity}"), Safety::Repeatable, |mut client| async move {
+            client.alter_configs(request.clone()).await
+        })
+        .await
+        .map(|_| ())
+    }
+
     /// Every quota of Kafka clients.
     ///
     /// ```no_run
@@ -581,13 +601,12 @@ impl Resource {
             Self::Broker(_) | Self::ClusterDefault => v1::ResourceType::Broker,
             Self::Group(_) => v1::ResourceType::Group,
             Self::User(_) => v1::ResourceType::User,
-            Self::Quota(_) => v1::ResourceType::Quota,
         }
     }
 
     fn name(&self) -> String {
         match self {
-            Self::Topic(name) | Self::Group(name) | Self::User(name) | Self::Quota(name) => name.clone(),
+            Self::Topic(name) | Self::Group(name) | Self::User(name) => name.clone(),
             Self::Broker(id) => id.to_string(),
             Self::ClusterDefault => String::new(),
         }
@@ -599,7 +618,6 @@ impl std::fmt::Display for Resource {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Group(id) => write!(f, "group {id}"),
-            Self::Quota(entity) => write!(f, "the quota of {entity}"),
             Self::User(name) => write!(f, "user {name}"),
             Self::Broker(id) => write!(f, "broker {id}"),
             Self::ClusterDefault => f.write_str("all brokers"),

@@ -52,7 +52,9 @@ impl HealthService for HealthApi {
         let node = self.door.node()?;
         // New connections: an old one outlives an expired certificate.
         let facts = Prober::default().gather(&node, Scope::Cluster).await;
-        Ok(Response::new(diagnose(&facts, &request.into())))
+        // It looks at every partition.
+        let causes = tokio::task::spawn_blocking(move || diagnose(&facts, &request.into())).await;
+        causes.map(Response::new).map_err(|_| Status::internal("the health check panicked"))
     }
 }
 

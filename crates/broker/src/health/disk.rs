@@ -42,6 +42,8 @@ struct Operations {
 struct Inspection {
     total_bytes: u64,
     usable_bytes: u64,
+    /// Why its free space is not known; empty if it is.
+    space_error: String,
     damaged: NameSample,
     /// Followers' too, so that a change of leader does not reset the age.
     open: BTreeMap<TopicPartition, FirstOpen>,
@@ -129,7 +131,7 @@ pub(super) async fn report(
     let is_recent = |at: Instant| now < at + REMEMBERED;
     let report = wire::Directory {
         path: directory.dir.path().display().to_string(),
-        failure: if has_failed { "an I/O error took it offline" } else { "" }.to_owned(),
+        failure: if has_failed { "an I/O error took it offline" } else { &inspection.space_error }.to_owned(),
         total_bytes: inspection.total_bytes,
         usable_bytes: inspection.usable_bytes,
         refuses_writes: directory.is_full() && operations.refused_at.is_some_and(is_recent),
@@ -156,8 +158,9 @@ fn inspect(directory: &Directory, partitions: &[Arc<Partition>]) -> Inspection {
         });
     }
     let space = health.timed(|| directory.dir.space());
+    let space_error = space.as_ref().err().map(|error| crate::failure::chain(error)).unwrap_or_default();
     let (total_bytes, usable_bytes) = space.map_or((0, 0), |space| (space.total, space.free));
-    Inspection { total_bytes, usable_bytes, damaged: sample(damaged, |one| one.name()), open }
+    Inspection { total_bytes, usable_bytes, space_error, damaged: sample(damaged, |one| one.name()), open }
 }
 
 /// Its age is measured here: the timestamps of records are their producers', and may be of any time.

@@ -6,6 +6,8 @@ use super::{
     InvalidConfig, Role, Scope, Setting, StaticConfigs, Support, broker, broker_setting, suggestion,
 };
 
+const OF_BROKERS: &str = "Acts only in a broker's own file.";
+
 /// The result of [`review`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reviewed {
@@ -26,6 +28,10 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
     for (name, value) in file {
         let setting = match find(name) {
             Ok(setting) => setting,
+            Err(InvalidConfig::Critical { .. }) if role != Role::Broker => {
+                passed_over.entry(OF_BROKERS).or_default().push(name);
+                continue;
+            }
             Err(error) if is_strict => return Err(error),
             Err(_) => {
                 let name = semel_input::escaped(name);
@@ -46,7 +52,7 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
                 passed_over.entry(setting.def.doc).or_default().push(name);
             }
             Support::Acts if setting.scope == Scope::Node && role != Role::Broker => {
-                passed_over.entry("Acts only in a broker's own file.").or_default().push(name);
+                passed_over.entry(OF_BROKERS).or_default().push(name);
             }
             Support::Acts => reviewed.take(role, setting, value)?,
         }

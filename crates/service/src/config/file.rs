@@ -41,7 +41,8 @@ pub(super) fn read(path: &Path) -> Result<Contents, ConfigError> {
 
 fn has_kafkas_names(entries: &[Property]) -> bool {
     let names = || entries.iter().map(|entry| entry.name.as_str());
-    let is_tomls = |name: &str| name.starts_with(['[', '"']) || name.contains('-') && !name.contains('.');
+    let is_tomls =
+        |name: &str| name.starts_with(['[', ']', '"', '\'']) || name.contains('-') && !name.contains('.');
     let is_kafkas = |name: &str| {
         name == "listeners" || name.split_once('.').is_some_and(|(first, _)| !TABLES.contains(&first))
     };

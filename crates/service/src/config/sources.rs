@@ -10,6 +10,7 @@ use figment::{
     Figment,
     value::{Dict, Value},
 };
+use semel_metadata::config::{broker_setting, suggestion};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -153,6 +154,14 @@ impl Sources {
                     let own = words(&entry.name).strip_prefix("semel.").map(str::to_owned);
                     match own.filter(|own| self.key(own).is_some() || own.starts_with("tls")) {
                         Some(own) => self.add(&own, &entry.value.into(), &origin),
+                        // One file may serve all programs.
+                        None if entry.name.starts_with("semel.") && broker_setting(&entry.name).is_none() => {
+                            let near = suggestion("broker", &entry.name);
+                            self.warn(format!(
+                                "{origin}: {} is no key of this program, and is ignored{near}",
+                                entry.name
+                            ));
+                        }
                         None => self.set_setting(&entry.name, &entry.value, origin),
                     }
                 }
