@@ -5,7 +5,7 @@ use semel_tests::batch::{Batch, KeyValue, batches};
 use semel_tests::{clock, wait, wire};
 
 use super::cases::{QUIET, all, becomes, same, stays};
-use super::node::{HOUR, LONG_MAX, MINUTE, Node, Topic};
+use super::node::{BROKER, HOUR, LONG_MAX, MINUTE, Node, Topic, alter};
 
 /// Every record as its key and the start of its value; a tombstone is the key alone.
 fn contents(topic: &mut Topic) -> Result<String> {
@@ -118,4 +118,15 @@ fn the_largest_compaction_lag_rolls_the_active_segment() -> Result<()> {
     let (mut kept, mut own, mut default) = (written(Some("3600000"))?, written(Some("1"))?, written(None)?);
     becomes(["k x1"; 2].map(String::from), || Ok([contents(&mut own)?, contents(&mut default)?]))?;
     stays("k1 k x1".to_owned(), QUIET, || contents(&mut kept))
+}
+
+#[test]
+fn the_cleaner_rests_for_its_backoff() -> Result<()> {
+    let node = Node::start(&["log.cleaner.backoff.ms=3600000"])?;
+    let mut topic = topic_with(&node, &[])?;
+    append(&mut topic, HOUR, &[(Some(b"k"), Some(b"1")), (Some(b"k"), Some(b"2"))])?;
+    append(&mut topic, 0, &[(Some(b"x"), Some(b"1"))])?;
+    stays("k1 k2 x1".to_owned(), QUIET, || contents(&mut topic))?;
+    alter(&mut node.client()?, BROKER, "", "log.cleaner.backoff.ms", Some("0"))?;
+    becomes("k2 x1".to_owned(), || contents(&mut topic))
 }

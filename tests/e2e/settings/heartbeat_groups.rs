@@ -64,12 +64,32 @@ fn a_groups_own_settings_keep_within_the_brokers_bounds() -> Result<()> {
         "group.consumer.max.session.timeout.ms=90000",
         "group.share.min.record.lock.duration.ms=1000",
         "group.share.max.record.lock.duration.ms=3600000",
+        "group.share.min.delivery.count.limit=3",
+        "group.share.max.delivery.count.limit=7",
+        "group.share.min.partition.max.record.locks=200",
+        "group.share.max.partition.max.record.locks=3000",
+        "group.share.min.heartbeat.interval.ms=200",
+        "group.share.max.heartbeat.interval.ms=6200",
+        "group.share.min.session.timeout.ms=7200",
+        "group.share.max.session.timeout.ms=92000",
+        "group.streams.min.heartbeat.interval.ms=300",
+        "group.streams.max.heartbeat.interval.ms=6300",
+        "group.streams.min.session.timeout.ms=7300",
+        "group.streams.max.session.timeout.ms=93000",
+        "group.streams.max.standby.replicas=1",
     ])?;
     let mut client = node.client()?;
     let bounds = [
         ("consumer.heartbeat.interval.ms", 100, 6000),
         ("consumer.session.timeout.ms", 7000, 90_000),
         ("share.record.lock.duration.ms", 1000, 3_600_000),
+        ("share.delivery.count.limit", 3, 7),
+        ("share.partition.max.record.locks", 200, 3000),
+        ("share.heartbeat.interval.ms", 200, 6200),
+        ("share.session.timeout.ms", 7200, 92_000),
+        ("streams.heartbeat.interval.ms", 300, 6300),
+        ("streams.session.timeout.ms", 7300, 93_000),
+        ("streams.num.standby.replicas", 0, 1),
     ];
     each(&bounds, |(name, min, max)| {
         each(

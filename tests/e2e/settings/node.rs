@@ -28,13 +28,16 @@ pub(super) const DAY: i64 = 24 * HOUR;
 pub(super) const LONG_MAX: &str = "9223372036854775807";
 pub(super) const INT_MAX: &str = "2147483647";
 
-/// Fifty shards of each coordinator would cost more than most of these tests.
-const SMALL: &[&str] = &["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"];
+/// Fifty shards of each coordinator, or the cleaner's rest, would cost more than most of these tests.
+const SMALL: &[&str] = &[
+    "offsets.topic.num.partitions=1",
+    "transaction.state.log.num.partitions=1",
+    "log.cleaner.backoff.ms=200",
+];
 
 /// Kafka's delays and bounds that Semel does not have.
 const KAFKA_ONLY: &[&str] = &[
     "log.initial.task.delay.ms=0",
-    "log.cleaner.backoff.ms=200",
     "log.flush.offset.checkpoint.interval.ms=100",
     "share.coordinator.state.topic.num.partitions=1",
     "group.share.min.heartbeat.interval.ms=1",

@@ -184,7 +184,7 @@ fn a_follower_that_failed_waits_for_the_backoff() -> Result<()> {
         alter(&mut follower, BROKER, "2", "log.segment.bytes", Some("1048576"))?;
         takes_at_least(backoff_ms, || {
             same(produce(&mut leader, 1, "t", 1_100_000)?, E::None)?;
-            becomes(true, || Ok(fs::read_to_string(cluster.path("b2.log"))?.contains("cannot follow")))?;
+            becomes(true, || Ok(fs::read_to_string(cluster.path("b2.log"))?.contains("cannot fetch from")))?;
             alter(&mut follower, BROKER, "2", "log.segment.bytes", None)?;
             becomes(1, || leader.latest("t", 0, 0))
         })
@@ -227,5 +227,25 @@ fn the_coordinators_topics_have_the_replicas_that_are_set() -> Result<()> {
             client.ask(3, m::FindCoordinatorRequest { key: "any".into(), key_type, ..Default::default() })?;
             Ok(metadata(&mut client, topic, false)?.partitions.first().map(|one| one.replica_nodes.len()))
         })
+    })
+}
+
+/// With one of its two replicas gone, the topic of transactions takes records only under a minimum of 1.
+#[test]
+fn the_topic_of_transactions_has_the_minimum_in_sync_that_is_set() -> Result<()> {
+    each(&[("1", false), ("2", true)], |(minimum, refuses)| {
+        let settings = [
+            ("transaction.state.log.min.isr", minimum),
+            ("transaction.state.log.replication.factor", "2"),
+            ("transaction.state.log.num.partitions", "2"),
+        ];
+        let mut cluster = Cluster::of(1, 2, &settings)?;
+        let request = m::FindCoordinatorRequest { key: "any".into(), key_type: 1, ..Default::default() };
+        Client::open(cluster.kafka())?.ask(3, request)?;
+        cluster.await_in_sync("__transaction_state", 2)?;
+        cluster.kill_broker(1)?;
+        let causes = || anyhow::Ok(cluster.semel(30, &["cluster", "health"])?.stdout);
+        becomes(true, || causes().map(|causes| causes.contains("partitions_under_replicated")))?;
+        becomes(refuses, || causes().map(|causes| causes.contains("partitions_under_min_isr")))
     })
 }

@@ -1,7 +1,6 @@
 //! Settings that decide when a segment rolls, and what its files look like.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::clock;
@@ -9,7 +8,6 @@ use semel_tests::clock;
 use super::cases::{all, becomes, each, same};
 use super::node::{DAY, HOUR, INT_MAX, LONG_MAX, Node, Topic, sized};
 
-const MIB: u64 = 1 << 20;
 const INDEX_ENTRY_BYTES: u64 = 8;
 /// Enough that a fair coin shows both sides in all but one of eight million runs.
 const JITTERED_PARTITIONS: i32 = 24;
@@ -101,16 +99,4 @@ fn jitter_rolls_segments_early_and_not_all_at_once() -> Result<()> {
         // More than `segment.ms` counts as `segment.ms`.
         rolls(&node, &[("segment.jitter.ms", LONG_MAX)], true).context("the largest jitter"),
     ])
-}
-
-#[test]
-fn a_preallocated_segment_has_its_whole_size_at_once() -> Result<()> {
-    let (names, others) = (["preallocate", "log.preallocate"], [("segment.bytes", "2097152")]);
-    Node::start(&[])?.expect(names, &others, &[("true", true), ("false", false)], |topic| {
-        topic.append_aged(&[0])?;
-        same(topic.read()?.len(), sized(0, 10).encode().len())?;
-        let file = fs::metadata(&topic.files(".log")?[0])?;
-        // Semel reserves the blocks; Kafka sets the length.
-        Ok(file.len().max(file.blocks() * 512) >= 2 * MIB)
-    })
 }

@@ -318,7 +318,12 @@ impl Fetcher {
                     continue;
                 }
                 news = self.inbox.news() => self.positions(&news),
-                _ = reminders.tick() => self.reminders(),
+                _ = reminders.tick() => {
+                    if self.followed.lock().partitions.is_empty() {
+                        return Err(Status::cancelled("no partition is left to fetch"));
+                    }
+                    self.reminders()
+                }
                 _ = grants.tick(), if throttles => self.grants(),
                 // Who is heard of in an earlier life can't join the in-sync replicas.
                 () = &mut replaced => return Err(Status::cancelled("this broker has registered again")),

@@ -114,7 +114,8 @@ data:
     advertised = "semel-broker-{id}.semel-broker.log.svc.cluster.local:9190"
     
     [settings]
-    "log.retention.hours" = "72"
+    "auto.create.topics.enable" = "false"
+    "log.retention.ms" = "2592000000"
     "min.insync.replicas" = "2"
     "sasl.enabled.mechanisms" = "SCRAM-SHA-512,SCRAM-SHA-256"
     
@@ -960,7 +961,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: dca87e90761f25d4081c14e28c94731c197656e5546709e657317fed4e0dc206
+        checksum/config: 78e6be412a24cd4f5deeeda095f42e869ef4a4c1ca42dadf73139fbf1f245650
         example/note: "1"
     spec:
       automountServiceAccountToken: false
