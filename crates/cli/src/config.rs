@@ -7,7 +7,9 @@ use semel_client::{
     Cluster, ConfigChange, Resource,
     v1::describe_configs_response::{Entry, Source},
 };
-use semel_metadata::config::{Setting, Support, broker_setting, group_setting, suggestion, topic_setting};
+use semel_metadata::config::{
+    Change, Setting, Support, broker_setting, group_setting, suggestion, topic_setting, topic_setting_of,
+};
 use semel_model::BrokerId;
 use serde_json::{Value, json};
 
@@ -29,10 +31,10 @@ pub enum ConfigCommand {
         #[command(flatten)]
         #[allow(missing_docs)] // clap would print it as the help of the flags
         target: ConfigTarget,
-        /// Only those that are not at their default
+        /// Only those that a file or a command has given a value
         #[arg(long)]
         changed: bool,
-        /// Also say what each does
+        /// Also say what each does, and whether it changes while the cluster runs
         #[arg(short, long)]
         verbose: bool,
     },
@@ -103,6 +105,12 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
             let resource = target.resource();
             let rows = named(in_force(&cluster, &resource, io).await?, &name, &resource)?;
             match &rows[..] {
+                [row] if !io.is_json && row.entry.value.is_empty() => {
+                    let of_topics = topic_setting_of(&row.entry.name)
+                        .map(|topic| format!("; see semel config get {} --topic NAME", topic.def.name));
+                    io.tell_line(&format!("{} is not set{}", row.entry.name, of_topics.unwrap_or_default()));
+                    io.print("\n")
+                }
                 [row] if !io.is_json => io.print(&format!("{}\n", semel_input::escaped(&row.entry.value))),
                 _ => print(&rows, false, io),
             }
@@ -115,6 +123,14 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
             let resource = target.resource();
             if let Some(name) = names.iter().find(|name| declared(&resource, name).is_none()) {
                 return Err(unknown(name, &resource));
+            }
+            let is_fixed = |name: &&String| {
+                declared(&resource, name).is_some_and(|setting| setting.def.change == Change::ReadOnly)
+            };
+            if let Some(name) = names.iter().find(is_fixed) {
+                return Err(Failure::other(format!(
+                    "{name} is given only by files: remove it there, and restart that node"
+                )));
             }
             change(
                 &cluster,
@@ -138,13 +154,39 @@ impl ConfigTarget {
     }
 }
 
-/// For the cluster, every broker that serves is asked: their files may differ.
 async fn in_force(cluster: &Cluster, resource: &Resource, io: &mut Io) -> Result<Vec<Row>, Failure> {
-    let admin = cluster.admin();
-    if *resource != Resource::ClusterDefault {
-        let entries = admin.describe_configs(resource).await?;
-        return Ok(entries.into_iter().map(|entry| Row { entry, brokers: Vec::new() }).collect());
+    if *resource == Resource::ClusterDefault {
+        return of_all_brokers(cluster, io).await;
     }
+    if let Resource::Broker(id) = resource
+        && cluster.brokers().iter().any(|broker| broker.id == *id && broker.fenced)
+    {
+        return Err(Failure::other(format!("broker {id} is fenced, and only it knows all of its settings")));
+    }
+    let entries = cluster.admin().describe_configs(resource).await?;
+    if matches!(resource, Resource::Topic(_)) && cluster.brokers().len() > 1 {
+        warn_of_differing_defaults(&entries, &of_all_brokers(cluster, io).await?, io);
+    }
+    Ok(entries.into_iter().map(|entry| Row { entry, brokers: Vec::new() }).collect())
+}
+
+/// One broker describes a topic, and each replica acts by the defaults of its own.
+fn warn_of_differing_defaults(of_topic: &[Entry], of_brokers: &[Row], io: &mut Io) {
+    for same_name in of_brokers.chunk_by(|a, b| a.entry.name == b.entry.name) {
+        let Entry { name, value, .. } = &same_name[0].entry;
+        let Some(setting) = topic_setting_of(name).map(|topic| topic.def.name) else { continue };
+        let is_inherited =
+            of_topic.iter().any(|entry| entry.name == setting && entry.source() != Source::Topic);
+        if is_inherited && same_name.iter().any(|row| row.entry.value != *value) {
+            io.tell_line(&format!(
+                "warning: {setting} may differ between this topic's replicas; see semel config get {name}"
+            ));
+        }
+    }
+}
+
+/// Every broker that serves is asked: their files may differ.
+async fn of_all_brokers(cluster: &Cluster, io: &mut Io) -> Result<Vec<Row>, Failure> {
     let mut asking = tokio::task::JoinSet::new();
     for id in cluster.brokers().iter().filter(|one| !one.fenced).map(|one| one.id) {
         let admin = cluster.admin();
@@ -230,6 +272,12 @@ async fn change(
         io.confirm(&losses)?;
     }
     admin.alter_configs(resource, &asked, validate_only).await?;
+    if validate_only {
+        losses(cluster, resource, &changes)
+            .await?
+            .iter()
+            .for_each(|loss| io.tell_line(&format!("would {loss}")));
+    }
     let set =
         changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| declared(resource, name));
     for inert in set.filter(|setting| setting.support != Support::Acts) {
@@ -294,7 +342,8 @@ fn print(rows: &[Row], verbose: bool, io: &mut Io) -> Result<(), Failure> {
         };
         return io.json(&rows.iter().map(row).collect());
     }
-    let mut table = Table::new(&["NAME", "VALUE", "SOURCE", "DESCRIPTION"][..3 + usize::from(verbose)]);
+    let mut table =
+        Table::new(&["NAME", "VALUE", "SOURCE", "CHANGES", "DESCRIPTION"][..if verbose { 5 } else { 3 }]);
     for Row { entry, brokers } in rows {
         let mut from = source(entry).to_owned();
         if !entry.file_of.is_empty() {
@@ -307,6 +356,7 @@ fn print(rows: &[Row], verbose: bool, io: &mut Io) -> Result<(), Failure> {
             entry.name.clone(),
             with_unit(&entry.name, &entry.value),
             from,
+            if entry.read_only { "by restart" } else { "while running" }.to_owned(),
             entry.documentation.clone(),
         ]);
     }

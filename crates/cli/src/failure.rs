@@ -142,6 +142,7 @@ impl Failure {
                 format!("see which brokers there are: semel cluster brokers{server}")
             }
             E::InvalidPartitions => format!("see how many it has: semel topic describe {topic}{server}"),
+            E::InvalidConfig if topic == "TOPIC" => format!("see the names and values: semel config list{server}"),
             E::InvalidConfig => format!("see the names and values: semel topic configs {topic}{server}"),
             E::OffsetOutOfRange => format!("see which offsets it has: semel topic offsets {topic}{server}"),
             E::MessageTooLarge | E::RecordListTooLarge => {

@@ -38,7 +38,7 @@ pub(crate) fn bytes(max: u32) -> impl Fn(&str) -> Result<u32, String> + Clone {
 pub(crate) fn byte_rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
     match semel_input::size(text.strip_suffix("/s").unwrap_or(text)) {
-        Ok(0) => Err("a rate of 0 would never end; leave the flag out for no limit".to_owned()),
+        Ok(0) => Err("the rate must be above 0; leave the flag out for no limit".to_owned()),
         read => read.map_err(|error| error.to_string()),
     }
 }

@@ -156,7 +156,7 @@ pub enum InvalidConfig {
         default: &'static str,
     },
     /// The setting belongs in the broker's file.
-    #[error("cannot update configuration {name} dynamically: set it in the broker's file and restart")]
+    #[error("cannot update configuration {name} dynamically: {}", instead_of_fixed(name))]
     ReadOnly {
         /// Of the setting.
         name: &'static str,
@@ -227,13 +227,34 @@ pub fn broker_def(name: &str) -> Option<&'static ConfigDef> {
     broker_setting(name).map(|setting| &setting.def)
 }
 
+/// The topic setting that a broker setting is a default of.
+#[must_use]
+pub fn topic_setting_of(broker_name: &str) -> Option<&'static Setting> {
+    TOPIC_SETTINGS
+        .iter()
+        .copied()
+        .find(|topic| topic.def.broker_defaults.iter().any(|(name, _)| *name == broker_name))
+}
+
+fn instead_of_fixed(name: &str) -> String {
+    match (topic_setting_of(name), broker_setting(name).map_or(Role::Broker, |setting| setting.role)) {
+        (Some(topic), _) => format!("set {}, which needs no restart", topic.def.broker_defaults[0].0),
+        (None, role) => format!("set it in the {role}'s file and restart"),
+    }
+}
+
 /// `; did you mean NAME?`, or nothing. `what` is `topic`, `group` or `broker`.
 #[must_use]
 pub fn suggestion(what: &str, name: &str) -> String {
     let names = |table: &'static [&Setting]| table.iter().map(|setting| setting.def.name);
     let nearest = match what {
-        "topic" => semel_input::nearest(name, names(TOPIC_SETTINGS)),
+        "topic" => topic_setting_of(name)
+            .map(|topic| topic.def.name)
+            .or_else(|| semel_input::nearest(name, names(TOPIC_SETTINGS))),
         "group" => semel_input::nearest(name, names(group::GROUP_SETTINGS)),
+        "broker" if topic_setting(name).is_some() => {
+            topic_def(name).and_then(|def| def.broker_defaults.first()).map(|(name, _)| *name)
+        }
         "broker" => {
             semel_input::nearest(name, names(BROKER_SETTINGS).chain(kafka_only::KAFKA_ONLY.keys().copied()))
         }

@@ -10,6 +10,7 @@ use semel_model::{BrokerId, Millis};
 use super::{
     BROKER_SETTINGS, ConfigDef, FileOwner, Key, Kind, Role, Scope, Setting, TOPIC_SETTINGS, Value,
     broker_setting, group::GROUP_SETTINGS, kafka_only::KAFKA_ONLY, parse_boolean, split_list,
+    topic_setting_of,
 };
 use crate::image::{ClusterImage, Configs};
 
@@ -325,7 +326,29 @@ impl<'a> View<'a> {
             others.filter_map(|(owner, file)| Some((owner, &**file.get(name)?))).collect();
         files.extend(self.own.and_then(|own| Some((node, own.get(name)?.as_str()))));
         files.sort_by_key(|(owner, _)| rank(setting, *owner));
+        files.retain(|(owner, _)| !self.is_overruled(setting, *owner));
         dynamic.chain(files.into_iter().map(|(owner, text)| (text, Source::StaticBroker, Some(owner))))
+    }
+
+    /// Whether a file that comes before `owner`'s says the same in another unit, as `log.retention.hours` does of `log.retention.ms`.
+    fn is_overruled(&self, setting: &Setting, owner: FileOwner) -> bool {
+        let name = setting.def.name;
+        let synonyms = || {
+            topic_setting_of(name)
+                .into_iter()
+                .flat_map(|topic| topic.def.broker_defaults)
+                .map(|(other, _)| *other)
+        };
+        let comes_before = |file| rank(setting, file) < rank(setting, owner);
+        let is_in_own =
+            |other| comes_before(self.node) && self.own.is_some_and(|own| own.contains_key(other));
+        let is_in_shared = |other: &str| {
+            let mut shared =
+                self.image.files().filter(|(file, _)| file.role() != Role::Broker && comes_before(*file));
+            shared.any(|(_, file)| file.contains_key(other))
+        };
+        owner != self.node
+            && synonyms().any(|other| other != name && (is_in_own(other) || is_in_shared(other)))
     }
 
     fn dynamic(&self) -> impl Iterator<Item = (&'a Configs, Source)> + use<'a> {
@@ -464,6 +487,7 @@ mod tests {
         assert_eq!(retention(&image, &statics, &topic), (5, Source::StaticBroker));
         let statics = StaticConfigs::from([("log.retention.hours".into(), "1".into())]);
         assert_eq!(retention(&image, &statics, &topic), (3_600_000, Source::StaticBroker));
+        assert_eq!(resolve_broker(&image, BrokerId(1), &statics).value(broker::LOG_RETENTION_MS), None);
     }
 
     #[test]

@@ -151,6 +151,7 @@ mod tests {
             check("retenton.ms", "1"),
             "unknown topic config name: retenton.ms; did you mean retention.ms?"
         );
+        assert!(check("log.retention.ms", "1").ends_with("did you mean retention.ms?"));
         assert_eq!(check("nonsense", "1"), "unknown topic config name: nonsense");
     }
 
