@@ -36,8 +36,9 @@ fn the_books_are_exact_whatever_is_killed() -> Result<()> {
 #[test]
 fn postgresql_keeps_exact_books() -> Result<()> {
     let server = Postgres::start()?;
-    let said = bank(&["--seconds", "20", "--database", &server.url()])?.ok()?;
-    ensure!(said.contains("books=exact") && count(&said, "transfers")? > 30, "{said}");
+    let said = bank(&["--seconds", "20", "--database", &server.url(), "--output", "json"])?.ok()?;
+    let counts: serde_json::Value = serde_json::from_str(&said)?;
+    ensure!(counts["books"] == "exact" && counts["transfers"].as_i64() > Some(30), "{said}");
     println!("{said}");
     Ok(())
 }

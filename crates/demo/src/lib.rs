@@ -23,8 +23,17 @@ pub enum Command {
 
 /// Runs a demonstration. Exit code 0: what it shows held.
 pub async fn run(command: Command, tls: Option<&semel_client::TlsSettings>) -> anyhow::Result<ExitCode> {
+    run_with_output(command, tls, false).await
+}
+
+/// [`run`], with the result as a JSON object if `json`.
+pub async fn run_with_output(
+    command: Command,
+    tls: Option<&semel_client::TlsSettings>,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Bank(arguments) => bank::run(&arguments, tls).await,
+        Command::Bank(arguments) => bank::run(&arguments, tls, json).await,
         Command::BankService(arguments) => {
             bank::serve(&arguments, tls).await?;
             Ok(ExitCode::SUCCESS)

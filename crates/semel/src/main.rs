@@ -80,7 +80,11 @@ fn import(
 
 fn demo(command: semel_demo::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
     let runtime = semel_service::runtime::build(None, "semel-demo")?;
-    let code = runtime.block_on(semel_demo::run(command, global.tls().as_ref()));
+    let code = runtime.block_on(semel_demo::run_with_output(
+        command,
+        global.tls().as_ref(),
+        global.output == semel_cli::Output::Json,
+    ));
     runtime.shutdown_background();
     code
 }

@@ -130,8 +130,12 @@ impl Service {
 }
 
 /// Runs the whole bank. The last line on standard output says the counts; exit code 0 only if the books are exact.
-pub(crate) async fn run(arguments: &Arguments, tls: Option<&TlsSettings>) -> anyhow::Result<ExitCode> {
-    supervisor::run(arguments, tls).await
+pub(crate) async fn run(
+    arguments: &Arguments,
+    tls: Option<&TlsSettings>,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
+    supervisor::run(arguments, tls, json).await
 }
 
 /// Runs one service until it is killed, or fails: whoever started it starts it again.

@@ -25,6 +25,7 @@ const LOOK: Duration = Duration::from_millis(100);
 pub(super) async fn run(
     arguments: &Arguments,
     tls: Option<&semel_client::TlsSettings>,
+    json: bool,
 ) -> anyhow::Result<ExitCode> {
     let (data, is_ours) = folder(arguments)?;
     let database = arguments
@@ -89,10 +90,20 @@ pub(super) async fn run(
     } else {
         eprintln!("everything is left in {}", data.display());
     }
-    println!(
-        "bank books={verdict} {audit} kills={kills} failures={ends} aborts={aborts} longest-pause-ms={pause}"
+    let counts = format!(
+        "books={verdict} {audit} kills={kills} failures={ends} aborts={aborts} longest-pause-ms={pause}"
     );
+    println!("{}", if json { as_json(&counts).to_string() } else { format!("bank {counts}") });
     Ok(if audit.is_exact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// `name=value` words as an object, with numbers as numbers.
+fn as_json(counts: &str) -> serde_json::Value {
+    let pairs = counts.split(' ').filter_map(|word| word.split_once('='));
+    let value = |text: &str| {
+        text.parse::<i64>().map_or_else(|_| serde_json::Value::from(text), serde_json::Value::from)
+    };
+    pairs.map(|(name, text)| (name.replace('-', "_"), value(text))).collect()
 }
 
 /// Where everything is kept, and whether that is a folder of this run's own.
