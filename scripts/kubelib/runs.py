@@ -6,6 +6,7 @@ import re
 import time
 
 from . import chart, secrets
+from .cluster import Cluster
 from .load import Load
 from .tools import fail
 
@@ -72,13 +73,29 @@ def secured(found):
     refused(found, "let everybody in", "--set=users.secretName=")
 
 
+# Each in the values of another role than the one that decides by it.
+ROUTED = (r"--set=broker.settings.num\.partitions=2", r"--set=broker.settings.transaction\.max\.timeout\.ms=20m",
+          r"--set=groupCoordinator.settings.log\.retention\.ms=30d")
+
+
+def check_routed(found: Cluster) -> None:
+    """The settings of ROUTED are in force."""
+    partitions = json.loads(semel(found, "topic", "describe", "kept", "--output=json"))[0]["partitions"]
+    if [len(one["replicas"]) for one in partitions] != [3, 3]:
+        fail(f"num.partitions in broker.settings must give two partitions of three replicas, not {partitions}")
+    for words, expected in (["transaction.max.timeout.ms"], "1200000"), (["retention.ms", "--topic=kept"], "2592000000"):
+        if (value := semel(found, "config", "get", *words).strip()) != expected:
+            fail(f"{words[0]} must be {expected}, not {value}")
+
+
 def short(found):
     try:
         with namespace(found):
             dry_run(found)
-            seconds = install(found)
+            seconds = install(found, *ROUTED)
             said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
             semel(found, "topic", "create", "kept")
+            check_routed(found)
             refused(found, "pod by pod", *secrets.SETTINGS)
             # Helm leaves the pod of its test behind.
             found.kubectl("delete", "pod", "semel-exactly-once")

@@ -116,7 +116,7 @@ fn commit(kafka: SocketAddr, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// The keys of Kafka's `config/server.properties` that describe the node, as Notepad saves them.
+/// The keys of Kafka's `config/server.properties`, as Notepad saves them.
 fn server_properties(kafka: u16, controller: u16) -> String {
     let listeners = format!("PLAINTEXT://127.0.0.1:{kafka},CONTROLLER://127.0.0.1:{controller}");
     format!(
@@ -125,7 +125,11 @@ fn server_properties(kafka: u16, controller: u16) -> String {
          inter.broker.listener.name=PLAINTEXT\nadvertised.listeners={listeners}\ncontroller.listener.names=CONTROLLER\n\
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,\\\n    SSL:SSL,SASL_SSL:SASL_SSL\n\
          log.dirs=~/logs\nbroker.rack=zone-a\nlog.retention.hours=100\noffsets.topic.replication.factor=1\n\
-         transaction.state.log.replication.factor=1\ntransaction.state.log.num.partitions=1\nsemel.http.listen=127.0.0.1:0\n"
+         transaction.state.log.replication.factor=1\ntransaction.state.log.num.partitions=1\nsemel.http.listen=127.0.0.1:0\n\
+         num.network.threads=3\nnum.io.threads=8\nsocket.send.buffer.bytes=102400\nsocket.receive.buffer.bytes=102400\n\
+         socket.request.max.bytes=104857600\nnum.partitions=1\nnum.recovery.threads.per.data.dir=2\n\
+         share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+         transaction.state.log.min.isr=1\nlog.segment.bytes=1073741824\nlog.retention.check.interval.ms=300000\n"
     )
     .replace('\n', "\r\n")
 }
@@ -143,7 +147,10 @@ fn one_server_properties_starts_every_role_and_then_a_development_node() -> Resu
         processes.push(folder.start(role, &line)?.0);
         has(&folder.log(role)?, &["WARN", "SEMEL_TAG is no key of this program"])?;
     }
-    has(&folder.log("broker")?, &["this process is only the broker"])?;
+    has(
+        &folder.log("broker")?,
+        &["this process is only the broker", "ignored: num.io.threads, num.network.threads"],
+    )?;
     commit(loopback(kafka), "t")?;
     let logs = format!("\nlog.dirs={}\n", folder.path("home/logs").display());
     has(&described(loopback(kafka), 1)?, &[&logs, "\nbroker.rack=zone-a\n", "\nlog.retention.hours=24\n"])?;

@@ -13,6 +13,7 @@ use semel_tests::batch::Batch;
 use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::disk::SmallDisk;
 use semel_tests::node::{Dev, binary};
+use semel_tests::programs::Programs;
 use semel_tests::tools::{self, Output};
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT, code};
@@ -417,5 +418,16 @@ fn certificates_that_expire_or_do_not_fit() -> Result<()> {
     })?;
     fs::write(node_dir.join("tls.crt"), issue(60)?)?;
     cli.await_healthy()?;
-    node.stop()
+    node.stop()?;
+
+    // As separate processes each role reports its own files.
+    let mut cluster = Cluster::planned(Programs::default().with_tls(&node_dir), [1, 1, 1], &[])?;
+    cluster.start_nodes(&cluster.nodes())?;
+    let cli = Cli(cluster.grpc_of(0), cli.1);
+    cli.await_healthy()?;
+    fs::write(node_dir.join("tls.crt"), issue(3)?)?;
+    for role in ["broker", "controller", "transaction coordinator", "group coordinator"] {
+        cli.names("certificate_expiring", role)?;
+    }
+    cluster.halt()
 }

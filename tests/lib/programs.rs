@@ -39,6 +39,13 @@ impl Programs {
         Ok(self)
     }
 
+    /// The same programs, all with the certificates of this folder.
+    #[must_use]
+    pub fn with_tls(mut self, dir: &std::path::Path) -> Self {
+        self.environment.push(("SEMEL_TLS__DIR", dir.into()));
+        self
+    }
+
     /// The path of one program. The build under test is in `SEMEL_BIN_DIR`, or else was made along with the running test.
     ///
     /// # Errors
