@@ -78,7 +78,7 @@ fn tour() -> Result<()> {
 
 /// The real data set over gRPC, line by line: in, out, and out again after `kill -9`.
 #[test]
-fn two_hundred_megabytes_over_grpc() -> Result<()> {
+fn long_two_hundred_megabytes_over_grpc() -> Result<()> {
     let mut node = Dev::start()?;
     let corpus = node.scratch().join("corpus");
     semel_tests::dataset::write(&corpus, SIZE)?;
