@@ -153,7 +153,8 @@ async fn survey(
     let admin = cluster.admin();
     let (described, checked) = tokio::join!(admin.describe_cluster(), health::by_default(global));
     let mut described = described?;
-    if let Err(why) = &checked {
+    let is_earlier_release = |why: &&Failure| matches!(why, Failure::Client(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion));
+    if let Some(why) = checked.as_ref().err().filter(|why| !is_earlier_release(why)) {
         io.tell_line(&format!("warning: health is not checked, so a state may be worse than shown: {why}"));
     }
     // A follower names a dead leader until its election timeout.

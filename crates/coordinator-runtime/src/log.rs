@@ -220,7 +220,9 @@ impl ShardLog {
     /// How old a checkpoint may be: the log forgets which keys were deleted when `delete.retention.ms` is over.
     fn age_max(&self) -> Millis {
         let image = self.image.borrow();
-        let retention = image.topic_configs(self.shard.kind.topic()).get("delete.retention.ms");
+        let retention = image
+            .topic_configs(self.shard.kind.topic())
+            .get(semel_metadata::config::topic::DELETE_RETENTION_MS.name());
         let retention = retention.and_then(|text| text.trim().parse().ok()).unwrap_or(i64::MAX);
         Millis((retention / 2).min(AGE_MAX.0))
     }

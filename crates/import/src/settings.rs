@@ -219,7 +219,8 @@ mod tests {
             defaults("process.roles=broker\nlog.retention.hours=-1").unwrap(),
             "log.retention.ms=-1 min.insync.replicas=2 "
         );
-        assert!(defaults("process.roles=broker\nlog.retention.ms=30d").unwrap_err().contains("30d"));
+        assert!(defaults("process.roles=broker\nlog.retention.ms=30d").unwrap().contains("=2592000000 "));
+        assert!(defaults("process.roles=broker\nlog.retention.ms=soon").unwrap_err().contains("soon"));
         assert!(defaults("node.id=1").unwrap_err().contains("no server.properties"));
     }
 }

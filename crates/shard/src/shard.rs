@@ -359,7 +359,7 @@ impl<R: Role, T> Shard<R, T> {
                 }
                 let topic = image.topic_configs(self.id.kind.topic());
                 self.bytes_max = topic
-                    .get("max.message.bytes")
+                    .get(semel_metadata::config::topic::MAX_MESSAGE_BYTES.name())
                     .and_then(|bytes| bytes.trim().parse().ok())
                     .unwrap_or(BATCH_BYTES_MAX);
                 self.told = image.clone();

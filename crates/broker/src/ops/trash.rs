@@ -41,7 +41,7 @@ impl Node {
         topics
     }
 
-    /// Errors: UNKNOWN_TOPIC_ID, TOPIC_ALREADY_EXISTS, ELIGIBLE_LEADERS_NOT_AVAILABLE, TOPIC_DELETION_DISABLED.
+    /// Errors: UNKNOWN_TOPIC_ID, TOPIC_ALREADY_EXISTS, TOPIC_DELETION_DISABLED.
     pub(crate) async fn restore_topic(
         &self,
         asked: &v1::RestoreTopicRequest,
@@ -51,7 +51,7 @@ impl Node {
         if asked.replace {
             self.check_may_delete()?;
         }
-        let (id, topic) = self.in_trash(&asked.topic_id)?;
+        let (id, topic) = self.parse_id(&asked.topic_id)?;
         let request = internal::RestoreTopicRequest {
             topic_id: topic_id_bytes(id),
             replace: asked.replace,
@@ -75,7 +75,7 @@ impl Node {
         asked_by: &str,
     ) -> Result<(), Failure> {
         self.check_may_delete()?;
-        let (id, topic) = self.in_trash(id)?;
+        let (id, topic) = self.parse_id(id)?;
         let purge = |mut client: semel_service::controllers::Client| async move {
             client.purge_topic(internal::PurgeTopicRequest { topic_id: topic_id_bytes(id) }).await
         };
@@ -86,7 +86,7 @@ impl Node {
     }
 
     /// The id in a request, and what the log calls its topic. Whether it is in the trash is for the controller to say.
-    fn in_trash(&self, id: &str) -> Result<(TopicId, String), Failure> {
+    fn parse_id(&self, id: &str) -> Result<(TopicId, String), Failure> {
         let wrong =
             || Failure::new(ErrorCode::InvalidRequest, "a topic's id is 22 characters of URL-safe base64");
         let id = TopicId::parse(id).ok_or_else(wrong)?;

@@ -101,7 +101,7 @@ fn an_unclean_election_is_only_for_what_nobody_leads() {
         &told.join("\n"),
         &expect![[r#"
         ElectionNotNeeded: uwgCxBLTRMuT618HeeZidw-0 has the leader it shall have
-        EligibleLeadersNotAvailable: no replica of uwgCxBLTRMuT618HeeZidw-0 lives
+        EligibleLeadersNotAvailable: no replica of uwgCxBLTRMuT618HeeZidw-0 is online
         - 1 [1] of [1, 2]
         ok
         2 2 [2] of [1, 2]"#]],
@@ -288,7 +288,7 @@ fn a_broker_gives_up_what_it_cannot_serve() {
         &told.join("\n"),
         &expect![[r#"
         2 1 [2] of [1, 2]; - 1 [1] of [1]
-        EligibleLeadersNotAvailable: no replica of umnskOtPT4ic3piFLmADSw-0 lives
+        EligibleLeadersNotAvailable: no replica of umnskOtPT4ic3piFLmADSw-0 is online
         IneligibleReplica: broker 1 has an offline replica of 6bMWKQckShuWvckMRPZrCQ-0
         2 1 [2] of [1, 2]; 1 2 [1] of [1]
         ok"#]],
