@@ -36,6 +36,7 @@ mod kill;
 mod lifecycle;
 mod log_dirs;
 mod lost_metadata;
+mod manual;
 mod power;
 mod protocol;
 mod quotas;
