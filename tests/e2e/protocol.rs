@@ -21,6 +21,29 @@ fn send(conn: &mut Conn, topic: &str, producer: Producer, sequence: i32) -> Resu
     )
 }
 
+#[test]
+fn a_change_is_carried_out_when_its_client_hangs_up() -> Result<()> {
+    let mut node = Dev::start()?;
+    // Several, as the answer may now and then be quicker than the end of the connection.
+    let names: Vec<String> = (0..10).map(|number| format!("unawaited-{number}")).collect();
+    for name in &names {
+        let topic = m::create_topics::CreatableTopic {
+            name: name.as_str().into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request =
+            m::CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+        Client::open(node.kafka())?.send(4, request)?;
+    }
+    let mut conn = Conn::open(node.kafka())?;
+    for name in &names {
+        conn.await_topic(name, 1)?;
+    }
+    node.stop()
+}
+
 /// The retry of an acknowledged batch gets its first offset; a gap, an old epoch and a forgotten batch get an error.
 #[test]
 fn retries_gaps_and_epochs() -> Result<()> {

@@ -137,6 +137,31 @@ struct Slot<R> {
     span: Span,
 }
 
+impl<R> Slot<R> {
+    /// Whether it is an administrative change under way. As in Kafka, that is carried out even if its client hangs up. The
+    /// connection stays until then, so the limits on connections bound such work too.
+    fn is_changing_the_cluster(&self) -> bool {
+        self.state.is_pending()
+            && matches!(
+                self.key,
+                ApiKey::CreateTopics
+                    | ApiKey::CreatePartitions
+                    | ApiKey::DeleteTopics
+                    | ApiKey::DeleteRecords
+                    | ApiKey::AlterConfigs
+                    | ApiKey::IncrementalAlterConfigs
+                    | ApiKey::AlterClientQuotas
+                    | ApiKey::AlterUserScramCredentials
+                    | ApiKey::AlterPartitionReassignments
+                    | ApiKey::ElectLeaders
+                    | ApiKey::UpdateFeatures
+                    | ApiKey::UnregisterBroker
+                    | ApiKey::AddRaftVoter
+                    | ApiKey::RemoveRaftVoter
+            )
+    }
+}
+
 enum State<R> {
     Later(Later<R>),
     /// Not polled, and so not begun, before everything in front of it is done.
@@ -579,7 +604,11 @@ impl<B: Backend> Connection<B> {
                 return Err(Closed::Stopped);
             }
         }
-        if sent_all && self.end_of_stream && self.muted.is_none() {
+        if sent_all
+            && self.end_of_stream
+            && self.muted.is_none()
+            && !self.slots.iter().any(Slot::is_changing_the_cluster)
+        {
             // Nobody reads what would still come.
             return Err(self.closing.take().unwrap_or(Closed::ByClient));
         }
