@@ -18,7 +18,6 @@ use semel_tests::{tools, wait};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const PARTITIONS: i32 = 3;
-const RECORDS: u64 = 3000;
 /// Every so many records there is one that is too large for `out`.
 const BAD_EVERY: u64 = 15;
 /// What `out` takes.
@@ -176,18 +175,27 @@ fn letter(record: v1::Record) -> Result<DeadLetter> {
 
 #[test]
 fn each_bad_record_dies_once_and_comes_back_once_through_kills() -> Result<()> {
+    copy_and_replay(960)
+}
+
+#[test]
+fn long_each_bad_record_of_thousands() -> Result<()> {
+    copy_and_replay(3000)
+}
+
+fn copy_and_replay(total: u64) -> Result<()> {
     let mut stage = Stage::new()?;
     let mut rng = Rng::from_env(20);
     let copy = ["copy", "in", "out", "--group", "copy", "--id", "copy-1", "--dead-letters", "dead"];
-    let all = usize::try_from(RECORDS)?;
+    let all = usize::try_from(total)?;
     for portion in 0..PORTIONS {
-        let end = (portion + 1) * RECORDS / PORTIONS;
-        stage.write(portion * RECORDS / PORTIONS..end)?;
+        let end = (portion + 1) * total / PORTIONS;
+        stage.write(portion * total / PORTIONS..end)?;
         stage.kill_on_the_way(&copy, &["out", "dead"], usize::try_from(end)?, &mut rng)?;
     }
     stage.kill_at(&copy, &["out", "dead"], all)?;
-    let good = || (0..RECORDS).filter(|number| !is_bad(*number));
-    let bad = || (0..RECORDS).filter(|number| is_bad(*number));
+    let good = || (0..total).filter(|number| !is_bad(*number));
+    let bad = || (0..total).filter(|number| is_bad(*number));
     let out = stage.read("out")?;
     once("out", &out, good())?;
     // The order is kept, around those that died too.
@@ -229,7 +237,7 @@ fn each_bad_record_dies_once_and_comes_back_once_through_kills() -> Result<()> {
     // Whoever asks again gets nothing more.
     stage.semel(&["dlq", "replay", "dead"])?;
     stage.kill_at(&copy, &["out"], all)?;
-    once("out in the end", &stage.read("out")?, 0..RECORDS)?;
+    once("out in the end", &stage.read("out")?, 0..total)?;
     ensure!(stage.count(&["dead"])? == bad().count(), "more has died");
     drop(stage.client);
     stage.node.stop()
