@@ -85,7 +85,13 @@ pub(crate) fn start_streams(dir: &Path, bootstrap: &str, settings: &str, command
     fs::write(&properties, lines.join("\n") + "\n")?;
     let class = "org.apache.kafka.streams.tests.StreamsSmokeTest";
     let properties = properties.to_str().context("a UTF-8 path")?;
-    Process::spawn(&dir.display().to_string(), kafka_test(class, &[properties, command]), &dir.join("log"))
+    let program = if command == "run" {
+        let driver = tools::root().join("tests/clients/java/StreamsDriver.java");
+        kafka_test(driver.to_str().context("a UTF-8 path")?, &[bootstrap])
+    } else {
+        kafka_test(class, &[properties, command])
+    };
+    Process::spawn(&dir.display().to_string(), program, &dir.join("log"))
 }
 
 /// The driver has compared every result with its own.
