@@ -65,7 +65,8 @@ fn watch(node: &Arc<Node>, request: &HeartbeatRequest, version: i16) -> Option<w
     let mut watches = node.held_heartbeats.watches.lock();
     if let Some(watch) = watches.get_mut(&key) {
         watch.was_used = true;
-        return (!*watch.is_over.borrow()).then(|| watch.is_over.clone());
+        // Also if it is over: that may have happened since the coordinator's answer, which is then asked for again.
+        return Some(watch.is_over.clone());
     }
     if watches.len() >= WATCHES_MAX {
         return None;
