@@ -57,9 +57,9 @@ impl fmt::Display for Origin {
 pub struct Setting {
     /// Kafka's name.
     pub name: String,
-    /// As given.
+    /// The value as it was written.
     pub value: String,
-    /// Where.
+    /// The source that gave the value.
     pub origin: Origin,
 }
 
