@@ -1,9 +1,10 @@
 //! Errors a person can act on.
 
-use std::{error::Error as _, fmt::Write as _, io};
+use std::{fmt::Write as _, io};
 
 use semel_client::{ConsumerError, Error, v1::ErrorCode};
 use semel_input::escaped;
+use semel_model::causes;
 
 use crate::{DEFAULT_SERVER, Global};
 
@@ -54,26 +55,12 @@ impl Failure {
 
     /// An error with all its causes, where what to do is in its words.
     pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> Self {
-        let (mut text, mut cause) = (error.to_string(), error.source());
-        while let Some(next) = cause {
-            // Some errors say what their source says.
-            if !text.ends_with(&next.to_string()) {
-                let _ = write!(text, ": {next}");
-            }
-            cause = next.source();
-        }
-        Self::other(text)
+        Self::other(causes::one_line_without_repeats(error))
     }
 
     /// What failed with all its causes, and what to type next.
     pub(crate) fn explain(&self, global: &Global, topic: Option<&str>) -> String {
-        let mut text = format!("semel: {self}");
-        let mut cause = self.source();
-        while let Some(next) = cause {
-            // Writing to a string doesn't fail.
-            let _ = write!(text, ": {next}");
-            cause = next.source();
-        }
+        let text = format!("semel: {}", causes::one_line(self));
         // A cause may quote a name that a client chose.
         let mut text = format!("{}\n", escaped(&text));
         if self.client().is_some_and(Error::is_uncertain) {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
-use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, Timestamp};
+use semel_model::{Backoff, BrokerId, LeaderEpoch, PartitionIndex, Timestamp};
 use semel_proto::v1::{
     self, ErrorCode, admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
     log_service_client::LogServiceClient,
@@ -20,7 +20,7 @@ use tonic::{
 };
 
 use crate::{
-    Admin, Config, Error, Tried, backoff,
+    Admin, Config, Error, Tried,
     error::{Failed, Safety},
 };
 
@@ -311,7 +311,8 @@ impl Cluster {
     }
 
     pub(crate) fn backoff(&self, failures: u32) -> Duration {
-        backoff::delay(self.config(), self.entropy(), failures)
+        let backoff = Backoff { first: self.config().backoff_first, max: self.config().backoff_max };
+        backoff.jittered(failures, self.entropy().next_u64())
     }
 
     pub(crate) fn topic_cached(&self, name: &str) -> Option<Arc<TopicView>> {

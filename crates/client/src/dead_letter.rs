@@ -3,7 +3,7 @@
 use std::error::Error;
 
 use bytes::Bytes;
-use semel_model::{Offset, PartitionIndex, Timestamp};
+use semel_model::{Offset, PartitionIndex, Timestamp, causes};
 use semel_record::RecordHeader;
 
 use crate::{NewRecord, Record};
@@ -218,16 +218,8 @@ impl DeadLetter {
 
     /// Its error and cause from an error with its sources.
     pub(crate) fn because(mut self, error: &(dyn Error + 'static)) -> Self {
-        self.error = error.to_string();
-        let mut last = error;
-        while let Some(next) = last.source() {
-            last = next;
-            // Some errors say what their source says.
-            let said = last.to_string();
-            if !self.error.ends_with(&said) {
-                self.error = format!("{}: {said}", self.error);
-            }
-        }
+        self.error = causes::one_line_without_repeats(error);
+        let last = causes::of(error).last().unwrap_or(error);
         self.cause = match last.downcast_ref::<semel_proto::v1::Error>() {
             Some(kafka) => kafka.name.clone(),
             None => last.to_string(),

@@ -310,13 +310,7 @@ pub(crate) enum Safety {
 }
 
 fn causes<'a>(status: &'a Status) -> Vec<&'a (dyn std::error::Error + 'static)> {
-    let mut chain: Vec<&(dyn std::error::Error + 'static)> = vec![status];
-    while chain.len() < 16
-        && let Some(next) = chain.last().and_then(|last| last.source())
-    {
-        chain.push(next);
-    }
-    chain
+    semel_model::causes::chain(status).take(16).collect()
 }
 
 /// The last cause's text: "Connection refused (os error 111)" rather than "tcp connect error".

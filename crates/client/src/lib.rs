@@ -18,7 +18,6 @@
 //! and [`Process`] for what must count once, [`Admin`], [`Group`] and [`Reader`]. The [`guide`] says what to use when.
 
 mod admin;
-mod backoff;
 mod cluster;
 mod config;
 mod consumer;

@@ -9,7 +9,7 @@ use std::{
 use semel_control::{Node, NodeError, node::Leadership};
 use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_metadata::config::StaticConfigs;
-use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
+use semel_model::{ControllerEpoch, ControllerId, MetadataIndex, causes};
 use semel_proto::internal::v1::{
     self as pb, controller_service_server::ControllerServiceServer, raft_service_server::RaftServiceServer,
 };
@@ -233,7 +233,7 @@ fn spawn(event_loop: EventLoop, stopped: watch::Sender<Option<Stopped>>) -> Resu
         let end = match event_loop.run() {
             Ok(()) => Stopped::Cleanly,
             Err(error) => {
-                let text = chain(&error);
+                let text = causes::one_line(&error);
                 tracing::error!(error = text, "controller failed");
                 Stopped::Failed(text)
             }
@@ -254,18 +254,6 @@ impl Drop for CloseOnDrop {
     fn drop(&mut self) {
         self.0.close();
     }
-}
-
-/// An error with its causes in one line.
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
-        cause = error.source();
-    }
-    text
 }
 
 /// Asks a cluster's controllers for its log until it comes.

@@ -2,36 +2,32 @@
 //! parse what it writes. Same seed, same values.
 
 use bytes::Bytes;
-use semel_model::TopicId;
+use semel_model::{SplitMix64, TopicId};
 use uuid::Uuid;
 
 use crate::error_code::ErrorCode;
 use crate::kstring::KString;
 use crate::write::Records;
 
-/// A small generator (SplitMix64), seeded by hand.
+/// A small generator, seeded by hand.
 #[derive(Clone, Debug)]
-pub struct TestRng(u64);
+pub struct TestRng(SplitMix64);
 
 impl TestRng {
     /// A generator whose values follow from `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     /// The next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// A number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64() % bound
+        self.0.below(bound)
     }
 
     pub(crate) fn bool(&mut self) -> bool {

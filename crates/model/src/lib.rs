@@ -1,19 +1,24 @@
 //! The words of Semel: one newtype for each kind of number that must never be mistaken for another.
 //!
-//! This crate holds no logic beyond what makes a number what it is (ordering, wrapping, formatting). It does
+//! This crate holds no protocol logic, only what makes a number what it is (ordering, wrapping, formatting). It does
 //! no I/O, knows no wire format and derives no serde: each boundary converts for itself, so a change of one
 //! format can't change another.
 //!
 //! Start with [`offset`] (positions in a log), [`epoch`] (who fences whom), [`producer`] (idempotence),
-//! [`cluster`] (brokers, topics, partitions) and [`units`] (time and sizes).
+//! [`cluster`] (brokers, topics, partitions) and [`units`] (time and sizes). Cores and shells also share the seeded
+//! generator in [`random`], the retry delays of [`backoff`], and the walk of an error's [`causes`].
 
+pub mod backoff;
+pub mod causes;
 pub mod cluster;
 pub mod epoch;
 pub mod offset;
 pub mod producer;
+pub mod random;
 pub mod regression;
 pub mod units;
 
+pub use backoff::Backoff;
 pub use cluster::{
     BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };
@@ -22,6 +27,7 @@ pub use epoch::{
 };
 pub use offset::{Offset, OffsetRange};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
+pub use random::SplitMix64;
 pub use regression::Regression;
 pub use units::{Bytes64, Millis, Timestamp};
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::Stream;
+use semel_model::Backoff;
 use semel_tls::{Socket, Speaks, Tls};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -41,7 +42,7 @@ pub fn with_port_of(bound: SocketAddr, advertised: &str) -> String {
 /// stays true until something closes, and accept reports it again at once.
 #[must_use]
 pub fn accept_backoff(failures: u32) -> Duration {
-    Duration::from_millis(5 << failures.saturating_sub(1).min(7))
+    Backoff { first: Duration::from_millis(5), max: Duration::from_millis(640) }.delay(failures)
 }
 
 /// Whether an error of accept is the fault of that one connection (it is gone already) and not of the listener.

@@ -8,15 +8,14 @@ use std::{
 };
 
 use imbl::{OrdSet, ordset::DiffItem};
-use semel_model::MetadataIndex;
+use semel_model::{Backoff, MetadataIndex};
 
 /// Calls of one lane at a time.
 const LANE_CALLS: usize = 4;
 /// Effects of one call.
 const CALL_EFFECTS: usize = 1000;
-/// Before a second try; doubled for each further one.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// Before an effect that failed is tried again.
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(2) };
 
 /// No effect is in two calls at a time. Times are the monotonic clock's.
 ///
@@ -158,7 +157,7 @@ impl<E: Ord + Clone> Errands<E> {
             self.under_way.remove(&effect);
             if owed.contains(&effect) {
                 let tries = self.failed.get(&effect).map_or(0, |(tries, _)| *tries);
-                let pause = FIRST_PAUSE.saturating_mul(1 << tries.min(10)).min(LONGEST_PAUSE);
+                let pause = BACKOFF.delay(tries + 1);
                 self.failed.insert(effect.clone(), (tries + 1, now + pause));
                 self.resting.insert((now + pause, effect));
             }
@@ -215,13 +214,16 @@ mod tests {
         // What was paused and finds its lane full again wakes nobody.
         errands.performed(0, 0, now, &owed);
         assert_eq!(errands.due(Duration::from_millis(1), owed.clone(), INDEX, |_| 1).len(), 1);
-        assert_eq!(errands.next_at(), Some(FIRST_PAUSE));
-        assert!(errands.due(FIRST_PAUSE, owed.clone(), INDEX, |_| 1).is_empty());
+        assert_eq!(errands.next_at(), Some(BACKOFF.first));
+        assert!(errands.due(BACKOFF.first, owed.clone(), INDEX, |_| 1).is_empty());
         assert_eq!(errands.next_at(), None);
         owed.insert(99);
-        assert_eq!(errands.due(FIRST_PAUSE, owed.clone(), INDEX, |effect| 1 + effect / 99), [(5, vec![99])]);
+        assert_eq!(
+            errands.due(BACKOFF.first, owed.clone(), INDEX, |effect| 1 + effect / 99),
+            [(5, vec![99])]
+        );
         // The partitions of what waits have another leader now.
-        assert_eq!(errands.due(FIRST_PAUSE, owed, MetadataIndex(2), |_| 7), [(6, vec![0])]);
+        assert_eq!(errands.due(BACKOFF.first, owed, MetadataIndex(2), |_| 7), [(6, vec![0])]);
     }
 
     proptest::proptest! {
@@ -259,7 +261,7 @@ mod tests {
                     }
                     errands.performed(call, 0, now, &owed);
                 }
-                now += LONGEST_PAUSE;
+                now += BACKOFF.max;
                 under_way.extend(errands.due(now, owed.clone(), INDEX, |effect| effect % 3));
                 assert!(owed.is_empty() || !under_way.is_empty(), "{owed:?} is forgotten");
             }

@@ -2,36 +2,34 @@
 
 use std::time::Duration;
 
-/// splitmix64: one seed, one stream, the same on every machine.
+use semel_model::SplitMix64;
+
+/// One seed, one stream, the same on every machine.
 #[derive(Clone, Debug)]
-pub(crate) struct Random(u64);
+pub(crate) struct Random(SplitMix64);
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// Another source, of which this one knows nothing more.
     pub(crate) fn split(&mut self) -> Self {
-        Self(self.next())
+        Self::new(self.next())
     }
 
     /// In `0..bound`, which is at least 1.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
+        self.0.below(bound)
     }
 
     /// An index into something of that length, which is at least 1.
     pub(crate) fn index(&mut self, len: usize) -> usize {
-        (self.next() % len as u64) as usize
+        self.below(len as u64) as usize
     }
 
     pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> T {

@@ -3,6 +3,7 @@
 use std::{error::Error as StdError, time::Duration};
 
 use semel_client::{ConsumerConfigError, ConsumerError, Offset, TopicPartition, TransactionError};
+use semel_model::causes;
 use sqlx::{error::DatabaseError, sqlite::SqliteError};
 
 /// Why it ended. Nothing is lost or doubled by any of these: mend what it names, and start again.
@@ -138,7 +139,7 @@ impl Error {
 
 /// Whether an error, or one of its causes, is trouble of the database's that says nothing about the statement.
 fn is_passing(error: &(dyn StdError + 'static)) -> bool {
-    std::iter::successors(Some(error), |error| (*error).source()).any(|error| {
+    causes::chain(error).any(|error| {
         if let Some(said) = error.downcast_ref::<Box<dyn DatabaseError>>() {
             let code = said.code().unwrap_or_default();
             let is_sqlite = said.try_downcast_ref::<SqliteError>().is_some();

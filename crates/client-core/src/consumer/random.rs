@@ -1,31 +1,26 @@
 //! Chance from a seed: waits that differ between consumers, and ids that nobody else has.
 
-use semel_model::Millis;
+use semel_model::{Backoff, Millis, SplitMix64};
 
-/// SplitMix64.
+/// The source of a consumer's jitter and ids.
 #[derive(Clone, Debug)]
-pub(super) struct Random(u64);
+pub(super) struct Random(SplitMix64);
 
 impl Random {
     pub(super) const fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     pub(super) const fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next_u64()
     }
 
-    /// The wait after `failures` (≥ 1) in a row: doubles from `first` to `max`, give or take a fifth, so that consumers
-    /// which failed together don't come back together (KIP-580).
+    /// The [`Backoff`] after `failures` (≥ 1) in a row, give or take a fifth, in the whole milliseconds that a consumer counts
+    /// in: at least one.
     pub(super) fn backoff(&mut self, first: Millis, max: Millis, failures: u32) -> Millis {
-        let doublings = failures.saturating_sub(1).min(20);
-        let base = first.0.saturating_mul(1 << doublings).min(max.0);
-        let draw = i64::try_from(self.draw() % 401).unwrap_or(0);
-        Millis((base * (800 + draw) / 1000).max(1))
+        let base = Millis::of(Backoff { first: first.duration(), max: max.duration() }.delay(failures));
+        let per_mille = 800 + self.0.below(401).cast_signed();
+        Millis((base.0.saturating_mul(per_mille) / 1000).max(1))
     }
 }
 

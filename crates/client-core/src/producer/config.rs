@@ -1,4 +1,4 @@
-//! What a producer may be told, and its waits between attempts.
+//! What a producer may be told.
 
 use std::time::Duration;
 
@@ -67,48 +67,5 @@ impl Default for Config {
             backoff_first: Duration::from_millis(50),
             backoff_max: Duration::from_secs(1),
         }
-    }
-}
-
-/// Draws the jitter of waits: SplitMix64, so that one seed gives one run.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Jitter(pub(super) u64);
-
-impl Jitter {
-    pub(super) fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// The wait after `failures` (≥ 1) failures in a row: doubles up to the bound, ±20 %, so that clients which failed
-    /// together don't come back together (KIP-580).
-    pub(super) fn backoff(&mut self, config: &Config, failures: u32) -> Duration {
-        let doublings = failures.saturating_sub(1).min(20);
-        let base = config.backoff_first.saturating_mul(1 << doublings).min(config.backoff_max);
-        // 0 to 4095 maps to 0.8 to 1.2.
-        let draw = (self.draw() & 0xfff) as f64 / 4095.0;
-        base.mul_f64(0.8 + 0.4 * draw)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn waits_double_up_to_the_bound_and_differ() {
-        let (config, mut jitter) = (Config::default(), Jitter(1));
-        for (failures, milliseconds) in [(1, 50), (2, 100), (3, 200), (6, 1000), (40, 1000), (u32::MAX, 1000)]
-        {
-            let wait = jitter.backoff(&config, failures).as_millis();
-            assert!(
-                (milliseconds * 79 / 100..=milliseconds * 121 / 100).contains(&wait),
-                "{failures}: {wait} ms"
-            );
-        }
-        assert_ne!(jitter.backoff(&config, 9), jitter.backoff(&config, 9));
     }
 }

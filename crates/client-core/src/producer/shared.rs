@@ -6,12 +6,11 @@ use std::{
     time::Duration,
 };
 
-use semel_model::PartitionIndex;
+use semel_model::{Backoff, PartitionIndex, SplitMix64};
 
 use super::{
     Acknowledged, Config, Failure, Mode, Output, Reason, Settled, Trouble,
     batch::{Packed, Pending},
-    config::Jitter,
 };
 
 /// Whose records a lane has.
@@ -24,7 +23,7 @@ pub(super) struct Place {
 #[derive(Debug)]
 pub(super) struct Shared<T> {
     pub(super) config: Config,
-    pub(super) jitter: Jitter,
+    pub(super) jitter: SplitMix64,
     pub(super) outputs: VecDeque<Output<T>>,
     /// Bytes of records that are not decided.
     pub(super) buffered: usize,
@@ -44,7 +43,7 @@ impl<T: Clone> Shared<T> {
         let batch_bytes = config.batch_bytes.min(config.request_bytes_max);
         Self {
             config: Config { batch_bytes, ..config },
-            jitter: Jitter(seed),
+            jitter: SplitMix64::new(seed),
             outputs: VecDeque::new(),
             buffered: 0,
             next_ticket: 1,
@@ -56,7 +55,8 @@ impl<T: Clone> Shared<T> {
     }
 
     pub(super) fn backoff(&mut self, failures: u32) -> Duration {
-        self.jitter.backoff(&self.config, failures)
+        let backoff = Backoff { first: self.config.backoff_first, max: self.config.backoff_max };
+        backoff.jittered(failures, self.jitter.next_u64())
     }
 
     /// Of a new batch.

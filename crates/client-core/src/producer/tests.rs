@@ -7,7 +7,7 @@ use std::{
 };
 
 use proptest::prelude::*;
-use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, SplitMix64, Timestamp};
 use semel_record::{Batch, Codec, Compression, DecodeLimits};
 
 use super::*;
@@ -35,7 +35,7 @@ struct Wire {
 }
 
 struct World {
-    random: config::Jitter,
+    random: SplitMix64,
     /// Faults happen in one of so many steps; 0: never.
     faults: u64,
     now: Duration,
@@ -89,7 +89,7 @@ impl Partition {
 impl World {
     fn new(seed: u64, faults: u64) -> Self {
         Self {
-            random: config::Jitter(seed),
+            random: SplitMix64::new(seed),
             faults,
             now: Duration::ZERO,
             partitions: (0..PARTITIONS).map(|_| Partition::default()).collect(),
@@ -107,11 +107,11 @@ impl World {
     }
 
     fn draw(&mut self, below: usize) -> usize {
-        (self.random.draw() % below.max(1) as u64) as usize
+        (self.random.next_u64() % below.max(1) as u64) as usize
     }
 
     fn fault(&mut self) -> bool {
-        self.faults > 0 && self.random.draw().is_multiple_of(self.faults)
+        self.faults > 0 && self.random.next_u64().is_multiple_of(self.faults)
     }
 
     fn append(&mut self, producer: &mut Producer<u32>, lane: LaneId, value: u32) -> bool {

@@ -16,7 +16,8 @@ use std::{
 
 use semel_model::Timestamp;
 
-use super::Random;
+use semel_model::SplitMix64;
+
 use crate::disk::{DirEntry, Disk, DiskFile, Open, Space};
 
 const PAGE: usize = 4096;
@@ -48,7 +49,7 @@ pub struct SimLock {
 
 #[derive(Debug)]
 struct State {
-    random: Random,
+    random: SplitMix64,
     /// Counts crashes: handles of an earlier life are dead.
     life: u64,
     now: Timestamp,
@@ -128,7 +129,7 @@ impl SimDisk {
     pub fn new(seed: u64) -> Self {
         let root = Node::Dir(DirNode::default());
         Self(Arc::new(Mutex::new(State {
-            random: Random(seed),
+            random: SplitMix64::new(seed),
             life: 0,
             now: Timestamp(0),
             nodes: BTreeMap::from([(0, root)]),
@@ -433,7 +434,7 @@ impl FileNode {
         }
     }
 
-    fn crash(&mut self, random: &mut Random, lose_all: bool) {
+    fn crash(&mut self, random: &mut SplitMix64, lose_all: bool) {
         let mut after = self.synced.clone();
         if !lose_all {
             let (short, long) =

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use semel_model::{Millis, Timestamp};
+use semel_model::{Millis, SplitMix64, Timestamp};
 
 pub use disk::{SimDisk, SimFile, SimLock};
 
@@ -56,15 +56,15 @@ impl Clock for SimClock {
     }
 }
 
-/// A generator that one seed replays (splitmix64). Not for secrets. Clones draw from the same stream.
+/// A generator that one seed replays. Not for secrets. Clones draw from the same stream.
 #[derive(Clone, Debug)]
-pub struct SeededEntropy(Arc<Mutex<Random>>);
+pub struct SeededEntropy(Arc<Mutex<SplitMix64>>);
 
 impl SeededEntropy {
     /// The stream of `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(Random(seed))))
+        Self(Arc::new(Mutex::new(SplitMix64::new(seed))))
     }
 }
 
@@ -72,28 +72,9 @@ impl Entropy for SeededEntropy {
     fn fill(&self, bytes: &mut [u8]) {
         let mut random = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for chunk in bytes.chunks_mut(8) {
-            let drawn = random.next().to_le_bytes();
+            let drawn = random.next_u64().to_le_bytes();
             chunk.copy_from_slice(&drawn[..chunk.len()]);
         }
-    }
-}
-
-/// splitmix64: tiny, and good enough to choose faults.
-#[derive(Clone, Copy, Debug)]
-struct Random(u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// In `0..bound`; 0 for a bound of 0.
-    fn below(&mut self, bound: u64) -> u64 {
-        self.next().checked_rem(bound).unwrap_or(0)
     }
 }
 

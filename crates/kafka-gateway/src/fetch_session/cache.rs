@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use semel_model::Timestamp;
+use semel_model::{SplitMix64, Timestamp};
 
 use super::{NO_SESSION, SessionConfig, SessionStats, session::Session};
 
@@ -52,7 +52,7 @@ pub(super) struct Cache {
     replaceable_by_follower: BTreeSet<Worth>,
     partitions: usize,
     evictions: u64,
-    random: u64,
+    random: SplitMix64,
 }
 
 impl Cache {
@@ -65,7 +65,7 @@ impl Cache {
             replaceable_by_follower: BTreeSet::new(),
             partitions: 0,
             evictions: 0,
-            random: seed,
+            random: SplitMix64::new(seed),
         }
     }
 
@@ -174,12 +174,7 @@ impl Cache {
     /// A positive id that no session has.
     fn new_id(&mut self) -> i32 {
         loop {
-            // SplitMix64 (Steele, Lea, Flood 2014).
-            self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut z = self.random;
-            z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            let id = ((z ^ (z >> 31)) >> 33) as i32;
+            let id = (self.random.next_u64() >> 33) as i32;
             if id != NO_SESSION && !self.sessions.contains_key(&id) {
                 return id;
             }

@@ -17,7 +17,7 @@ use semel_proto::{
 use tokio::{sync::watch, time::Instant};
 use tonic::{Response, Status};
 
-use crate::grpc::{Channel, ChannelConfig, channel};
+use crate::grpc::{Channel, ChannelConfig, channel, was_not_sent};
 
 /// The trailer in which a controller that does not lead names the one that does.
 const LEADER_HINT: &str = "semel-controller-leader";
@@ -325,18 +325,6 @@ impl ControllerClient {
             }
         }
     }
-}
-
-/// Whether the connection itself could not be made, so that the request certainly had no effect.
-fn was_not_sent(status: &Status) -> bool {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if let Some(io) = error.downcast_ref::<std::io::Error>() {
-            return io.kind() == std::io::ErrorKind::ConnectionRefused;
-        }
-        cause = error.source();
-    }
-    false
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::{sync::OnceLock, time::Duration};
 
+use semel_model::causes;
 use tonic::{
     service::interceptor::InterceptedService,
     transport::{self, Endpoint},
@@ -75,4 +76,11 @@ pub fn channel(address: &str, config: &ChannelConfig) -> Result<Channel, Channel
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
     Ok(InterceptedService::new(semel_tls::channel(&endpoint, crate::tls::own()), InjectTrace))
+}
+
+/// Whether a call failed because its connection was refused, so that the request certainly had no effect.
+#[must_use]
+pub fn was_not_sent(status: &tonic::Status) -> bool {
+    let io = causes::of(status).find_map(|cause| cause.downcast_ref::<std::io::Error>());
+    io.is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused)
 }

@@ -2,12 +2,13 @@
 
 mod calls;
 mod client;
+pub mod forwarded;
 mod observe;
 mod probe;
 mod server;
 
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
-pub use client::{Channel, ChannelConfig, ChannelError, channel, connect_locally};
+pub use client::{Channel, ChannelConfig, ChannelError, channel, connect_locally, was_not_sent};
 pub use probe::probe_process;
 pub use server::{GrpcError, Server, ServerConfig};
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use semel_kafka_wire::ErrorCode;
+use semel_model::Backoff;
 use semel_rsm::BatchNumber;
 
 use super::{Action, Append, Appended, Hold, Moment, Shard, Stage};
@@ -12,9 +13,8 @@ use crate::{
     role::Role,
 };
 
-/// Before an append that failed is sent again; doubled each time.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// Before an append that failed is sent again.
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(5), max: Duration::from_millis(500) };
 
 impl<R: Role, T> Shard<R, T> {
     pub(super) fn append(&mut self, at: Moment) {
@@ -148,7 +148,7 @@ impl<R: Role, T> Shard<R, T> {
         self.lose();
         self.read_again();
         self.stage = Stage::loading(lease, at);
-        self.begin(at, FIRST_PAUSE);
+        self.begin(at, BACKOFF.first);
     }
 }
 
@@ -159,5 +159,5 @@ impl Hold {
 }
 
 fn pause(tries: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << tries.min(10)).min(LONGEST_PAUSE)
+    BACKOFF.delay(tries.saturating_add(1))
 }
