@@ -28,6 +28,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("share", &[]),
     ("group", &["metadata", "rsm", "shard", "share", "kafka-wire"]),
     ("txn", &["metadata", "rsm", "shard", "kafka-wire"]),
+    ("planner", &[]),
     ("client-core", &[]),
     // Storage
     ("env", &[]),
@@ -83,7 +84,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     // Products
     // The newest metadata.version is that of the command line's own build: the broker that it asks may be older.
-    ("cli", &["client", "sql", "proto", "metadata"]),
+    ("cli", &["client", "sql", "proto", "metadata", "planner"]),
     ("demo", &["client", "sql", "env"]),
     // It writes a controller's store, and reads the coordinators' topics as they will.
     ("import", &["controller", "metadata", "log", "env", "kafka-wire", "sasl", "shard", "group", "txn"]),
@@ -144,6 +145,7 @@ const CORES: &[&str] = &[
     "shard",
     "group",
     "txn",
+    "planner",
     "client-core",
 ];
 

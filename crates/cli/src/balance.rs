@@ -2,13 +2,13 @@
 
 use semel_client::Cluster;
 use semel_model::BrokerId;
+use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
 
 use crate::{
     failure::Failure,
     moves::{self, Pace},
     output::{Io, many},
-    plan::{Move, TooFewBrokers},
 };
 
 /// While one plan is carried out, topics may be created: how often to look again.

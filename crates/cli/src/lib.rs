@@ -39,7 +39,6 @@ mod moves;
 mod open_transactions;
 mod options;
 mod output;
-mod plan;
 mod position;
 mod produce;
 mod profile;

@@ -6,13 +6,13 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_client::{Cluster, v1};
 use semel_model::BrokerId;
+use semel_planner::{Broker, Layout, Load, Move, Partition};
 use serde_json::{Value, json};
 
 use crate::{
     failure::Failure,
     flags,
     output::{Io, Table, list, many, size},
-    plan::{Broker, Layout, Move, Partition},
     throttle,
 };
 
@@ -93,7 +93,7 @@ pub(crate) fn show(layout: &Layout, moves: &[Move], io: &mut Io) -> Result<(), F
     let (before, after) = (layout.loads(), layout.after(moves).loads());
     let mut table = Table::new(&[">BROKER", "RACK", ">REPLICAS", ">THEN", ">LEADERS", ">THEN"]);
     for broker in &layout.brokers {
-        let load = |of: &BTreeMap<i32, crate::plan::Load>| of.get(&broker.id).copied().unwrap_or_default();
+        let load = |of: &BTreeMap<i32, Load>| of.get(&broker.id).copied().unwrap_or_default();
         let (now, then) = (load(&before), load(&after));
         table.row([
             broker.id.to_string(),

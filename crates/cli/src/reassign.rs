@@ -2,13 +2,13 @@
 
 use clap::Args;
 use semel_client::{Cluster, v1};
+use semel_planner::Move;
 use serde_json::{Value, json};
 
 use crate::{
     failure::Failure,
     moves::{self, Pace},
     output::{Io, Table, list, many},
-    plan::Move,
 };
 
 /// What `reassign` takes.

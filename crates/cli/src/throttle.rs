@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::{Cluster, ConfigChange, Resource};
 use semel_model::BrokerId;
+use semel_planner::Move;
 
-use crate::{failure::Failure, plan::Move};
+use crate::failure::Failure;
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
