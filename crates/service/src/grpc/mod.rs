@@ -2,7 +2,6 @@
 
 mod calls;
 mod client;
-pub mod forwarded;
 mod observe;
 mod probe;
 mod server;
