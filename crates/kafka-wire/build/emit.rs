@@ -50,6 +50,29 @@ impl Emit<'_> {
         self.default(out);
         self.codec(out);
         self.test_values(out);
+        self.first_error(out);
+    }
+
+    /// A struct's own codes come before those of its parts.
+    fn first_error(&self, out: &mut String) {
+        if !has_error(self.schema, self.one) {
+            return;
+        }
+        line!(out, "    impl {} {{", self.one.name);
+        line!(out, "        pub(crate) fn first_error(&self) -> Option<ErrorCode> {{");
+        for field in self.one.fields.iter().filter(|field| field.base == Base::Error) {
+            line!(out, "            if !self.{0}.is_none() {{ return Some(self.{0}); }}", ident(field));
+        }
+        for field in self.one.fields.iter().filter(|field| holds_errors(self.schema, field)) {
+            let parts = match (field.array, field.null.is_some()) {
+                (true, true) => format!("self.{}.iter().flatten()", ident(field)),
+                (false, false) => format!("[&self.{}].into_iter()", ident(field)),
+                _ => format!("self.{}.iter()", ident(field)),
+            };
+            line!(out, "            let found = {parts}.find_map(|part| part.first_error());");
+            line!(out, "            if found.is_some() {{ return found; }}");
+        }
+        line!(out, "            None\n        }}\n    }}");
     }
 
     fn definition(&self, out: &mut String) {
@@ -539,6 +562,30 @@ fn differs(field: &Field) -> String {
 }
 
 /// The enums over all APIs, and the version table.
+/// Whether a struct of a response has an error code, at any depth.
+fn has_error(schema: &Schema, one: &Struct) -> bool {
+    one.fields.iter().any(|field| field.base == Base::Error || holds_errors(schema, field))
+}
+
+fn holds_errors(schema: &Schema, field: &Field) -> bool {
+    let Base::Struct(name) = &field.base else { return false };
+    schema.structs.iter().any(|one| one.name == *name && has_error(schema, one))
+}
+
+fn first_errors(out: &mut String, apis: &[&Schema]) {
+    line!(out, "impl Response {{");
+    line!(
+        out,
+        "    /// The response's own error, or else the first of its topics, partitions, groups or other parts."
+    );
+    line!(out, "    #[must_use]");
+    line!(out, "    pub fn first_error(&self) -> Option<crate::ErrorCode> {{\n        match self {{");
+    for schema in apis {
+        line!(out, "            Self::{}(body) => body.first_error(),", schema.name);
+    }
+    line!(out, "        }}\n    }}\n}}\n");
+}
+
 fn tables(out: &mut String, schemas: &[Schema]) {
     let apis: Vec<&Schema> = schemas.iter().filter(|s| s.key.is_some()).collect();
     for schema in schemas {
@@ -638,6 +685,7 @@ fn tables(out: &mut String, schemas: &[Schema]) {
         }
         line!(out, "            _ => return None,\n        }})\n    }}\n}}\n");
     }
+    first_errors(out, &apis);
     line!(out, "/// Every API with a schema, by ascending key.");
     line!(out, "pub static SUPPORTED: [ApiSupport; {}] = [", apis.len());
     for schema in &apis {
