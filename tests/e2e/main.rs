@@ -6,6 +6,7 @@
 
 mod bad_input;
 mod bank;
+mod both_protocols;
 mod cli;
 mod cli_input;
 mod clients;

@@ -45,22 +45,91 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("kafka-gateway", &["kafka-wire", "service", "sasl", "tls"]),
     ("client", &["client-core", "proto", "env", "sasl", "tls"]),
     ("sql", &["client", "client-core", "env"]),
-    // Roles
+    // The broker's layers
+    ("broker-membership", &["metadata", "log", "service", "proto"]),
     (
-        "broker",
+        "broker-replicas",
         &[
+            "broker-membership",
+            "store",
+            "partition",
+            "log",
+            "env",
+            "metadata",
+            "kafka-wire",
+            "service",
+            "proto",
+        ],
+    ),
+    (
+        "broker-replication",
+        &[
+            "broker-replicas",
+            "broker-membership",
+            "partition",
+            "env",
+            "metadata",
+            "kafka-wire",
+            "service",
+            "proto",
+        ],
+    ),
+    (
+        "broker-health",
+        &["broker-replicas", "broker-membership", "shard", "env", "metadata", "service", "proto"],
+    ),
+    // Coordinators are asked in Kafka's messages.
+    (
+        "broker-ops",
+        &[
+            "broker-health",
+            "broker-replicas",
+            "broker-membership",
             "store",
             "partition",
             "share",
             "shard",
-            "log",
-            "kafka-wire",
+            "env",
             "metadata",
-            "kafka-gateway",
-            "sasl",
+            "kafka-wire",
             "service",
             "proto",
+        ],
+    ),
+    // The two APIs know neither each other nor anything below the operations.
+    (
+        "broker-kafka",
+        &[
+            "broker-ops",
+            "kafka-gateway",
+            "kafka-wire",
+            "sasl",
+            "partition",
+            "share",
             "env",
+            "metadata",
+            "service",
+            "proto",
+        ],
+    ),
+    ("broker-grpc", &["broker-ops", "kafka-wire", "partition", "metadata", "service", "proto"]),
+    // Roles
+    (
+        "broker",
+        &[
+            "broker-kafka",
+            "broker-grpc",
+            "broker-ops",
+            "broker-health",
+            "broker-replication",
+            "broker-replicas",
+            "broker-membership",
+            "kafka-gateway",
+            "log",
+            "env",
+            "metadata",
+            "service",
+            "proto",
         ],
     ),
     ("controller", &["control", "raft-store", "metadata", "rsm", "service", "proto", "env"]),
@@ -265,6 +334,49 @@ fn cores_link_nothing_that_is_banned() -> Result<()> {
         }
     }
     ensure!(wrong.is_empty(), "{wrong:#?}");
+    Ok(())
+}
+
+/// The top-level modules of a crate, each with the others that it imports from.
+fn module_imports(source: &std::path::Path) -> Result<BTreeMap<String, BTreeSet<String>>> {
+    let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut paths = vec![source.to_owned()];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            for entry in std::fs::read_dir(&path)? {
+                paths.push(entry?.path());
+            }
+            continue;
+        }
+        let top = path.strip_prefix(source)?.iter().next().context("a module")?.display().to_string();
+        let text = std::fs::read_to_string(&path)?;
+        let named = imports.entry(top.trim_end_matches(".rs").to_owned()).or_default();
+        for statement in text.split("\nuse crate::").skip(1).filter_map(|rest| rest.split(';').next()) {
+            // The first segment of each path in `a::X` or `{a::{X, Y}, b}`.
+            let mut depth = 0;
+            for piece in statement.trim_start_matches('{').split(',') {
+                if depth == 0 {
+                    named.extend(piece.trim().split([':', '}']).next().map(str::to_owned));
+                }
+                depth = (depth + piece.matches('{').count()).saturating_sub(piece.matches('}').count());
+            }
+        }
+    }
+    Ok(imports)
+}
+
+#[test]
+fn the_brokers_crates_have_no_circle_of_modules() -> Result<()> {
+    for (name, _) in ARROWS.iter().filter(|(name, _)| name.starts_with("broker")) {
+        let mut left = module_imports(&tools::root().join("crates").join(name).join("src"))?;
+        let is_free = |left: &BTreeMap<String, BTreeSet<String>>, module: &String| {
+            left[module].iter().all(|other| other == module || !left.contains_key(other))
+        };
+        while let Some(free) = left.keys().find(|module| is_free(&left, module)).cloned() {
+            left.remove(&free);
+        }
+        ensure!(left.is_empty(), "in {name}, these modules are in a circle or import from one: {left:#?}");
+    }
     Ok(())
 }
 

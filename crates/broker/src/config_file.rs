@@ -11,7 +11,8 @@ use semel_service::config::{self, Key, Kind, Origin, Report, Sources, Topology};
 
 use crate::{
     config::{Config, ConfigError, File},
-    startup::{self, StartError},
+    error::StartError,
+    startup,
 };
 
 impl File {

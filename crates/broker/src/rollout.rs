@@ -3,13 +3,13 @@
 //!
 //! Reads the metadata and decides nothing: who is in sync is the controllers' word.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Partitions;
 use semel_metadata::{ClusterImage, Partition};
 use semel_model::{BrokerId, TopicPartition};
 use semel_service::health::Component;
-
-use crate::node::Node;
 
 /// A broker is ready once its replicas are in sync, so that whoever restarts brokers one after the other, as each becomes
 /// ready, leaves no partition with too few; and from then on while it isn't fenced.
@@ -73,16 +73,18 @@ fn needs(
 }
 
 /// Waits until no partition needs this broker, at most `patience`.
-pub(crate) async fn until_spared(node: &Arc<Node>, patience: Duration) {
-    let mut applied = node.metadata.follow();
+pub(crate) async fn until_spared(membership: &Membership, replicas: &Partitions, patience: Duration) {
+    let mut applied = membership.metadata.follow();
     let spared = async {
         let mut has_told = false;
         loop {
-            let image = node.metadata.image();
-            let hosted = node.partitions.all();
+            let image = membership.metadata.image();
+            let hosted = replicas.all();
             let needed = hosted.iter().filter(|one| {
                 let state = image.partition(one.id);
-                state.is_some_and(|state| needs(&image, node.id, one.id, state, one.min_insync_replicas()))
+                state.is_some_and(|state| {
+                    needs(&image, membership.id, one.id, state, one.min_insync_replicas())
+                })
             });
             let partitions = needed.count();
             if partitions == 0 {

@@ -26,7 +26,7 @@ pub struct Config {
     /// A topic that is in use is looked up again when what is known of it is this old, each time at another broker: its leader
     /// may have been replaced without knowing it. Default 60 s (`metadata.max.age.ms`).
     pub metadata_max_age: Duration,
-    /// The largest message accepted from a broker. Default 64 MiB: a batch is never split, so this bounds the
+    /// The largest message accepted from a broker. Default 128 MiB: a batch is never split, so this bounds the
     /// largest readable batch.
     pub message_bytes_max: usize,
     /// Sent as the HTTP user agent. Default `semel-client/<version>`.
@@ -52,7 +52,7 @@ impl Default for Config {
             backoff_first: Duration::from_millis(50),
             backoff_max: Duration::from_secs(1),
             metadata_max_age: Duration::from_secs(60),
-            message_bytes_max: 64 << 20,
+            message_bytes_max: 128 << 20,
             user_agent: concat!("semel-client/", env!("CARGO_PKG_VERSION")).to_owned(),
             tls: None,
         }

@@ -78,7 +78,10 @@ where
         client_host,
         connection,
         hold_ms,
+        principal,
+        listener,
     } = call;
+    tracing::debug!(api = R::NAME, principal, client_host, listener, client_id, "forwarded request");
     let version = i16::try_from(api_version)
         .ok()
         .filter(|version| versions(R::KEY).is_some_and(|served| served.contains(version)))

@@ -24,6 +24,12 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// What ApiVersions says of this node besides its APIs. Asked at each ApiVersions.
     fn node(&self) -> NodeInfo;
 
+    /// Whether requests of this kind are carried out even if their client hangs up, as Kafka's administrative changes are. The
+    /// connection stays until then, so the limits on connections bound such work too.
+    fn outlives_its_client(&self, _key: ApiKey) -> bool {
+        false
+    }
+
     /// Counts bytes against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready.
     fn charge(&self, _client: &Client, _traffic: Traffic, _bytes: u64) -> Duration {
         Duration::ZERO

@@ -137,31 +137,6 @@ struct Slot<R> {
     span: Span,
 }
 
-impl<R> Slot<R> {
-    /// Whether it is an administrative change under way. As in Kafka, that is carried out even if its client hangs up. The
-    /// connection stays until then, so the limits on connections bound such work too.
-    fn is_changing_the_cluster(&self) -> bool {
-        self.state.is_pending()
-            && matches!(
-                self.key,
-                ApiKey::CreateTopics
-                    | ApiKey::CreatePartitions
-                    | ApiKey::DeleteTopics
-                    | ApiKey::DeleteRecords
-                    | ApiKey::AlterConfigs
-                    | ApiKey::IncrementalAlterConfigs
-                    | ApiKey::AlterClientQuotas
-                    | ApiKey::AlterUserScramCredentials
-                    | ApiKey::AlterPartitionReassignments
-                    | ApiKey::ElectLeaders
-                    | ApiKey::UpdateFeatures
-                    | ApiKey::UnregisterBroker
-                    | ApiKey::AddRaftVoter
-                    | ApiKey::RemoveRaftVoter
-            )
-    }
-}
-
 enum State<R> {
     Later(Later<R>),
     /// Not polled, and so not begun, before everything in front of it is done.
@@ -517,7 +492,7 @@ impl<B: Backend> Connection<B> {
             let metrics = self.shared.metrics.api(key);
             let (frame, ranges) = match state {
                 State::Ready(answer) => {
-                    if let Some(error) = responses::first_error(&answer.response) {
+                    if let Some(error) = answer.response.first_error() {
                         self.shared.metrics.error(key, error);
                     }
                     let frame = encode_response(correlation_id, version, &answer.response)
@@ -607,7 +582,10 @@ impl<B: Backend> Connection<B> {
         if sent_all
             && self.end_of_stream
             && self.muted.is_none()
-            && !self.slots.iter().any(Slot::is_changing_the_cluster)
+            && !self
+                .slots
+                .iter()
+                .any(|slot| slot.state.is_pending() && self.shared.backend.outlives_its_client(slot.key))
         {
             // Nobody reads what would still come.
             return Err(self.closing.take().unwrap_or(Closed::ByClient));

@@ -1,4 +1,4 @@
-//! What the gateway must know of responses: how to refuse an API, and which error to count.
+//! What the gateway must know of responses: how to refuse an API, and where to tell of throttling.
 
 use semel_kafka_wire::{ApiKey, ErrorCode, Response, messages};
 
@@ -63,104 +63,6 @@ pub(crate) fn throttled(response: &mut Response, pause: std::time::Duration) {
         // No others are counted.
         _ => {}
     }
-}
-
-/// The first error in a response, for the metrics.
-pub(crate) fn first_error(response: &Response) -> Option<ErrorCode> {
-    use Response as R;
-    let one = |code: ErrorCode| (!code.is_none()).then_some(code);
-    match response {
-        R::Produce(r) => {
-            first(r.responses.iter().flat_map(|topic| &topic.partition_responses).map(|p| p.error_code))
-        }
-        R::Fetch(r) => one(r.error_code)
-            .or_else(|| first(r.responses.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))),
-        R::ListOffsets(r) => first(r.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code)),
-        R::Metadata(r) => one(r.error_code).or_else(|| first(r.topics.iter().map(|topic| topic.error_code))),
-        R::OffsetForLeaderEpoch(r) => {
-            first(r.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))
-        }
-        R::CreateTopics(r) => first(r.topics.iter().map(|topic| topic.error_code)),
-        R::DeleteTopics(r) => first(r.responses.iter().map(|topic| topic.error_code)),
-        R::DeleteRecords(r) => {
-            first(r.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))
-        }
-        R::CreatePartitions(r) => first(r.results.iter().map(|result| result.error_code)),
-        R::DescribeConfigs(r) => first(r.results.iter().map(|result| result.error_code)),
-        R::AlterConfigs(r) => first(r.responses.iter().map(|result| result.error_code)),
-        R::IncrementalAlterConfigs(r) => first(r.responses.iter().map(|result| result.error_code)),
-        R::OffsetCommit(r) => {
-            first(r.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))
-        }
-        R::TxnOffsetCommit(r) => {
-            first(r.topics.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))
-        }
-        R::InitProducerId(r) => one(r.error_code),
-        R::DescribeCluster(r) => one(r.error_code),
-        R::DescribeLogDirs(r) => one(r.error_code),
-        R::FindCoordinator(r) => {
-            one(r.error_code).or_else(|| first(r.coordinators.iter().map(|c| c.error_code)))
-        }
-        R::JoinGroup(r) => one(r.error_code),
-        R::SyncGroup(r) => one(r.error_code),
-        R::Heartbeat(r) => one(r.error_code),
-        R::LeaveGroup(r) => one(r.error_code),
-        R::OffsetFetch(r) => one(r.error_code),
-        R::ListGroups(r) => one(r.error_code),
-        R::ConsumerGroupHeartbeat(r) => one(r.error_code),
-        R::StreamsGroupHeartbeat(r) => one(r.error_code),
-        R::ShareGroupHeartbeat(r) => one(r.error_code),
-        R::ShareFetch(r) => one(r.error_code).or_else(|| {
-            let partitions = r.responses.iter().flat_map(|topic| &topic.partitions);
-            first(partitions.flat_map(|p| [p.error_code, p.acknowledge_error_code]))
-        }),
-        R::ShareAcknowledge(r) => one(r.error_code)
-            .or_else(|| first(r.responses.iter().flat_map(|topic| &topic.partitions).map(|p| p.error_code))),
-        R::AddPartitionsToTxn(r) => one(r.error_code),
-        R::AddOffsetsToTxn(r) => one(r.error_code),
-        R::EndTxn(r) => one(r.error_code),
-        R::ApiVersions(r) => one(r.error_code),
-        R::SaslHandshake(r) => one(r.error_code),
-        R::SaslAuthenticate(r) => one(r.error_code),
-        // Rare, and their clients print what went wrong: counted as requests only.
-        R::OffsetDelete(_)
-        | R::DescribeGroups(_)
-        | R::DeleteGroups(_)
-        | R::WriteTxnMarkers(_)
-        | R::DescribeAcls(_)
-        | R::CreateAcls(_)
-        | R::DeleteAcls(_)
-        | R::AlterReplicaLogDirs(_)
-        | R::ElectLeaders(_)
-        | R::AlterPartitionReassignments(_)
-        | R::ListPartitionReassignments(_)
-        | R::DescribeClientQuotas(_)
-        | R::AlterClientQuotas(_)
-        | R::DescribeUserScramCredentials(_)
-        | R::AlterUserScramCredentials(_)
-        | R::DescribeQuorum(_)
-        | R::UpdateFeatures(_)
-        | R::DescribeProducers(_)
-        | R::UnregisterBroker(_)
-        | R::DescribeTransactions(_)
-        | R::ListTransactions(_)
-        | R::ConsumerGroupDescribe(_)
-        | R::StreamsGroupDescribe(_)
-        | R::ShareGroupDescribe(_)
-        | R::ReadShareGroupState(_)
-        | R::WriteShareGroupState(_)
-        | R::DescribeShareGroupOffsets(_)
-        | R::AlterShareGroupOffsets(_)
-        | R::DeleteShareGroupOffsets(_)
-        | R::ListConfigResources(_)
-        | R::DescribeTopicPartitions(_)
-        | R::AddRaftVoter(_)
-        | R::RemoveRaftVoter(_) => None,
-    }
-}
-
-fn first(mut codes: impl Iterator<Item = ErrorCode>) -> Option<ErrorCode> {
-    codes.find(|code| !code.is_none())
 }
 
 #[cfg(test)]

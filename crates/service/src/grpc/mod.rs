@@ -2,6 +2,7 @@
 
 mod calls;
 mod client;
+pub mod forwarded;
 mod observe;
 mod probe;
 mod server;

@@ -115,6 +115,11 @@ where
             // It fails where spans are not recorded; then the context passes through below.
             let _ = span.set_parent(parent.clone());
         }
+        if let Some(client) = super::forwarded::context(&method, request.headers()) {
+            let semel_proto::internal::v1::RequestContext { principal, client_host, listener, client_id } =
+                client;
+            tracing::debug!(parent: &span, method, principal, client_host, listener, client_id, "forwarded request");
+        }
         let Some(observation) = Observation::begin(&self.shared, method, span.clone()) else {
             let refused = Status::resource_exhausted("too many gRPC requests in flight; retry later");
             return Box::pin(async { Ok(refused.into_http()) });

@@ -1,0 +1,76 @@
+//! The services, as a server gets them.
+
+use std::sync::Arc;
+
+use semel_broker_ops::Operations;
+use semel_proto::{
+    internal::v1::{
+        broker_probe_service_server::BrokerProbeServiceServer,
+        shard_log_service_server::ShardLogServiceServer,
+    },
+    v1::{
+        admin_service_server::AdminServiceServer, cluster_service_server::ClusterServiceServer,
+        health_service_server::HealthServiceServer, log_service_server::LogServiceServer,
+    },
+};
+use semel_service::grpc::{MESSAGE_BYTES_MAX, Server};
+use tokio::sync::Semaphore;
+
+use crate::{
+    admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi, log::LogApi,
+    shard_log::ShardLogApi,
+};
+
+/// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
+const SHARD_APPEND_BYTES_MAX: usize = 128 << 20;
+/// Fetches at a time that hold a batch which is large once decompressed.
+const LARGE_BATCHES_MAX: usize = 4;
+
+/// The gRPC services of one broker.
+pub struct GrpcApi {
+    /// The operations, while the broker serves.
+    pub gate: Arc<Gate<Operations>>,
+    produce_message_bytes_max: usize,
+    /// A permit for each byte of the produce requests in memory.
+    produce_memory: Arc<Semaphore>,
+    large_batches: Arc<Semaphore>,
+}
+
+impl GrpcApi {
+    /// With the limits, in bytes, of one produce request and of all that are in memory.
+    #[must_use]
+    pub fn new(produce_message_bytes_max: usize, produce_bytes_max: usize) -> Self {
+        let memory = produce_bytes_max.max(produce_message_bytes_max).min(Semaphore::MAX_PERMITS);
+        Self {
+            gate: Arc::default(),
+            produce_message_bytes_max,
+            produce_memory: Arc::new(Semaphore::new(memory)),
+            large_batches: Arc::new(Semaphore::new(LARGE_BATCHES_MAX)),
+        }
+    }
+
+    /// Adds the services to a server.
+    #[must_use]
+    pub fn add_to(&self, server: Server) -> Server {
+        let (gate, bytes_max) = (|| self.gate.clone(), self.produce_message_bytes_max);
+        let log = |bytes_max| {
+            LogServiceServer::new(LogApi { gate: gate(), large_batches: self.large_batches.clone() })
+                .max_decoding_message_size(bytes_max)
+                .max_encoding_message_size(usize::MAX)
+        };
+        // Only what is counted may be large.
+        let (produce, others) = (log(bytes_max), log(bytes_max.min(MESSAGE_BYTES_MAX)));
+        server
+            .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
+            .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
+            .add_service(Admission::new(produce, others, self.produce_memory.clone(), bytes_max))
+            .add_service(
+                ShardLogServiceServer::new(ShardLogApi { gate: gate() })
+                    .max_decoding_message_size(SHARD_APPEND_BYTES_MAX),
+            )
+            .add_service(AdminServiceServer::new(AdminApi { gate: gate() }))
+            .add_service(
+                ClusterServiceServer::new(ClusterApi { gate: gate() }).max_encoding_message_size(usize::MAX),
+            )
+    }
+}

@@ -1,0 +1,30 @@
+//! Who a call comes from.
+
+use std::sync::{Arc, LazyLock};
+
+use semel_broker_ops::{ANONYMOUS, Origin, RequestContext};
+use tonic::Request;
+
+/// The header in which a caller may name itself, as a Kafka client does by `client.id`.
+const CLIENT_ID: &str = "client-id";
+
+/// The context of a call.
+pub(crate) fn context<T>(request: &Request<T>) -> RequestContext {
+    static PRINCIPAL: LazyLock<Arc<str>> = LazyLock::new(|| ANONYMOUS.into());
+    static LISTENER: LazyLock<Arc<str>> = LazyLock::new(|| "GRPC".into());
+    let header = |name| {
+        request.metadata().get(name).and_then(|value| value.to_str().ok()).map(Arc::from).unwrap_or_default()
+    };
+    RequestContext {
+        principal: PRINCIPAL.clone(),
+        host: request.remote_addr(),
+        listener: LISTENER.clone(),
+        client_id: header(CLIENT_ID),
+        origin: Origin::Grpc { user_agent: header("user-agent") },
+    }
+}
+
+/// A call's context and its message.
+pub(crate) fn split<T>(request: Request<T>) -> (RequestContext, T) {
+    (context(&request), request.into_inner())
+}

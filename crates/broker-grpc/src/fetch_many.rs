@@ -1,0 +1,123 @@
+//! Many partitions over one fetch stream: each request is answered once, when its partition has something to read.
+//!
+//! A consumer of a thousand partitions would need as many streams otherwise, and those that it reads slowly would fill the
+//! window that all streams of its connection share. Here it asks for no more than it has room for, and always reads.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{AbortHandle, Abortable, BoxFuture},
+    stream::FuturesUnordered,
+};
+use semel_broker_ops::{Failure, Operations, RequestContext};
+use semel_kafka_wire::ErrorCode;
+use semel_proto::v1::{self, fetch_many_response::Outcome};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_util::sync::CancellationToken;
+use tonic::{Status, Streaming};
+
+use crate::{
+    fetch::Reading,
+    gate::{Gate, stopping},
+};
+
+/// Requests of one stream that wait for their answers.
+const WAITING_MAX: usize = 20_000;
+
+/// Answers that one stream may hold: read, and not sent yet.
+const HELD_MAX: usize = 4;
+
+/// An answer gives its room back once it is sent.
+type Answer = (u64, Result<(v1::FetchResponse, OwnedSemaphorePermit), Failure>);
+
+/// The requests of one stream.
+pub(crate) struct Fetches {
+    gate: Arc<Gate<Operations>>,
+    large_batches: Arc<Semaphore>,
+    context: RequestContext,
+    closed: CancellationToken,
+    /// What takes a request back, by its number.
+    waiting: BTreeMap<u64, AbortHandle>,
+    reads: FuturesUnordered<Abortable<BoxFuture<'static, Answer>>>,
+    room: Arc<Semaphore>,
+}
+
+impl Fetches {
+    pub(crate) fn new(
+        gate: Arc<Gate<Operations>>,
+        large_batches: Arc<Semaphore>,
+        context: RequestContext,
+    ) -> Self {
+        Self {
+            closed: gate.closed(),
+            gate,
+            large_batches,
+            context,
+            waiting: BTreeMap::new(),
+            reads: FuturesUnordered::new(),
+            room: Arc::new(Semaphore::new(HELD_MAX)),
+        }
+    }
+
+    /// Until the client closes the stream or the broker stops. While the client does not read, nothing is read for it.
+    pub(crate) async fn run(
+        mut self,
+        mut requests: Streaming<v1::FetchManyRequest>,
+        to: mpsc::Sender<Result<v1::FetchManyResponse, Status>>,
+    ) {
+        loop {
+            let answer = tokio::select! {
+                request = requests.message() => match request {
+                    Ok(Some(request)) => match self.take(request) {
+                        Ok(()) => continue,
+                        Err((number, failure)) => (number, Err(failure)),
+                    },
+                    Ok(None) | Err(_) => return,
+                },
+                Some(read) = self.reads.next() => match read {
+                    Ok(answer) => answer,
+                    // Taken back.
+                    Err(_) => continue,
+                },
+                () = self.closed.cancelled() => {
+
+                    // A reader that has left doesn't want to know.
+                    let _ = to.send(Err(stopping().into())).await;
+                    return;
+                }
+                () = to.closed() => return,
+            };
+            let (number, outcome) = answer;
+            self.waiting.remove(&number);
+            let (outcome, _room) = match outcome {
+                Ok((response, room)) => (Outcome::Response(response), Some(room)),
+                Err(failure) => (Outcome::Error(failure.to_grpc()), None),
+            };
+            if to.send(Ok(v1::FetchManyResponse { number, outcome: Some(outcome) })).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn take(&mut self, request: v1::FetchManyRequest) -> Result<(), (u64, Failure)> {
+        let v1::FetchManyRequest { number, request, wait_ms } = request;
+        if let Some(earlier) = self.waiting.remove(&number) {
+            earlier.abort();
+        }
+        let Some(request) = request else { return Ok(()) };
+        if self.waiting.len() >= WAITING_MAX {
+            let text = format!("more than {WAITING_MAX} partitions are being read over one stream");
+            return Err((number, Failure::new(ErrorCode::InvalidRequest, text)));
+        }
+        let reading = Reading::new(&self.gate, &self.large_batches, &self.context, request)
+            .map_err(|failure| (number, failure))?;
+        let wait = u64::try_from(wait_ms).ok().filter(|wait| *wait > 0).map(Duration::from_millis);
+        let (handle, registration) = AbortHandle::new_pair();
+        let room = self.room.clone();
+        let read = async move { (number, reading.once(wait, room).await) };
+        self.reads.push(Abortable::new(read.boxed(), registration));
+        self.waiting.insert(number, handle);
+        Ok(())
+    }
+}

@@ -1,0 +1,42 @@
+//! `HealthService` for operators, and `BrokerProbeService` for the broker that checks on their behalf.
+
+use std::sync::Arc;
+
+use semel_broker_ops::Operations;
+use semel_proto::{
+    internal::v1::{
+        ProbeBrokerRequest, ProbeBrokerResponse, broker_probe_service_server::BrokerProbeService,
+    },
+    v1::{self, health_service_server::HealthService},
+};
+use tonic::{Request, Response, Status};
+
+use crate::{
+    context::{context, split},
+    gate::Gate,
+};
+
+pub(crate) struct HealthApi {
+    pub(crate) gate: Arc<Gate<Operations>>,
+}
+
+#[tonic::async_trait]
+impl HealthService for HealthApi {
+    async fn check_health(
+        &self,
+        request: Request<v1::CheckHealthRequest>,
+    ) -> Result<Response<v1::CheckHealthResponse>, Status> {
+        let (context, request) = split(request);
+        Ok(Response::new(self.gate.get()?.health.check(&context, request).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl BrokerProbeService for HealthApi {
+    async fn probe_broker(
+        &self,
+        request: Request<ProbeBrokerRequest>,
+    ) -> Result<Response<ProbeBrokerResponse>, Status> {
+        Ok(Response::new(self.gate.get()?.health.probe(&context(&request)).await))
+    }
+}

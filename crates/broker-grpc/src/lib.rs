@@ -1,0 +1,20 @@
+//! A broker's gRPC API: each call of `semel.v1`, and of the services for other nodes, is decoded, given to an operation of
+//! [`semel_broker_ops`], and its result encoded. It knows nothing of logs, of their locks, or of the Kafka API.
+//!
+//! Start with [`GrpcApi`].
+
+mod admin;
+mod admission;
+mod api;
+mod cluster;
+mod context;
+mod fetch;
+mod fetch_many;
+mod gate;
+mod health;
+mod log;
+mod produce;
+mod shard_log;
+
+pub use api::GrpcApi;
+pub use gate::Gate;

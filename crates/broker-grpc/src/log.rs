@@ -1,0 +1,163 @@
+//! `LogService`: produce, fetch, offsets.
+
+use std::{pin::Pin, sync::Arc};
+
+use semel_broker_ops::{Failure, Isolation, Operations, Position, RequestContext};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{Offset, ProducerEpoch, Timestamp};
+use semel_proto::v1::{self, log_service_server::LogService};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::Instant,
+};
+use tokio_stream::{Stream, wrappers::ReceiverStream};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::{
+    admin::WITHIN,
+    admission::Tickets,
+    context::{context, split},
+    fetch::{Reading, isolation},
+    fetch_many::Fetches,
+    gate::Gate,
+    produce::{produce, produce_stream},
+};
+
+type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// Answers for one broker.
+#[derive(Clone)]
+pub(crate) struct LogApi {
+    pub(crate) gate: Arc<Gate<Operations>>,
+    /// One permit for each fetch that may hold a large batch decompressed.
+    pub(crate) large_batches: Arc<Semaphore>,
+}
+
+#[tonic::async_trait]
+impl LogService for LogApi {
+    type ProduceStreamStream = MessageStream<v1::ProduceStreamResponse>;
+    type FetchStream = MessageStream<v1::FetchResponse>;
+
+    async fn produce(
+        &self,
+        request: Request<v1::ProduceRequest>,
+    ) -> Result<Response<v1::ProduceResponse>, Status> {
+        let ticket = request.extensions().get::<Tickets>().and_then(Tickets::take);
+        let (context, request) = split(request);
+        Ok(Response::new(produce(&self.gate, &context, request, ticket).await?))
+    }
+
+    async fn produce_stream(
+        &self,
+        request: Request<Streaming<v1::ProduceStreamRequest>>,
+    ) -> Result<Response<Self::ProduceStreamStream>, Status> {
+        let tickets = request.extensions().get::<Tickets>().cloned().unwrap_or_default();
+        let (context, requests) = split(request);
+        Ok(Response::new(Box::pin(produce_stream(&self.gate, context, requests, tickets))))
+    }
+
+    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
+        let (context, request) = split(request);
+        let reading = Reading::new(&self.gate, &self.large_batches, &context, request)?;
+        // One message ahead of HTTP/2's own window, while the next is made.
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(reading.run(sender));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    type FetchManyStream = MessageStream<v1::FetchManyResponse>;
+
+    async fn fetch_many(
+        &self,
+        request: Request<Streaming<v1::FetchManyRequest>>,
+    ) -> Result<Response<Self::FetchManyStream>, Status> {
+        let (sender, receiver) = mpsc::channel(1);
+        let fetches = Fetches::new(self.gate.clone(), self.large_batches.clone(), context(&request));
+        tokio::spawn(fetches.run(request.into_inner(), sender));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn list_offsets(
+        &self,
+        request: Request<v1::ListOffsetsRequest>,
+    ) -> Result<Response<v1::ListOffsetsResponse>, Status> {
+        let (gate, (context, request)) = (self.gate.clone(), split(request));
+        let needs_records =
+            request.queries.iter().any(|query| position(query).is_ok_and(Position::needs_records));
+        let list = move || {
+            let isolation = isolation(request.isolation());
+            request.queries.into_iter().map(|query| list_offset(&gate, &context, query, isolation)).collect()
+        };
+        let answers = if needs_records {
+            tokio::task::spawn_blocking(list).await.map_err(|error| Status::internal(error.to_string()))?
+        } else {
+            list()
+        };
+        Ok(Response::new(v1::ListOffsetsResponse { answers }))
+    }
+
+    async fn init_producer(
+        &self,
+        request: Request<v1::InitProducerRequest>,
+    ) -> Result<Response<v1::InitProducerResponse>, Status> {
+        let id = self.gate.get()?.records.init_producer_id(&context(&request)).await?;
+        Ok(Response::new(v1::InitProducerResponse {
+            producer_id: id.get(),
+            producer_epoch: i32::from(ProducerEpoch::FIRST.get()),
+        }))
+    }
+
+    async fn delete_records(
+        &self,
+        request: Request<v1::DeleteRecordsRequest>,
+    ) -> Result<Response<v1::DeleteRecordsResponse>, Status> {
+        let (context, request) = split(request);
+        let (partition, before) = ((&*request.topic, request.partition), Offset(request.before_offset));
+        let (deletion, _) = self.gate.write(|ops| ops.records.delete_records(&context, partition, before))?;
+        let log_start_offset = deletion.durable(Instant::now() + WITHIN).await?;
+        Ok(Response::new(v1::DeleteRecordsResponse { log_start_offset: log_start_offset.get() }))
+    }
+}
+
+fn position(query: &v1::list_offsets_request::Query) -> Result<Position, Failure> {
+    use v1::list_offsets_request::{Position as Asked, query::At};
+    match query.at {
+        Some(At::TimestampMs(millis)) => Ok(Position::At(Timestamp(millis))),
+        Some(At::Position(position)) => match Asked::try_from(position).unwrap_or_default() {
+            Asked::Earliest => Ok(Position::Earliest),
+            Asked::Latest => Ok(Position::Latest),
+            Asked::MaxTimestamp => Ok(Position::MaxTimestamp),
+            Asked::Unspecified => Err(Failure::new(ErrorCode::InvalidRequest, "name a position")),
+        },
+        None => Err(Failure::new(ErrorCode::InvalidRequest, "name a time or a position")),
+    }
+}
+
+fn list_offset(
+    gate: &Gate<Operations>,
+    context: &RequestContext,
+    query: v1::list_offsets_request::Query,
+    isolation: Isolation,
+) -> v1::list_offsets_response::Answer {
+    let found = position(&query).and_then(|position| {
+        gate.get()?.records.list_offset(context, (&query.topic, query.partition), position, isolation, None)
+    });
+    let mut answer = v1::list_offsets_response::Answer {
+        topic: query.topic,
+        partition: query.partition,
+        offset: -1,
+        timestamp_ms: -1,
+        leader_epoch: -1,
+        error: None,
+    };
+    match found {
+        Ok(Some(found)) => {
+            answer.offset = found.offset.get();
+            answer.timestamp_ms = found.timestamp.get();
+            answer.leader_epoch = found.leader_epoch.get();
+        }
+        Ok(None) => {}
+        Err(failure) => answer.error = Some(failure.to_grpc()),
+    }
+    answer
+}

@@ -1,0 +1,187 @@
+//! Produce and ProduceStream. A client that is over its quota waits: for its response, or on a stream until its next request is read.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use semel_broker_ops::{
+    Acks, Claim, Failure, Operations, PendingAppend, Protocol, QuotaKind, RequestContext, TopicRef,
+};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use semel_proto::v1::{self, produce_stream_response::Outcome};
+use semel_record::{BatchBuilder, Codec, Compression, RecordHeader};
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+use tonic::{Status, Streaming};
+
+use crate::{
+    admission::Tickets,
+    gate::{Gate, InFlight},
+};
+
+/// The acknowledgement's time limit where the caller gave none.
+const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Requests of one produce stream that wait for their acknowledgement; then the stream isn't read.
+const STREAM_IN_FLIGHT: usize = 64;
+
+/// A batch that was accepted, and may still wait for its acknowledgement.
+struct Pending {
+    append: PendingAppend,
+    /// The batch's share of memory, until it is in the log.
+    memory: Option<OwnedSemaphorePermit>,
+    timeout: Duration,
+    /// For its client's quota.
+    throttle: Duration,
+    _in_flight: InFlight,
+}
+
+pub(crate) async fn produce(
+    gate: &Gate<Operations>,
+    context: &RequestContext,
+    request: v1::ProduceRequest,
+    memory: Option<OwnedSemaphorePermit>,
+) -> Result<v1::ProduceResponse, Failure> {
+    let pending = append(gate, context, request, memory)?;
+    let throttle = pending.throttle;
+    let response = pending.done().await;
+    if !throttle.is_zero() {
+        gate.closed().run_until_cancelled(tokio::time::sleep(throttle)).await;
+    }
+    response
+}
+
+pub(crate) fn produce_stream(
+    gate: &Arc<Gate<Operations>>,
+    context: RequestContext,
+    requests: Streaming<v1::ProduceStreamRequest>,
+    tickets: Tickets,
+) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>> + use<> {
+    // Each item is appended when it is read, and waits for its acknowledgement beside the ones before it.
+    let state = (gate.clone(), context, requests, tickets, Duration::ZERO);
+    let appends =
+        futures::stream::unfold(state, |(gate, context, mut requests, tickets, throttle)| async move {
+            if !throttle.is_zero() {
+                tokio::time::sleep(throttle).await;
+            }
+            let item = requests.next().await?.map(|v1::ProduceStreamRequest { number, request }| {
+                let memory = tickets.take();
+                let request = request.ok_or_else(|| {
+                    Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request")
+                });
+                (number, request.and_then(|request| append(&gate, &context, request, memory)))
+            });
+            let throttle = if let Ok((_, Ok(pending))) = &item { pending.throttle } else { Duration::ZERO };
+            Some((item, (gate, context, requests, tickets, throttle)))
+        });
+    // What was appended is still answered when the broker stops.
+    let answers = gate.until_closed(appends).map(|item| async move {
+        let (number, pending) = item?;
+        let outcome = match async { pending?.done().await }.await {
+            Ok(response) => Outcome::Response(response),
+            Err(failure) => Outcome::Error(failure.to_grpc()),
+        };
+        Ok(v1::ProduceStreamResponse { number, outcome: Some(outcome) })
+    });
+    // Keeps the order of the answers, and stops reading at the bound.
+    answers.buffered(STREAM_IN_FLIGHT)
+}
+
+/// Appends at once; the order of calls is the order in the log.
+fn append(
+    gate: &Gate<Operations>,
+    context: &RequestContext,
+    mut request: v1::ProduceRequest,
+    memory: Option<OwnedSemaphorePermit>,
+) -> Result<Pending, Failure> {
+    let acks = match request.acks() {
+        v1::Acks::Unspecified | v1::Acks::All => Acks::All,
+        v1::Acks::Leader => Acks::Leader,
+    };
+    let timeout = u64::try_from(request.timeout_ms)
+        .ok()
+        .filter(|millis| *millis > 0)
+        .map_or(PRODUCE_TIMEOUT, Duration::from_millis);
+    let transaction = (!request.transactional_id.is_empty())
+        .then(|| Claim { transactional_id: request.transactional_id.clone(), protocol: Protocol::Add });
+    let (topic, mut throttle) = (std::mem::take(&mut request.topic), Duration::ZERO);
+    let (append, _in_flight) = gate.write(|ops| {
+        ops.records.produce(context, acks, transaction).append(
+            TopicRef::Name(&topic),
+            request.partition,
+            |now| {
+                let batch = build_batch(request, now)?;
+                throttle = ops.quotas.charge(context, QuotaKind::Produce, batch.len() as u64);
+                Ok(batch)
+            },
+        )
+    })?;
+    Ok(Pending {
+        memory: memory.filter(|_| append.awaits_coordinator()),
+        append,
+        timeout,
+        throttle,
+        _in_flight,
+    })
+}
+
+impl Pending {
+    async fn done(self) -> Result<v1::ProduceResponse, Failure> {
+        let appended = self.append.appended().await?;
+        drop(self.memory);
+        let receipt = appended.acknowledged(Instant::now() + self.timeout).await?;
+        Ok(v1::ProduceResponse {
+            base_offset: receipt.base_offset.get(),
+            append_time_ms: receipt.append_time.get(),
+            log_start_offset: receipt.log_start_offset.get(),
+        })
+    }
+}
+
+/// The batch to append: as it came, or made of the records.
+fn build_batch(request: v1::ProduceRequest, now: Timestamp) -> Result<Bytes, Failure> {
+    use v1::produce_request::Payload;
+    let codec = match request.compression() {
+        v1::Compression::Unspecified | v1::Compression::None => Codec::None,
+        v1::Compression::Gzip => Codec::Gzip,
+        v1::Compression::Snappy => Codec::Snappy,
+        v1::Compression::Lz4 => Codec::Lz4,
+        v1::Compression::Zstd => Codec::Zstd,
+    };
+    let records = match request.payload {
+        Some(Payload::Batch(batch)) => return Ok(batch),
+        Some(Payload::Records(v1::Records { records })) if !records.is_empty() => records,
+        Some(Payload::Records(_)) | None => {
+            return Err(Failure::new(
+                ErrorCode::InvalidRequest,
+                "a produce request needs records or a batch",
+            ));
+        }
+    };
+    let mut builder = BatchBuilder::new().compression(Compression::of(codec));
+    if !request.transactional_id.is_empty() {
+        builder = builder.transactional();
+    }
+    if let Some(idempotence) = request.idempotence {
+        let epoch = i16::try_from(idempotence.producer_epoch).map_err(|_| {
+            Failure::new(
+                ErrorCode::InvalidRequest,
+                format!("producer epoch {} is not 16 bits", idempotence.producer_epoch),
+            )
+        })?;
+        builder = builder.producer(
+            ProducerId(idempotence.producer_id),
+            ProducerEpoch(epoch),
+            Sequence(idempotence.base_sequence),
+        );
+    }
+    for record in records {
+        let headers: Vec<RecordHeader> = record
+            .headers
+            .into_iter()
+            .map(|header| RecordHeader { key: header.key.into(), value: header.value })
+            .collect();
+        let timestamp = record.timestamp_ms.map_or(now, Timestamp);
+        builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
+    }
+    Ok(builder.build()?.bytes)
+}

@@ -1,0 +1,91 @@
+//! The kinds of ill health, each with its stable name, severity and remedy.
+
+use semel_proto::v1::HealthSeverity;
+
+/// A kind of cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind {
+    pub(crate) name: &'static str,
+    pub(crate) severity: HealthSeverity,
+    pub(crate) remedy: &'static str,
+}
+
+macro_rules! kinds {
+    ($($constant:ident = $name:literal, $severity:ident, $remedy:literal;)*) => {
+        $(pub(super) const $constant: Kind = Kind { name: $name, severity: HealthSeverity::$severity, remedy: $remedy };)*
+        pub(super) const ALL: &[Kind] = &[$($constant),*];
+    };
+}
+
+kinds! {
+    NO_QUORUM = "no_quorum", Critical,
+        "start a majority of the voters and let them reach each other; if their disks are lost, see docs/recovery.md";
+    CONTROLLER_UNREACHABLE = "controller_unreachable", Warning,
+        "start it, or check its log, disk and network; if it is gone for good: semel cluster remove-controller ID";
+    CONTROLLER_REFILLING = "controller_refilling", Warning,
+        "keep the other voters running until it has caught up";
+    CONTROLLER_OUT_OF_SYNC = "controller_out_of_sync", Warning,
+        "check its log, and the network between it and the leader";
+    BROKER_FENCED = "broker_fenced", Warning,
+        "start it, or check its log; if it is gone for good: semel cluster drain ID, then semel cluster unregister ID";
+    BROKER_UNREACHABLE = "broker_unreachable", Critical,
+        "check its process, network and certificates, and whether its disk hangs";
+    BROKER_UNCHECKED = "broker_unchecked", Warning,
+        "finish the upgrade; until then see semel cluster log-dirs";
+    METADATA_REFUSED = "metadata_refused", Critical,
+        "see docs/recovery.md";
+    PARTITIONS_OFFLINE = "partitions_offline", Critical,
+        "bring back a broker that was in the ISR: semel topic describe TOPIC";
+    PARTITIONS_UNDER_MIN_ISR = "partitions_under_min_isr", Critical,
+        "bring back the brokers that left the ISR: semel topic describe TOPIC";
+    PARTITIONS_UNDER_REPLICATED = "partitions_under_replicated", Warning,
+        "bring back the brokers that left the ISR, or wait until they have caught up: semel topic describe TOPIC";
+    DISK_FAILED = "disk_failed", Critical,
+        "repair or replace the disk, then restart the broker";
+    DISK_FULL = "disk_full", Critical,
+        "grow the volume, delete records, or shorten retention; no restart is needed";
+    DISK_NEARLY_FULL = "disk_nearly_full", Warning,
+        "grow the volume, add brokers, or shorten retention";
+    DISK_STALLED = "disk_stalled", Critical,
+        "check the device; stop the broker to move its leaderships to other replicas";
+    DISK_SLOW = "disk_slow", Warning,
+        "check the device, its I/O limits, and what else uses it";
+    LOGS_DAMAGED = "logs_damaged", Critical,
+        "the broker's log names the offsets; check the disk, and see \"A log is damaged\" in docs/recovery.md";
+    LOGS_SET_ASIDE = "logs_set_aside", Critical,
+        "restore the metadata, or delete the *-stray directories if nobody needs them; see docs/recovery.md";
+    SHARDS_WITHOUT_OWNER = "shards_without_owner", Critical,
+        "start a coordinator of that kind, and check that it reaches the controllers";
+    COORDINATOR_UNREACHABLE = "coordinator_unreachable", Critical,
+        "check its process and network; its shards move when the controllers no longer hear of it";
+    TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
+        "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
+    CERTIFICATE_EXPIRED = "certificate_expired", Critical,
+        "replace the file; no restart is needed";
+    CERTIFICATE_EXPIRING = "certificate_expiring", Warning,
+        "renew it and replace the file; no restart is needed";
+    CERTIFICATE_UNUSABLE = "certificate_unusable", Warning,
+        "put a matching tls.crt, tls.key and ca.crt there before the node restarts";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_every_kind_with_its_severity_and_an_alert_that_exists() {
+        let manual = include_str!("../../../docs/health.md");
+        let rules = include_str!("../../../helm/semel/alerts.yaml");
+        for kind in ALL {
+            let severity = if kind.severity == HealthSeverity::Critical { "critical" } else { "warning" };
+            let start = format!("| `{}` | {severity} |", kind.name);
+            let row = manual.lines().find(|line| line.starts_with(&start)).expect(&start);
+            let alert = row.trim_end_matches('|').rsplit('|').next().unwrap().trim().trim_matches('`');
+            if *kind != BROKER_UNCHECKED {
+                let rule =
+                    rules.split("- alert: ").find(|rule| rule.lines().next() == Some(alert)).expect(row);
+                assert!(!rule.contains("semel_health_causes") || rule.contains(kind.name), "{row}");
+            }
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The cluster's health as a broker sees it: `probe` gathers facts, and `causes::diagnose` alone decides what they mean.
+//!
+//! `semel cluster health` gets the causes from [`HealthCheck::check`]; the [`monitor`] puts them into the log, `/readyz` and the
+//! metrics. Nothing here waits for a node or a disk that hangs.
+
+mod causes;
+mod disk;
+mod kind;
+mod monitor;
+mod probe;
+mod sample;
+
+pub use monitor::monitor;
+pub use probe::HealthCheck;

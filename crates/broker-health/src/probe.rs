@@ -1,0 +1,226 @@
+//! Gathers the facts of a health check: all nodes are asked at once, each with a deadline.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use semel_broker_membership::Membership;
+use semel_broker_replicas::{Partition, Partitions};
+use semel_env::Clock;
+use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_model::causes::one_line;
+use semel_proto::{
+    internal::v1::{
+        self as internal, ProbeBrokerResponse, broker_probe_service_client::BrokerProbeServiceClient,
+        controller_service_client::ControllerServiceClient,
+        process_probe_service_client::ProcessProbeServiceClient,
+    },
+    v1::{self, ErrorCode, transaction_service_client::TransactionServiceClient},
+};
+use semel_service::grpc::{Channel, ChannelConfig, channel, probe_process};
+use tokio::sync::Semaphore;
+use tonic::{Response, Status};
+
+use crate::{
+    causes::{Facts, Probed, diagnose},
+    disk::{self, Inspector},
+    sample::{LISTED_MAX, sample},
+};
+
+/// How long a node may take to respond.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Checks at a time, each with a connection to every node; further ones wait.
+const CHECKS_MAX: usize = 8;
+
+/// Checks the health of the cluster, and reports this broker's.
+pub struct HealthCheck {
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    clock: Arc<dyn Clock>,
+    /// One for each log directory, in their order.
+    inspectors: Vec<Arc<Inspector>>,
+    checks: Semaphore,
+}
+
+/// Which nodes are probed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// All of them.
+    Cluster,
+    /// All but the other brokers, which monitor themselves.
+    Monitor,
+}
+
+/// Channels of its own: a probe does not queue behind other calls, nor change whom they take for the leader.
+#[derive(Default)]
+pub(crate) struct Prober {
+    channels: parking_lot::Mutex<BTreeMap<String, Channel>>,
+}
+
+impl Prober {
+    /// Ends within [`TIMEOUT`].
+    pub(crate) async fn gather(&self, health: &HealthCheck, scope: Scope) -> Facts {
+        let membership = &health.membership;
+        let image = membership.metadata.image();
+        let mut controllers: BTreeSet<String> = membership.controller.addresses().iter().cloned().collect();
+        controllers.extend(image.controllers().map(|one| one.grpc_address.to_string()));
+        let peers: Vec<_> =
+            image.brokers().filter(|one| scope == Scope::Cluster && one.id != membership.id).collect();
+        let coordinators = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
+        let mut processes = controllers.clone();
+        processes.extend(coordinators.map(|one| one.grpc_address.to_string()));
+        processes.extend(peers.iter().map(|one| one.grpc_address.to_string()));
+        self.channels.lock().retain(|address, _| processes.contains(address));
+
+        let quorum = join_all(controllers.into_iter().map(|address| async move {
+            let call = |channel| async {
+                ControllerServiceClient::new(channel)
+                    .describe_quorum(internal::DescribeQuorumRequest {})
+                    .await
+            };
+            let probed = self.call(&address, call).await;
+            (address, probed)
+        }));
+        let processes = join_all(processes.into_iter().map(|address| async move {
+            let call = |channel| async {
+                ProcessProbeServiceClient::new(channel).probe_process(internal::ProbeProcessRequest {}).await
+            };
+            let probed = self.call(&address, call).await;
+            (address, probed)
+        }));
+        let brokers = join_all(peers.into_iter().map(|peer| async move {
+            let call = |channel| async {
+                BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
+            };
+            (peer.id, self.call(&peer.grpc_address, call).await)
+        }));
+        let transactional_ids = async {
+            match scope {
+                Scope::Cluster => self.transactional_ids(&image).await,
+                Scope::Monitor => BTreeMap::new(),
+            }
+        };
+        let (quorum, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
+            quorum,
+            processes,
+            brokers,
+            transactional_ids,
+            health.report(),
+            within(probe_process())
+        );
+        let own_process = image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
+        Facts {
+            me: membership.id,
+            now: health.clock.now(),
+            // Again: a node that did not respond may have been fenced meanwhile.
+            image: membership.metadata.image(),
+            quorum: quorum.into_iter().collect(),
+            processes: processes.into_iter().chain(own_process).collect(),
+            brokers: brokers.into_iter().chain([(membership.id, Ok(own))]).collect(),
+            transactional_ids,
+        }
+    }
+
+    /// Of open transactions, by producer id; without those of a coordinator that does not respond.
+    async fn transactional_ids(&self, image: &ClusterImage) -> BTreeMap<i64, String> {
+        let lists = join_all(image.coordinators(CoordinatorKind::Transaction).map(|one| {
+            self.call(&one.grpc_address, |channel| async {
+                use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
+                let states = [Ongoing, PrepareCommit, PrepareAbort].map(i32::from).to_vec();
+                let request = v1::ListTransactionsRequest { states, open_for_ms: 0 };
+                TransactionServiceClient::new(channel).list_transactions(request).await
+            })
+        }));
+        let open = lists.await.into_iter().flatten().flat_map(|list| list.transactions);
+        open.filter_map(|one| Some((one.producer?.producer_id, one.transactional_id))).collect()
+    }
+
+    async fn call<T, Call>(&self, address: &str, call: impl FnOnce(Channel) -> Call) -> Probed<T>
+    where
+        Call: Future<Output = Result<Response<T>, Status>>,
+    {
+        let channel = self.channel(address)?;
+        within(call(channel)).await.map(Response::into_inner)
+    }
+
+    fn channel(&self, address: &str) -> Probed<Channel> {
+        let mut channels = self.channels.lock();
+        if let Some(known) = channels.get(address) {
+            return Ok(known.clone());
+        }
+        let new = channel(address, &ChannelConfig::default())
+            .map_err(|error| v1::Error::new(ErrorCode::InvalidRequest, error.to_string()))?;
+        channels.insert(address.to_owned(), new.clone());
+        Ok(new)
+    }
+}
+
+async fn within<T>(call: impl Future<Output = Result<T, Status>>) -> Probed<T> {
+    match tokio::time::timeout(TIMEOUT, call).await {
+        Ok(result) => result.map_err(|status| {
+            let mut error = v1::Error::from_status(&status);
+            // The status of a connection that failed says only that; why is at the end of its chain.
+            if let Some(root) = semel_model::causes::of(&status).last() {
+                error.message = root.to_string();
+            }
+            error
+        }),
+        Err(_) => Err(v1::Error::new(ErrorCode::RequestTimedOut, format!("no response within {TIMEOUT:?}"))),
+    }
+}
+
+impl HealthCheck {
+    /// Of this broker's partitions.
+    #[must_use]
+    pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
+        let inspectors = partitions.directories().iter().map(|_| Arc::default()).collect();
+        Self { membership, partitions, clock, inspectors, checks: Semaphore::new(CHECKS_MAX) }
+    }
+
+    /// Asks every node, and names the causes of ill health. `None` if the diagnosis panicked.
+    pub async fn check(&self, request: v1::CheckHealthRequest) -> Option<v1::CheckHealthResponse> {
+        let _permit = self.checks.acquire().await;
+        // New connections: an old one outlives an expired certificate.
+        let facts = Prober::default().gather(self, Scope::Cluster).await;
+        // It looks at every partition.
+        tokio::task::spawn_blocking(move || diagnose(&facts, &request.into())).await.ok()
+    }
+
+    /// What only this broker knows. Takes no partition's lock on the caller's thread.
+    pub async fn report(&self) -> ProbeBrokerResponse {
+        let (image, partitions) = (self.membership.metadata.image(), self.partitions.all());
+        let led = |id| image.partition(id).filter(|state| state.leader == Some(self.membership.id));
+        let reports = join_all(self.partitions.directories().iter().zip(&self.inspectors).map(
+            |(directory, inspector)| {
+                let here = partitions.iter().filter(|one| Arc::ptr_eq(&one.directory(), directory));
+                disk::report(inspector, directory, here.cloned().collect(), |id| led(id).is_some())
+            },
+        ));
+        let (mut directories, transactions): (Vec<_>, Vec<_>) = reports.await.into_iter().unzip();
+        directories.extend(self.partitions.unusable_directories().iter().map(|unusable| {
+            internal::probe_broker_response::Directory {
+                path: unusable.path.display().to_string(),
+                failure: one_line(&unusable.error),
+                ..Default::default()
+            }
+        }));
+        let mut transactions = transactions.concat();
+        transactions.sort_by_key(|one| std::cmp::Reverse(one.age_ms));
+        transactions.truncate(LISTED_MAX);
+        let is_under_min_isr = |one: &&Arc<Partition>| {
+            led(one.id)
+                .is_some_and(|state| state.isr.len() < one.min_insync_replicas().min(state.replicas.len()))
+        };
+
+        ProbeBrokerResponse {
+            directories,
+            under_min_isr: Some(sample(partitions.iter().filter(is_under_min_isr), |one| one.name())),
+            transactions,
+            metadata_error: self.membership.metadata_error().unwrap_or_default(),
+        }
+    }
+}

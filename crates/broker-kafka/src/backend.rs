@@ -1,0 +1,98 @@
+//! The broker as the Kafka listener's backend.
+
+use std::{sync::Arc, time::Duration};
+
+use semel_broker_ops::{Operations, QuotaKind, RequestContext};
+use semel_env::Clock;
+use semel_kafka_gateway::{
+    ApiRange, Backend, Client, ConnectionInfo, FeatureLevel, FeatureRange, NodeInfo, Reply,
+    RequestContext as Header, Traffic, fetch_session::SessionCache,
+};
+use semel_kafka_wire::{ApiKey, Request};
+use semel_metadata::feature::FEATURES;
+
+use crate::{
+    call::Call,
+    fetch::FetchSessions,
+    range::Range,
+    requests::{self, Services},
+};
+
+/// Answers Kafka requests. Cheap to clone.
+#[derive(Clone)]
+pub struct KafkaBackend {
+    services: Arc<Services>,
+}
+
+impl KafkaBackend {
+    /// `clock` ages the fetch sessions.
+    #[must_use]
+    pub fn new(operations: Operations, sessions: SessionCache, clock: Arc<dyn Clock>) -> Self {
+        let Operations { cluster, admin, records, log_dirs, coordinators, shares, quotas, health: _ } =
+            operations;
+        let fetch_sessions = Arc::new(FetchSessions { cache: sessions, clock });
+        let held_heartbeats = Arc::default();
+        Self {
+            services: Arc::new(Services {
+                cluster,
+                admin,
+                records,
+                log_dirs,
+                coordinators,
+                shares,
+                quotas,
+                fetch_sessions,
+                held_heartbeats,
+            }),
+        }
+    }
+}
+
+impl Backend for KafkaBackend {
+    type Range = Range;
+
+    fn call(&self, header: &Header, request: Request) -> Reply<Range> {
+        requests::dispatch(&self.services, Call::from(header), request)
+    }
+
+    fn apis(&self) -> Vec<ApiRange> {
+        requests::served().filter_map(ApiRange::all).collect()
+    }
+
+    fn outlives_its_client(&self, key: ApiKey) -> bool {
+        requests::is_change(key)
+    }
+
+    fn charge(&self, client: &Client, traffic: Traffic, bytes: u64) -> Duration {
+        let kind = match traffic {
+            Traffic::Produced => QuotaKind::Produce,
+            Traffic::Fetched => QuotaKind::Fetch,
+        };
+        self.services.quotas.charge_client(&client.user, &client.id, kind, bytes)
+    }
+
+    fn closed(&self, connection: &ConnectionInfo) {
+        self.services.shares.disconnected(connection.id);
+    }
+
+    fn node(&self) -> NodeInfo {
+        let cluster = &self.services.cluster;
+        let image = cluster.image(RequestContext::broker());
+        let supported = FEATURES.iter().map(|one| FeatureRange {
+            name: one.name,
+            min: *one.levels.start(),
+            max: *one.levels.end(),
+        });
+        NodeInfo {
+            cluster_id: image.cluster_id().map(str::to_owned),
+            node_id: Some(cluster.broker_id().get()),
+            supported_features: supported.collect(),
+            finalized_features: cluster
+                .finalized_features(&image)
+                .map(|(name, level)| FeatureLevel { name, level })
+                .collect(),
+            // Java's producer believes the levels of the greatest epoch, and none at -1.
+            finalized_features_epoch: i64::try_from(image.index().get()).unwrap_or(i64::MAX),
+        }
+    }
+}

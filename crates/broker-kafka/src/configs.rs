@@ -1,0 +1,287 @@
+//! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs.
+
+use semel_broker_ops::{Admin, Cluster, Entry, Failure, within};
+use semel_kafka_wire::{
+    ErrorCode, KString,
+    messages::{
+        alter_configs::{
+            AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, AlterableConfig,
+        },
+        describe_configs::{
+            DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
+            DescribeConfigsResult, DescribeConfigsSynonym,
+        },
+        incremental_alter_configs::{
+            AlterConfigsResourceResponse as IncrementalResponse, IncrementalAlterConfigsRequest,
+            IncrementalAlterConfigsResponse,
+        },
+        list_config_resources::{ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse},
+    },
+};
+use semel_proto::{
+    internal::v1 as internal,
+    v1::{
+        self,
+        alter_configs_request::{Change, change::Operation},
+    },
+};
+
+use crate::call::Call;
+
+/// Kafka's numbers of the resource types that have configurations here.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+/// Kafka lists these too. There are none here.
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+
+fn resource_type(kafka: i8) -> Result<v1::ResourceType, Failure> {
+    match kafka {
+        TOPIC => Ok(v1::ResourceType::Topic),
+        BROKER => Ok(v1::ResourceType::Broker),
+        GROUP => Ok(v1::ResourceType::Group),
+        other => Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            format!(
+                "resource type {other} has no configuration here: use 2 (topic), 4 (broker) or 32 (group)"
+            ),
+        )),
+    }
+}
+
+pub(crate) fn describe_configs(
+    admin: &Admin,
+    call: &Call,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResponse {
+    let results = request
+        .resources
+        .iter()
+        .map(|resource| {
+            let entries = resource_type(resource.resource_type)
+                .and_then(|kind| admin.config_entries(&call.context, kind, &resource.resource_name));
+            let mut result = DescribeConfigsResult {
+                resource_type: resource.resource_type,
+                resource_name: resource.resource_name.clone(),
+                ..Default::default()
+            };
+            match entries {
+                Err(failure) => {
+                    result.error_code = failure.code;
+                    result.error_message = Some(KString::from(failure.message));
+                }
+                Ok(entries) => {
+                    // Kafka takes a null or an empty list of keys for "all".
+                    let keys = resource.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
+                    result.configs = entries
+                        .into_iter()
+                        .filter(|entry| {
+                            keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.resolved.def.name))
+                        })
+                        .map(|entry| describe(entry, request.include_synonyms, request.include_documentation))
+                        .collect();
+                }
+            }
+            result
+        })
+        .collect();
+    DescribeConfigsResponse { results, ..Default::default() }
+}
+
+/// KIP-1142: everything that has a configuration, by type; no type is all of them.
+pub(crate) fn list_config_resources(
+    cluster: &Cluster,
+    call: &Call,
+    request: &ListConfigResourcesRequest,
+) -> ListConfigResourcesResponse {
+    const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+    let types = match &*request.resource_types {
+        // It was made for one type.
+        _ if call.version == 0 => &[CLIENT_METRICS],
+        [] => &ALL[..],
+        types => types,
+    };
+    if types.iter().any(|kind| !ALL.contains(kind)) {
+        return ListConfigResourcesResponse {
+            error_code: ErrorCode::UnsupportedVersion,
+            ..Default::default()
+        };
+    }
+    let image = cluster.image(&call.context);
+    let mut config_resources = Vec::new();
+    for &resource_type in types {
+        let mut add = |resource_name| config_resources.push(ConfigResource { resource_name, resource_type });
+        match resource_type {
+            TOPIC => image.topics().for_each(|topic| add(KString::from(topic.name.as_str()))),
+            BROKER | BROKER_LOGGER => {
+                image.alive_brokers().for_each(|broker| add(KString::from(broker.id.to_string())));
+            }
+            GROUP => image.configured_groups().for_each(|id| add(KString::from(id))),
+            _ => {}
+        }
+    }
+    ListConfigResourcesResponse { config_resources, ..Default::default() }
+}
+
+fn describe(entry: Entry, synonyms: bool, documentation: bool) -> DescribeConfigsResourceResult {
+    let Entry { resolved, read_only, .. } = entry;
+    DescribeConfigsResourceResult {
+        name: KString::from_static(resolved.def.name),
+        value: Some(KString::from(resolved.value)),
+        read_only,
+        config_source: resolved.source as i8,
+        is_sensitive: false,
+        config_type: resolved.def.kind.kafka_type(),
+        documentation: documentation.then(|| KString::from_static(resolved.def.doc)),
+        synonyms: if synonyms {
+            resolved
+                .synonyms
+                .into_iter()
+                .map(|synonym| DescribeConfigsSynonym {
+                    name: KString::from_static(synonym.name),
+                    value: Some(KString::from(synonym.value)),
+                    source: synonym.source as i8,
+                })
+                .collect()
+        } else {
+            Vec::new()
+        },
+    }
+}
+
+/// One resource's changes, read from either request.
+pub(crate) type Wanted = Result<internal::alter_configs_request::Resource, Failure>;
+
+/// What became of one resource: type and name as asked, and the error if any.
+pub(crate) struct Altered<K> {
+    pub(crate) kind: K,
+    pub(crate) name: KString,
+    pub(crate) failure: Option<Failure>,
+}
+
+/// Carries what could be read to the controller; answers in the order of the request.
+pub(crate) async fn alter<K>(
+    admin: &Admin,
+    call: &Call,
+    wanted: Vec<(K, KString, Wanted)>,
+    validate_only: bool,
+) -> Vec<Altered<K>> {
+    let resources: Vec<_> =
+        wanted.iter().filter_map(|(_, _, resource)| resource.as_ref().ok()).cloned().collect();
+    let mut results =
+        admin.alter_configs(&call.context, resources, validate_only, within(30_000)).await.into_iter();
+    wanted
+        .into_iter()
+        .map(|(kind, name, resource)| {
+            let failure = resource.err().or_else(|| results.next()?.err());
+            Altered { kind, name, failure }
+        })
+        .collect()
+}
+
+pub(crate) fn parts(failure: Option<Failure>) -> (ErrorCode, Option<KString>) {
+    failure.map_or((ErrorCode::None, None), |failure| (failure.code, Some(KString::from(failure.message))))
+}
+
+/// One resource of a request, with what was read of its changes.
+fn wanted(
+    kind: i8,
+    name: KString,
+    replace: bool,
+    changes: Result<Vec<Change>, Failure>,
+) -> (i8, KString, Wanted) {
+    let resource = changes.and_then(|changes| {
+        let kind = resource_type(kind)?;
+
+        Ok(internal::alter_configs_request::Resource {
+            r#type: kind.into(),
+            name: name.to_string(),
+            changes,
+            replace,
+        })
+    });
+    (kind, name, resource)
+}
+
+fn change(name: &KString, operation: Operation, value: Option<&KString>) -> Result<Change, Failure> {
+    if value.is_none() && operation != Operation::Delete {
+        return Err(Failure::new(ErrorCode::InvalidRequest, format!("null value for {name:?}")));
+    }
+    let value = value.map(KString::to_string).unwrap_or_default();
+    Ok(Change { name: name.to_string(), operation: operation.into(), value })
+}
+
+pub(crate) async fn alter_configs(
+    admin: &Admin,
+    call: &Call,
+    request: AlterConfigsRequest,
+) -> AlterConfigsResponse {
+    let resources = request
+        .resources
+        .into_iter()
+        .map(|resource| {
+            let set = |config: &AlterableConfig| change(&config.name, Operation::Set, config.value.as_ref());
+            let changes = resource.configs.iter().map(set).collect();
+            wanted(resource.resource_type, resource.resource_name, true, changes)
+        })
+        .collect();
+    let responses = alter(admin, call, resources, request.validate_only)
+        .await
+        .into_iter()
+        .map(|altered| {
+            let (error_code, error_message) = parts(altered.failure);
+            AlterConfigsResourceResponse {
+                error_code,
+                error_message,
+                resource_type: altered.kind,
+                resource_name: altered.name,
+            }
+        })
+        .collect();
+    AlterConfigsResponse { responses, ..Default::default() }
+}
+
+pub(crate) async fn incremental_alter_configs(
+    admin: &Admin,
+    call: &Call,
+    request: IncrementalAlterConfigsRequest,
+) -> IncrementalAlterConfigsResponse {
+    let resources = request
+        .resources
+        .into_iter()
+        .map(|resource| {
+            let changes = resource.configs.iter().map(|config| {
+                let operation = match config.config_operation {
+                    0 => Operation::Set,
+                    1 => Operation::Delete,
+                    2 => Operation::Append,
+                    3 => Operation::Subtract,
+                    other => {
+                        return Err(Failure::new(
+                            ErrorCode::InvalidRequest,
+                            format!("unknown config operation {other}"),
+                        ));
+                    }
+                };
+                change(&config.name, operation, config.value.as_ref())
+            });
+            let changes = changes.collect();
+            wanted(resource.resource_type, resource.resource_name, false, changes)
+        })
+        .collect();
+    let responses = alter(admin, call, resources, request.validate_only)
+        .await
+        .into_iter()
+        .map(|altered| {
+            let (error_code, error_message) = parts(altered.failure);
+            IncrementalResponse {
+                error_code,
+                error_message,
+                resource_type: altered.kind,
+                resource_name: altered.name,
+            }
+        })
+        .collect();
+    IncrementalAlterConfigsResponse { responses, ..Default::default() }
+}

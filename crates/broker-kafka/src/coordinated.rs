@@ -1,0 +1,185 @@
+//! What requests for groups and transactions have in common: finding the broker that answers a key, splitting a
+//! request about several keys by shard, and telling topics that exist from others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use semel_broker_ops::{Cluster, Coordinators, Failure};
+use semel_kafka_wire::{ApiRequest, ErrorCode, KString};
+use semel_metadata::{Broker, ClusterImage, CoordinatorKind, Topic, shard_of};
+use semel_model::{PartitionIndex, TopicId};
+
+use crate::call::Call;
+
+/// The broker that clients are told to ask about a key: any could answer, so the keys are spread over all that live, and
+/// a broker that comes or goes moves only its own share (rendezvous hashing).
+pub(crate) fn broker_of<'a>(image: &'a ClusterImage, key: &str) -> Option<&'a Broker> {
+    image.alive_brokers().max_by_key(|broker| weight(key, broker.id.get()))
+}
+
+/// FNV-1a over key and broker, stirred so that close ids differ in the upper bits too.
+fn weight(key: &str, broker: i32) -> u64 {
+    let bytes = key.bytes().chain(broker.to_be_bytes());
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    });
+    let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
+    hash ^ (hash >> 33)
+}
+
+/// Keeps of a list what this broker answers for. Clients ask every broker for its groups and transactions and put the
+/// lists together: each may be in one of them only.
+pub(crate) fn is_ours(cluster: &Cluster, image: &ClusterImage, key: &str) -> bool {
+    broker_of(image, key).is_none_or(|broker| broker.id == cluster.broker_id())
+}
+
+/// Carries a request about one key, and makes the answer to a failure with `refused`.
+pub(crate) async fn one<R: ApiRequest>(
+    coordinators: &Coordinators,
+    call: &Call,
+    key: &str,
+    request: &R,
+    refused: impl FnOnce(ErrorCode) -> R::Response,
+) -> R::Response {
+    match coordinators.call(key, call.version, request, &call.context).await {
+        Ok(response) => response,
+        Err(failure) => {
+            tracing::debug!(key, %failure, "{} failed", R::KEY);
+            // Kafka's clients know this one of Produce only.
+            refused(if failure.code == ErrorCode::RecordListTooLarge {
+                ErrorCode::UnknownServerError
+            } else {
+                failure.code
+            })
+        }
+    }
+}
+
+/// The answer of one shard with the keys that it was asked about, in the request's order.
+pub(crate) struct Part<K, T> {
+    pub(crate) items: Vec<K>,
+    pub(crate) answer: Result<T, Failure>,
+}
+
+/// Splits a request about several keys by shard, asks all shards at once, and gives what each said.
+pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
+    coordinators: &Coordinators,
+    call: &Call,
+    kind: CoordinatorKind,
+    version: i16,
+    items: Vec<K>,
+    key_of: impl Fn(&K) -> &str,
+    request_of: impl Fn(Vec<K>) -> R,
+) -> Vec<Part<K, R::Response>> {
+    if items.is_empty() {
+        return Vec::new();
+    }
+    let partitions = match coordinators.partitions_for(kind, &call.context).await {
+        Ok(partitions) => partitions,
+        Err(failure) => return vec![Part { items, answer: Err(failure) }],
+    };
+    let calls = by_shard(items, partitions, &key_of).into_values().map(|items| {
+        let request = request_of(items.clone());
+        let key = items.first().map(|item| key_of(item).to_owned()).unwrap_or_default();
+        async move {
+            let answer = coordinators.call(&key, version, &request, &call.context).await;
+            Part { items, answer }
+        }
+    });
+    futures::future::join_all(calls).await
+}
+
+fn by_shard<K>(
+    items: Vec<K>,
+    partitions: i32,
+    key_of: impl Fn(&K) -> &str,
+) -> BTreeMap<Option<PartitionIndex>, Vec<K>> {
+    let mut shards: BTreeMap<_, Vec<K>> = BTreeMap::new();
+    for item in items {
+        shards.entry(shard_of(key_of(&item), partitions)).or_default().push(item);
+    }
+    shards
+}
+
+/// Each key once, in the order of first mention: Kafka answers a key that is named twice once.
+pub(crate) fn distinct(keys: Vec<KString>) -> Vec<KString> {
+    let mut seen = BTreeSet::new();
+    keys.into_iter().filter(|key| seen.insert(key.as_str().to_owned())).collect()
+}
+
+/// Puts the answers of several shards back into the order in which their keys were asked about. A key that its
+/// coordinator left out is answered by `missing`.
+pub(crate) fn in_order<T>(
+    keys: &[KString],
+    answers: Vec<T>,
+    key_of: impl Fn(&T) -> &KString,
+    missing: impl Fn(KString) -> T,
+) -> Vec<T> {
+    let mut by_key: BTreeMap<String, T> =
+        answers.into_iter().map(|answer| (key_of(&answer).to_string(), answer)).collect();
+    keys.iter().map(|key| by_key.remove(key.as_str()).unwrap_or_else(|| missing(key.clone()))).collect()
+}
+
+/// A topic as a request names it: by id from some version on.
+///
+/// Errors: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION.
+pub(crate) fn topic<'a>(
+    image: &'a ClusterImage,
+    by_id: bool,
+    name: &str,
+    id: TopicId,
+) -> Result<&'a Topic, ErrorCode> {
+    if by_id {
+        image.topic(id).ok_or(ErrorCode::UnknownTopicId)
+    } else {
+        image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)
+    }
+}
+
+/// What to say of a partition before anybody is asked.
+pub(crate) fn presence(topic: Result<&Topic, ErrorCode>, partition: i32) -> ErrorCode {
+    match topic {
+        Err(code) => code,
+        Ok(topic) if topic.partition(PartitionIndex(partition)).is_some() => ErrorCode::None,
+        Ok(_) => ErrorCode::UnknownTopicOrPartition,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keys(keys: &[&'static str]) -> Vec<KString> {
+        keys.iter().map(|key| KString::from_static(key)).collect()
+    }
+
+    #[test]
+    fn keys_are_split_by_shard_and_their_answers_put_back_in_order() {
+        // "a" is 97, "b" 98, "c" 99.
+        let asked = distinct(keys(&["b", "a", "c", "a"]));
+        assert_eq!(asked, keys(&["b", "a", "c"]));
+        let shards: Vec<_> = by_shard(asked.clone(), 2, |key| key.as_str()).into_iter().collect();
+        assert_eq!(
+            shards,
+            [(Some(PartitionIndex(0)), keys(&["b"])), (Some(PartitionIndex(1)), keys(&["a", "c"]))]
+        );
+        let answers = vec![(asked[2].clone(), 3), (asked[0].clone(), 1)];
+        let merged = in_order(&asked, answers, |answer| &answer.0, |key| (key, -1));
+        assert_eq!(merged.iter().map(|answer| answer.1).collect::<Vec<_>>(), [1, -1, 3]);
+    }
+
+    #[test]
+    fn keys_spread_over_brokers_and_one_that_leaves_moves_only_its_own() {
+        let best =
+            |key: &str, brokers: &[i32]| brokers.iter().copied().max_by_key(|id| weight(key, *id)).unwrap();
+        let mut counts = [0; 3];
+        for number in 0..3000 {
+            let key = format!("group-{number}");
+            let broker = best(&key, &[1, 2, 3]);
+            counts[broker as usize - 1] += 1;
+            if broker != 2 {
+                assert_eq!(best(&key, &[1, 3]), broker);
+            }
+        }
+        assert!(counts.iter().all(|count| (900..1100).contains(count)), "{counts:?}");
+    }
+}

@@ -1,0 +1,74 @@
+//! FindCoordinator: which broker a client asks about a group or a transactional id. Any could answer; see
+//! [`broker_of`].
+
+use semel_broker_ops::{Cluster, Coordinators, Failure};
+use semel_kafka_wire::{
+    ErrorCode, KString,
+    messages::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse},
+};
+use semel_metadata::{ClusterImage, CoordinatorKind};
+
+use crate::{call::Call, coordinated::broker_of};
+
+/// From here on a request names several keys.
+const SEVERAL_KEYS_FROM: i16 = 4;
+
+pub(crate) async fn find_coordinator(
+    coordinators: &Coordinators,
+    cluster: &Cluster,
+    call: &Call,
+    request: FindCoordinatorRequest,
+) -> FindCoordinatorResponse {
+    let kind = match request.key_type {
+        0 => Ok(CoordinatorKind::Group),
+        1 => Ok(CoordinatorKind::Transaction),
+        2 => Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            "a share group's progress is kept by its group coordinator",
+        )),
+        other => Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            format!("coordinator type {other} is neither 0 (group) nor 1 (transaction)"),
+        )),
+    };
+    // The first who asks creates the coordinators' topic.
+    let ready = match kind {
+        Ok(kind) => coordinators.partitions_of(kind).await.map(|_| ()),
+        Err(failure) => Err(failure),
+    };
+    let image = cluster.image(&call.context);
+    let answer = |key: &KString| match &ready {
+        Ok(()) => found(&image, key),
+        Err(failure) => refused(key, failure),
+    };
+    if call.version >= SEVERAL_KEYS_FROM {
+        let coordinators = request.coordinator_keys.iter().map(answer).collect();
+        return FindCoordinatorResponse { coordinators, ..Default::default() };
+    }
+    let Coordinator { node_id, host, port, error_code, error_message, .. } = answer(&request.key);
+    FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
+}
+
+fn found(image: &ClusterImage, key: &KString) -> Coordinator {
+    match broker_of(image, key) {
+        Some(broker) => Coordinator {
+            key: key.clone(),
+            node_id: broker.id.get(),
+            host: KString::from(&*broker.kafka_host),
+            port: i32::from(broker.kafka_port),
+            ..Default::default()
+        },
+        None => refused(key, &Failure::new(ErrorCode::CoordinatorNotAvailable, "no broker is alive")),
+    }
+}
+
+fn refused(key: &KString, failure: &Failure) -> Coordinator {
+    Coordinator {
+        key: key.clone(),
+        node_id: -1,
+        port: -1,
+        error_code: failure.code,
+        error_message: Some(KString::from(&*failure.message)),
+        ..Default::default()
+    }
+}

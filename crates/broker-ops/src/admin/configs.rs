@@ -1,0 +1,164 @@
+//! The settings of topics, brokers and groups, and of users and quotas, which are kept as settings.
+
+use std::time::Duration;
+
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::{
+    Configs,
+    config::{
+        Change, Effective, FileOwner, Resolved, Source, resolve_broker, resolve_group, resolve_topic,
+        validate_group,
+    },
+};
+use semel_model::BrokerId;
+use semel_proto::{
+    internal::v1::{AlterConfigsRequest, alter_configs_request::Resource},
+    v1::{
+        ResourceType,
+        alter_configs_request::{self, change::Operation},
+    },
+};
+use semel_service::controllers::Repeat;
+
+use super::Admin;
+use crate::context::RequestContext;
+
+/// One entry for a client.
+pub struct Entry {
+    /// Its definition, value and source.
+    pub resolved: Resolved,
+    /// Whether it can't be changed for this resource.
+    pub read_only: bool,
+    /// The node in whose file the value stands.
+    pub file: Option<FileOwner>,
+}
+
+impl Entry {
+    fn all(effective: &Effective) -> Vec<Self> {
+        effective
+            .iter()
+            .map(|resolved| Self {
+                read_only: matches!(resolved.def.change, Change::ReadOnly | Change::DefaultOnly),
+                file: effective.file_of(resolved.def.name),
+                resolved: resolved.clone(),
+            })
+            .collect()
+    }
+}
+
+impl Admin {
+    /// The entries of a topic with these settings of its own, whether it exists or is about to.
+    pub fn entries_with(&self, _context: &RequestContext, own: &Configs) -> Vec<Entry> {
+        let image = self.membership.metadata.image();
+        Entry::all(&resolve_topic(&image, self.membership.id, self.membership.settings.statics(), own))
+    }
+
+    /// The settings in force for a resource. Errors: UNKNOWN_TOPIC_OR_PARTITION, INVALID_REQUEST.
+    pub fn config_entries(
+        &self,
+        context: &RequestContext,
+        kind: ResourceType,
+        name: &str,
+    ) -> Result<Vec<Entry>, Failure> {
+        match kind {
+            ResourceType::Topic => self.topic_config_entries(context, name),
+            ResourceType::Broker => self.broker_config_entries(name),
+            ResourceType::Group => Ok(Entry::all(&resolve_group(
+                &self.membership.metadata.image(),
+                self.membership.id,
+                self.membership.settings.statics(),
+                name,
+            ))),
+            ResourceType::User | ResourceType::Quota | ResourceType::Unspecified => {
+                Err(Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic, broker or group"))
+            }
+        }
+    }
+
+    /// Changes settings; the results are in the order of the resources.
+    pub async fn alter_configs(
+        &self,
+        context: &RequestContext,
+        mut resources: Vec<Resource>,
+        validate_only: bool,
+        within: Duration,
+    ) -> Vec<Result<(), Failure>> {
+        let mut results: Vec<_> =
+            resources.iter().map(|one| self.check_changes(one.r#type(), &one.changes)).collect();
+        let mut checked = results.iter();
+        resources.retain(|_| checked.next().is_some_and(Result::is_ok));
+        if resources.is_empty() {
+            return results;
+        }
+        let request = AlterConfigsRequest { resources, validate_only };
+        // Setting the same values again changes nothing, and APPEND doesn't add what is there.
+        let response =
+            self.forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
+                client.alter_configs(request).await
+            });
+        let forwarded = results.iter_mut().filter(|result| result.is_ok());
+        match response.await {
+            Ok(response) => {
+                self.applied(response.metadata_index).await;
+                let mut answers = response.results.into_iter();
+                for result in forwarded {
+                    *result = match answers.next() {
+                        Some(answer) => answer.error.map_or(Ok(()), |error| Err(error.into())),
+                        None => Err(Failure::new(
+                            ErrorCode::UnknownServerError,
+                            "the controller left this resource out",
+                        )),
+                    };
+                }
+            }
+            Err(failure) => forwarded.for_each(|result| *result = Err(failure.clone())),
+        }
+        results
+    }
+
+    /// What the controllers can't check: the bounds of a group's settings are this broker's.
+    fn check_changes(
+        &self,
+        kind: ResourceType,
+        changes: &[alter_configs_request::Change],
+    ) -> Result<(), Failure> {
+        if kind != ResourceType::Group {
+            return Ok(());
+        }
+        let own = &self.membership.settings.now().all;
+        let mut set = changes.iter().filter(|change| change.operation() == Operation::Set);
+        set.try_for_each(|change| validate_group(&change.name, &change.value, Some(own)))
+            .map_err(|why| Failure::new(ErrorCode::InvalidConfig, why.to_string()))
+    }
+
+    fn topic_config_entries(&self, context: &RequestContext, name: &str) -> Result<Vec<Entry>, Failure> {
+        let image = self.membership.metadata.image();
+        let topic = image.topic_by_name(name).ok_or_else(|| Failure::unknown_topic(name))?;
+        Ok(self.entries_with(context, &topic.configs))
+    }
+
+    /// `name`: this broker's id, or empty for what was set for all brokers.
+    fn broker_config_entries(&self, name: &str) -> Result<Vec<Entry>, Failure> {
+        let image = self.membership.metadata.image();
+        if name.is_empty() {
+            // Kafka lists only what was set here, without the built-in defaults.
+            let mut entries = Entry::all(&semel_metadata::config::resolve::resolve_cluster_default(&image));
+            entries.retain(|entry| entry.resolved.source == Source::DynamicDefaultBroker);
+            return Ok(entries);
+        }
+        let id = name.parse().map(BrokerId).map_err(|_| {
+            Failure::new(ErrorCode::InvalidRequest, format!("broker id {name:?} is not a whole number"))
+        })?;
+        if id != self.membership.id {
+            return Err(Failure::new(
+                ErrorCode::InvalidRequest,
+                format!(
+                    "broker {id}'s configuration must be asked of broker {id}; this is broker {}",
+                    self.membership.id
+                ),
+            ));
+        }
+        Ok(Entry::all(&resolve_broker(&image, self.membership.id, self.membership.settings.statics())))
+    }
+}

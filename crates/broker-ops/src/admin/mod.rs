@@ -1,0 +1,64 @@
+//! Administrative changes: forwarded to the active controller, and awaited here.
+
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod replicas;
+pub(crate) mod topics;
+mod trash;
+
+use std::{sync::Arc, time::Duration};
+
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Failure;
+use semel_model::MetadataIndex;
+use semel_service::{
+    controllers::{Client, Repeat},
+    grpc::forwarded,
+};
+use tonic::{Request, Response, Status};
+
+use crate::context::RequestContext;
+
+/// After a change is committed, how long to wait for it to be in force on this broker too.
+const APPLY_WAIT: Duration = Duration::from_secs(5);
+
+/// Changes topics, settings and the cluster.
+pub struct Admin {
+    membership: Arc<Membership>,
+}
+
+impl Admin {
+    pub(crate) const fn new(membership: Arc<Membership>) -> Self {
+        Self { membership }
+    }
+
+    /// Calls the active controller in the client's name.
+    async fn forward<R: Clone, T, F>(
+        &self,
+        context: &RequestContext,
+        within: Duration,
+        repeat: Repeat,
+        request: &R,
+        call: impl Fn(Client, Request<R>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let context = context.forwarded();
+        let call = |client| call(client, forwarded::request(request.clone(), &context));
+        Ok(self.membership.controller.call(within, repeat, call).await?)
+    }
+
+    /// Waits until a change is in force here, so that its client sees it at the next request.
+    async fn applied(&self, index: u64) {
+        self.membership.metadata.wait_for(MetadataIndex(index), APPLY_WAIT).await;
+    }
+}
+
+/// A client's time limit, within bounds: Kafka's admin clients send 30 s or their own.
+#[must_use]
+pub fn within(timeout_ms: i32) -> Duration {
+    const LONGEST: Duration = Duration::from_secs(300);
+    const SHORTEST: Duration = Duration::from_secs(1);
+    Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0)).clamp(SHORTEST, LONGEST)
+}

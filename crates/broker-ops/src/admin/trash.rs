@@ -1,0 +1,105 @@
+//! Deleted topics that can be restored. Forwarded to the controller.
+
+use std::{cmp::Reverse, time::Duration};
+
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS};
+use semel_model::TopicId;
+use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
+use semel_service::controllers::Repeat;
+
+use super::Admin;
+use crate::context::RequestContext;
+
+impl Admin {
+    /// Errors: TOPIC_DELETION_DISABLED.
+    pub(super) fn check_may_delete(&self) -> Result<(), Failure> {
+        if self.membership.settings.value(DELETE_TOPIC_ENABLE) {
+            return Ok(());
+        }
+        Err(Failure::new(
+            ErrorCode::TopicDeletionDisabled,
+            "topics can't be deleted: delete.topic.enable is false",
+        ))
+    }
+
+    pub(super) fn restore_window_ms(&self) -> i64 {
+        self.membership.settings.value(SEMEL_TOPIC_RESTORE_WINDOW_MS)
+    }
+
+    /// The last one to be deleted first.
+    pub fn deleted_topics(&self, _context: &RequestContext) -> Vec<v1::list_deleted_topics_response::Topic> {
+        let image = self.membership.metadata.image();
+        let topics = image.trash().map(|trashed| v1::list_deleted_topics_response::Topic {
+            name: trashed.topic.name.to_string(),
+            topic_id: trashed.topic.id.to_string(),
+            partitions: trashed.topic.partition_count(),
+            deleted_at_ms: trashed.deleted_at.get(),
+            restorable_until_ms: trashed.until.get(),
+        });
+        let mut topics: Vec<_> = topics.collect();
+        topics.sort_by_key(|topic| Reverse(topic.deleted_at_ms));
+        topics
+    }
+
+    /// Errors: UNKNOWN_TOPIC_ID, TOPIC_ALREADY_EXISTS, TOPIC_DELETION_DISABLED.
+    pub async fn restore_topic(
+        &self,
+        context: &RequestContext,
+        asked: &v1::RestoreTopicRequest,
+        within: Duration,
+    ) -> Result<(), Failure> {
+        if asked.replace {
+            self.check_may_delete()?;
+        }
+        let (id, topic) = self.parse_id(&asked.topic_id)?;
+        let request = internal::RestoreTopicRequest {
+            topic_id: topic_id_bytes(id),
+            replace: asked.replace,
+            restore_window_ms: self.restore_window_ms(),
+        };
+        let response = self
+            .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
+                client.restore_topic(request).await
+            })
+            .await?;
+        tracing::info!(topic, asked.replace, asked_by = %context, "topic restored");
+        self.applied(response.metadata_index).await;
+        Ok(())
+    }
+
+    /// Errors: UNKNOWN_TOPIC_ID, TOPIC_DELETION_DISABLED.
+    pub async fn purge_topic(
+        &self,
+        context: &RequestContext,
+        id: &str,
+        within: Duration,
+    ) -> Result<(), Failure> {
+        self.check_may_delete()?;
+        let (id, topic) = self.parse_id(id)?;
+        let request = internal::PurgeTopicRequest { topic_id: topic_id_bytes(id) };
+        let response = self
+            .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
+                client.purge_topic(request).await
+            })
+            .await?;
+        tracing::info!(topic, asked_by = %context, "topic purged");
+        self.applied(response.metadata_index).await;
+        Ok(())
+    }
+
+    /// The id in a request, and what the log calls its topic. Whether it is in the trash is for the controller to say.
+    fn parse_id(&self, id: &str) -> Result<(TopicId, String), Failure> {
+        let wrong =
+            || Failure::new(ErrorCode::InvalidRequest, "a topic's id is 22 characters of URL-safe base64");
+        let id = TopicId::parse(id).ok_or_else(wrong)?;
+        let name = self
+            .membership
+            .metadata
+            .image()
+            .trashed(id)
+            .map_or_else(|| id.to_string(), |known| known.topic.name.to_string());
+        Ok((id, name))
+    }
+}

@@ -1,0 +1,99 @@
+//! Who a request comes from.
+
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+};
+
+use semel_proto::internal::v1 as internal;
+
+/// The principal of a client that has not authenticated.
+pub const ANONYMOUS: &str = "ANONYMOUS";
+
+/// The sender of a request. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct RequestContext {
+    /// The authenticated user, or [`ANONYMOUS`]; empty for the broker itself.
+    pub principal: Arc<str>,
+    /// The client's address.
+    pub host: Option<SocketAddr>,
+    /// The name of the listener that it came through.
+    pub listener: Arc<str>,
+    /// What the client calls itself.
+    pub client_id: Arc<str>,
+    /// Its protocol.
+    pub origin: Origin,
+}
+
+/// The protocol of a request, and what only that one tells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A Kafka client, which relies on the order of its connection's requests.
+    Kafka {
+        /// The connection's number at this broker.
+        connection: u64,
+        /// The request's number in the connection, from 1.
+        request: u64,
+    },
+    /// A gRPC client.
+    Grpc {
+        /// Its `user-agent` header.
+        user_agent: Arc<str>,
+    },
+    /// The cluster's own work, to which no quota applies.
+    Broker,
+}
+
+impl RequestContext {
+    /// Of what a broker does for itself.
+    #[must_use]
+    pub fn broker() -> &'static Self {
+        static BROKER: LazyLock<RequestContext> = LazyLock::new(|| RequestContext {
+            principal: Arc::default(),
+            host: None,
+            listener: Arc::default(),
+            client_id: Arc::default(),
+            origin: Origin::Broker,
+        });
+        &BROKER
+    }
+
+    /// The numbers of a Kafka request's connection, and of the request in it.
+    pub(crate) const fn connection(&self) -> Option<(u64, u64)> {
+        match self.origin {
+            Origin::Kafka { connection, request } => Some((connection, request)),
+            Origin::Grpc { .. } | Origin::Broker => None,
+        }
+    }
+
+    /// As Java prints an address, which is what DescribeGroups shows: `/127.0.0.1`.
+    pub(crate) fn client_host(&self) -> String {
+        self.host.map(|host| format!("/{}", host.ip().to_canonical())).unwrap_or_default()
+    }
+
+    /// As it travels to another node.
+    pub(crate) fn forwarded(&self) -> internal::RequestContext {
+        internal::RequestContext {
+            principal: self.principal.to_string(),
+            client_host: self.client_host(),
+            listener: self.listener.to_string(),
+            client_id: self.client_id.to_string(),
+        }
+    }
+}
+
+/// For the log.
+impl fmt::Display for RequestContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.origin {
+            Origin::Kafka { .. } => write!(f, "user {}, Kafka client {}", self.principal, self.client_id)?,
+            Origin::Grpc { user_agent } => write!(f, "gRPC client {user_agent}")?,
+            Origin::Broker => return f.write_str("this broker"),
+        }
+        match self.host {
+            Some(host) => write!(f, " at {host}"),
+            None => f.write_str(" at an unknown address"),
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! The coordinators' topics: created when the first group or transactional id is used, as Kafka does.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::{
+    CoordinatorKind,
+    config::{Effective, broker::*, resolve_broker},
+};
+use semel_model::MetadataIndex;
+use semel_proto::{internal::v1 as internal, v1};
+use semel_service::controllers::Repeat;
+
+use super::{Coordinators, unavailable};
+use crate::context::RequestContext;
+
+/// How long a client waits at the most for a topic that is being created.
+const WITHIN: Duration = Duration::from_secs(5);
+
+impl Coordinators {
+    /// How many shards there are. The first caller creates the topic.
+    ///
+    /// Errors: COORDINATOR_NOT_AVAILABLE if it can't be created now.
+    pub async fn partitions_of(&self, kind: CoordinatorKind) -> Result<i32, Failure> {
+        if let Some(count) = self.existing(kind) {
+            return Ok(count);
+        }
+        tokio::time::timeout(WITHIN, Box::pin(self.create(kind)))
+            .await
+            .unwrap_or_else(|_| Err(unavailable(kind, "it could not be created in time")))
+    }
+
+    /// The same for a request that is to be carried. Kafka's clients ask for their coordinator first, which creates the topic.
+    ///
+    /// Errors: NOT_COORDINATOR for one that has not, as in Kafka.
+    pub async fn partitions_for(
+        &self,
+        kind: CoordinatorKind,
+        context: &RequestContext,
+    ) -> Result<i32, Failure> {
+        if kind == CoordinatorKind::Group && context.connection().is_some() {
+            let why =
+                || Failure::new(ErrorCode::NotCoordinator, format!("there is no topic {} yet", kind.topic()));
+            return self.existing(kind).ok_or_else(why);
+        }
+        self.partitions_of(kind).await
+    }
+
+    fn existing(&self, kind: CoordinatorKind) -> Option<i32> {
+        self.membership
+            .metadata
+            .image()
+            .topic_by_name(kind.topic())
+            .map(semel_metadata::Topic::partition_count)
+    }
+
+    async fn create(&self, kind: CoordinatorKind) -> Result<i32, Failure> {
+        let _creating = self.creating.lock().await;
+        if let Some(count) = self.existing(kind) {
+            return Ok(count);
+        }
+        let image = self.membership.metadata.image();
+        let settings = resolve_broker(&image, self.membership.id, self.membership.settings.statics());
+        let topic = topic(kind, &settings, image.brokers().count());
+        let request = internal::CreateTopicsRequest { topics: vec![topic], validate_only: false };
+        let response = self
+            .membership
+            .controller
+            .call(WITHIN, Repeat::Safe, |mut client| {
+                let request = request.clone();
+                async move { client.create_topics(request).await }
+            })
+            .await
+            .map_err(|error| unavailable(kind, &error.to_string()))?;
+        for error in response.results.into_iter().filter_map(|result| result.error) {
+            // Another broker was first.
+            if error.error_code() != v1::ErrorCode::TopicAlreadyExists {
+                tracing::warn!(topic = kind.topic(), %error, "cannot create internal topic");
+                return Err(unavailable(kind, &error.to_string()));
+            }
+        }
+        self.membership.metadata.wait_for(MetadataIndex(response.metadata_index), WITHIN).await;
+        self.existing(kind).ok_or_else(|| unavailable(kind, "it was created and is not known here yet"))
+    }
+}
+
+/// With so many replicas, one broker may be lost and the topic still takes writes.
+const REPLICAS: usize = 3;
+const MIN_IN_SYNC: i64 = 2;
+/// The least `segment.bytes` of any topic.
+const SEGMENT_BYTES_MIN: i32 = 1 << 20;
+
+/// As Kafka's brokers create them; but with fewer than three brokers there are fewer replicas, where Kafka refuses, and
+/// the controllers add the others as brokers come.
+fn topic(kind: CoordinatorKind, settings: &Effective, brokers: usize) -> v1::NewTopic {
+    let (partitions, replicas, segment_bytes, min_in_sync) = match kind {
+        CoordinatorKind::Transaction => (
+            TRANSACTION_STATE_LOG_NUM_PARTITIONS,
+            TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+            TRANSACTION_STATE_LOG_SEGMENT_BYTES,
+            settings.value(TRANSACTION_STATE_LOG_MIN_ISR),
+        ),
+        CoordinatorKind::Group => (
+            OFFSETS_TOPIC_NUM_PARTITIONS,
+            OFFSETS_TOPIC_REPLICATION_FACTOR,
+            OFFSETS_TOPIC_SEGMENT_BYTES,
+            None,
+        ),
+    };
+    let asked = settings.is_given(replicas);
+    let replicas = if asked { settings.size(replicas) } else { brokers.clamp(1, REPLICAS) };
+    let mut configs = BTreeMap::from([
+        ("cleanup.policy".to_owned(), "compact".to_owned()),
+        ("compression.type".to_owned(), "producer".to_owned()),
+        ("segment.bytes".to_owned(), settings.value(segment_bytes).max(SEGMENT_BYTES_MIN).to_string()),
+    ]);
+    // The controllers leave a topic that has this setting as it is: somebody's decision, or complete.
+    if asked || replicas >= REPLICAS {
+        let minimum = min_in_sync.unwrap_or(if replicas >= REPLICAS { MIN_IN_SYNC } else { 1 });
+        configs.insert("min.insync.replicas".to_owned(), minimum.to_string());
+    }
+    v1::NewTopic {
+        name: kind.topic().to_owned(),
+        partitions: settings.value(partitions),
+        replication_factor: i32::try_from(replicas).unwrap_or(i32::MAX),
+        configs,
+        assignments: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use semel_metadata::{ClusterImage, config::StaticConfigs};
+    use semel_model::BrokerId;
+
+    use super::*;
+
+    #[test]
+    fn there_are_three_replicas_as_soon_as_there_are_brokers_for_them() {
+        let made = |asked: &[(&str, &str)], brokers| {
+            let statics: StaticConfigs =
+                asked.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+            let settings = resolve_broker(&ClusterImage::new(), BrokerId(1), &Arc::new(statics));
+            let topic = topic(CoordinatorKind::Group, &settings, brokers);
+            (topic.replication_factor, topic.configs.get("min.insync.replicas").cloned())
+        };
+        let two = || Some("2".to_owned());
+        for (asked, brokers, expected) in [
+            (None, 0, (1, None)),
+            (None, 1, (1, None)),
+            (None, 2, (2, None)),
+            (None, 3, (3, two())),
+            (None, 9, (3, two())),
+            (Some("1"), 9, (1, Some("1".to_owned()))),
+            (Some("5"), 9, (5, two())),
+        ] {
+            let asked: Vec<_> =
+                asked.map(|value| ("offsets.topic.replication.factor", value)).into_iter().collect();
+            assert_eq!(made(&asked, brokers), expected, "{asked:?} with {brokers} brokers");
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Connections to coordinators, and how a request goes through them.
+//!
+//! Requests that wait there for others (JoinGroup) are calls of their own, which end when their client goes. All others to
+//! one coordinator share a stream: that costs a fraction, and they arrive in the order in which they were sent.
+
+use semel_model::causes::one_line;
+use semel_service::grpc::was_not_sent;
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use semel_metadata::{ClusterImage, CoordinatorKind};
+use semel_proto::{
+    internal::v1::{
+        CoordinatorCallRequest, CoordinatorCallResponse,
+        group_coordinator_service_client::GroupCoordinatorServiceClient,
+        transaction_coordinator_service_client::TransactionCoordinatorServiceClient,
+    },
+    v1,
+};
+use semel_service::grpc::{CallError, Calls, Channel, ChannelConfig};
+use semel_shard::route::Ended;
+use tonic::Status;
+
+use super::{ANSWER_WITHIN, MESSAGE_BYTES_MAX};
+
+/// Connections to one coordinator for requests that wait there for others: a connection carries a bounded number of
+/// requests at a time, and a heartbeat must not wait behind a thousand joins.
+const WAITING_LANES: u64 = 16;
+
+/// The connection for watches of generations, which last as long as those do.
+pub(super) const WATCH_LANE: u8 = u8::MAX;
+
+/// How a request goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    /// Through the stream of all that are answered soon.
+    Shared,
+    /// By itself, for as long as it takes, through one of a few connections.
+    Alone { lane: u8 },
+}
+
+impl Way {
+    /// For a request that waits for others: those of one client share a connection.
+    pub(super) fn alone(connection: u64) -> Self {
+        Self::Alone { lane: 1 + u8::try_from(connection % WAITING_LANES).unwrap_or(0) }
+    }
+}
+
+/// Why an attempt brought no answer.
+#[derive(Clone, Debug)]
+pub(super) struct Trouble {
+    /// What it means for the next attempt; `None`: the coordinator refused the request itself.
+    pub(super) ended: Option<Ended>,
+    pub(super) error: v1::Error,
+}
+
+impl Trouble {
+    pub(super) fn may_have_effect(&self) -> bool {
+        self.ended == Some(Ended::Unknown)
+    }
+}
+
+impl From<CallError> for Trouble {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::NotSent => Self {
+                ended: Some(Ended::NotSent),
+                error: v1::Error::new(v1::ErrorCode::NetworkException, error.to_string()),
+            },
+            CallError::Broken(error) => Self { ended: Some(Ended::Unknown), error },
+            CallError::Refused(error) => Self { ended: ended(&error), error },
+        }
+    }
+}
+
+impl From<Status> for Trouble {
+    fn from(status: Status) -> Self {
+        let error = v1::Error::from_status(&status);
+        let ended = if was_not_sent(&status) {
+            Some(Ended::NotSent)
+        } else if status.details().is_empty() {
+            // A status that no coordinator made: the connection's or the deadline's.
+            Some(Ended::Unknown)
+        } else {
+            ended(&error)
+        };
+        Self { ended, error }
+    }
+}
+
+fn ended(error: &v1::Error) -> Option<Ended> {
+    match error.error_code() {
+        v1::ErrorCode::NotCoordinator => Some(Ended::NotCoordinator),
+        v1::ErrorCode::CoordinatorLoadInProgress => Some(Ended::Loading),
+        // The shard was lost, or its log refused, with the change under way.
+        v1::ErrorCode::CoordinatorNotAvailable => Some(Ended::Unknown),
+        _ => None,
+    }
+}
+
+type Stream = Calls<CoordinatorCallRequest, CoordinatorCallResponse>;
+
+/// Of live coordinators only, by address.
+#[derive(Default)]
+pub(super) struct Links {
+    /// The lane 0 is for everything but requests that wait.
+    channels: Mutex<BTreeMap<(Arc<str>, u8), Channel>>,
+    streams: Mutex<BTreeMap<(Arc<str>, CoordinatorKind), Stream>>,
+}
+
+impl Links {
+    /// Sends a request once. `image` says who lives.
+    pub(super) async fn ask(
+        &self,
+        image: &ClusterImage,
+        address: &Arc<str>,
+        kind: CoordinatorKind,
+        way: Way,
+        request: &CoordinatorCallRequest,
+    ) -> Result<Bytes, Trouble> {
+        let CoordinatorCallResponse { body } = match way {
+            Way::Shared => {
+                let stream = self.stream(image, address, kind)?;
+                let answer = tokio::time::timeout(ANSWER_WITHIN, stream.call(request)).await;
+                answer.map_err(|_| {
+                    let what = format!("{address} took over {ANSWER_WITHIN:?}");
+                    CallError::Broken(v1::Error::new(v1::ErrorCode::RequestTimedOut, what))
+                })??
+            }
+            Way::Alone { lane } => {
+                let channel = self.channel(image, address, lane)?;
+                // Boxed, or every request would carry its size.
+                Box::pin(alone(channel, kind, request.clone())).await?.into_inner()
+            }
+        };
+        Ok(body)
+    }
+
+    fn stream(
+        &self,
+        image: &ClusterImage,
+        address: &Arc<str>,
+        kind: CoordinatorKind,
+    ) -> Result<Stream, Status> {
+        let mut streams = self.streams.lock();
+        let key = (address.clone(), kind);
+        if let Some(stream) = streams.get(&key).filter(|stream| !stream.is_over()) {
+            return Ok(stream.clone());
+        }
+        streams.retain(|(known, _), _| lives(image, known));
+        let (channel, bytes) = (self.channel(image, address, 0)?, MESSAGE_BYTES_MAX);
+        let stream = match kind {
+            CoordinatorKind::Transaction => {
+                let client = TransactionCoordinatorServiceClient::new(channel);
+                let mut client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+                Stream::new(move |calls| async move { client.calls(calls).await })
+            }
+            CoordinatorKind::Group => {
+                let client = GroupCoordinatorServiceClient::new(channel);
+                let mut client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+                Stream::new(move |calls| async move { client.calls(calls).await })
+            }
+        };
+        streams.insert(key, stream.clone());
+        Ok(stream)
+    }
+
+    /// The connection for `lane`, made when first used.
+    pub(super) fn channel(
+        &self,
+        image: &ClusterImage,
+        address: &Arc<str>,
+        lane: u8,
+    ) -> Result<Channel, Status> {
+        let mut channels = self.channels.lock();
+        if let Some(channel) = channels.get(&(address.clone(), lane)) {
+            return Ok(channel.clone());
+        }
+        // Who has left is not connected to again: so there are never more than live coordinators, times the lanes.
+        channels.retain(|(known, _), _| lives(image, known));
+        let channel = semel_service::grpc::channel(address, &ChannelConfig::default())
+            .map_err(|error| Status::unavailable(one_line(&error)))?;
+        channels.insert((address.clone(), lane), channel.clone());
+        Ok(channel)
+    }
+
+    #[cfg(test)]
+    pub(super) fn connected(&self) -> Vec<String> {
+        self.channels.lock().keys().map(|(address, _)| address.to_string()).collect()
+    }
+}
+
+async fn alone(
+    channel: Channel,
+    kind: CoordinatorKind,
+    request: CoordinatorCallRequest,
+) -> Result<tonic::Response<CoordinatorCallResponse>, Status> {
+    let bytes = MESSAGE_BYTES_MAX;
+    match kind {
+        CoordinatorKind::Transaction => {
+            let client = TransactionCoordinatorServiceClient::new(channel);
+            let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+            { client }.call(request).await
+        }
+        CoordinatorKind::Group => {
+            let client = GroupCoordinatorServiceClient::new(channel);
+            let client = client.max_decoding_message_size(bytes).max_encoding_message_size(bytes);
+            { client }.call(request).await
+        }
+    }
+}
+
+fn lives(image: &ClusterImage, address: &Arc<str>) -> bool {
+    let mut live = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
+    live.any(|coordinator| coordinator.grpc_address == *address)
+}

@@ -1,0 +1,33 @@
+//! Health checks, as operators and other brokers ask for them.
+
+use std::sync::Arc;
+
+use semel_broker_health::HealthCheck;
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_proto::{internal::v1::ProbeBrokerResponse, v1};
+
+use crate::context::RequestContext;
+
+/// Checks the cluster's health.
+pub struct Diagnostics(pub(crate) Arc<HealthCheck>);
+
+impl Diagnostics {
+    /// Asks every node, and names the causes of ill health. Errors: INVALID_REQUEST.
+    pub async fn check(
+        &self,
+        _context: &RequestContext,
+        request: v1::CheckHealthRequest,
+    ) -> Result<v1::CheckHealthResponse, Failure> {
+        if request.min_free_disk_percent() > 100 {
+            return Err(Failure::new(ErrorCode::InvalidRequest, "min_free_disk_percent must be 0 to 100"));
+        }
+        let causes = self.0.check(request).await;
+        causes.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, "the health check panicked"))
+    }
+
+    /// What only this broker knows, for the one that checks.
+    pub async fn probe(&self, _context: &RequestContext) -> ProbeBrokerResponse {
+        self.0.report().await
+    }
+}

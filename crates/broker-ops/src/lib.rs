@@ -1,0 +1,50 @@
+//! What a broker does for its clients, each operation once. The Kafka and the gRPC API only translate to these.
+//!
+//! Every operation takes the [`RequestContext`] of whoever asks, and passes it on with what it forwards to coordinators and
+//! controllers. Limits, quotas and errors are decided here or below, so they are the same by both protocols. Nothing here knows how
+//! a client's request is encoded; what goes to a coordinator is in Kafka's messages because that is how coordinators are asked.
+//!
+//! Start with [`Operations`], which lists the services.
+
+mod admin;
+mod cluster;
+mod context;
+mod coordinators;
+mod diagnostics;
+mod log_dirs;
+mod operations;
+mod producer_ids;
+mod quotas;
+mod records;
+mod shares;
+
+pub use admin::{
+    Admin,
+    cluster::VoterChange,
+    configs::Entry,
+    replicas::{Named, Outcome},
+    within,
+};
+pub use cluster::{Cluster, ids, offline};
+pub use context::{ANONYMOUS, Origin, RequestContext};
+pub use coordinators::{Coordinators, GroupProtocol};
+pub use diagnostics::Diagnostics;
+pub use log_dirs::LogDirAdmin;
+pub use operations::Operations;
+pub use quotas::{QuotaKind, Quotas};
+pub use records::{
+    Records, TopicRef,
+    fetch::{Fetch, FetchOptions, FetchPosition, Fetched},
+    markers::Unreplicated,
+    offsets::Deletion,
+    produce::{PendingAck, PendingAppend, Produce, Receipt},
+    visible::{Visible, VisibleRecords},
+};
+pub use semel_broker_replicas::{
+    Acks, Claim, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice, appended,
+    storage_failure,
+};
+pub use shares::{
+    Shares, Taken,
+    fetch::{ShareBounds, ShareFetch, ShareRequest, ShareResult},
+};

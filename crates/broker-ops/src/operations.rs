@@ -1,0 +1,73 @@
+//! The services of a broker, wired.
+
+use std::sync::Arc;
+
+use semel_broker_health::HealthCheck;
+use semel_broker_membership::Membership;
+use semel_broker_replicas::{Partitions, Relocations};
+use semel_env::Clock;
+
+use crate::{
+    admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
+    log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
+};
+
+/// The services that the APIs call. A handler is given only those that it needs.
+#[derive(Clone)]
+pub struct Operations {
+    /// The cluster's metadata.
+    pub cluster: Arc<Cluster>,
+    /// Changes that the controller makes.
+    pub admin: Arc<Admin>,
+    /// The partitions of this broker.
+    pub records: Arc<Records>,
+    /// Its log directories.
+    pub log_dirs: Arc<LogDirAdmin>,
+    /// Groups and transactions.
+    pub coordinators: Arc<Coordinators>,
+    /// Its partitions as queues of share groups.
+    pub shares: Arc<Shares>,
+    /// Clients' quotas.
+    pub quotas: Arc<Quotas>,
+    /// Health checks.
+    pub health: Arc<Diagnostics>,
+}
+
+impl Operations {
+    /// Over the layers below.
+    #[must_use]
+    pub fn new(
+        membership: &Arc<Membership>,
+        partitions: &Arc<Partitions>,
+        relocations: Arc<Relocations>,
+        health: Arc<HealthCheck>,
+        clock: &Arc<dyn Clock>,
+    ) -> Self {
+        let coordinators = Arc::new(Coordinators::new(membership.clone()));
+        let quotas = Arc::new(Quotas::new(membership.clone(), clock.clone()));
+        let records = Records::new(
+            membership.clone(),
+            partitions.clone(),
+            coordinators.clone(),
+            quotas.clone(),
+            clock.clone(),
+        );
+        let shares = Shares::new(
+            membership.clone(),
+            partitions.clone(),
+            coordinators.clone(),
+            quotas.clone(),
+            clock.clone(),
+        );
+        Self {
+            cluster: Arc::new(Cluster::new(membership.clone())),
+            admin: Arc::new(Admin::new(membership.clone())),
+            records: Arc::new(records),
+            log_dirs: Arc::new(LogDirAdmin { partitions: partitions.clone(), relocations }),
+            shares: Arc::new(shares),
+            health: Arc::new(Diagnostics(health)),
+            coordinators,
+            quotas,
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Asks a transaction's coordinator about partitions whose first batch waits for it (KIP-890): whether the producer has
+//! added them, or, for newer producers, to add them.
+
+use std::sync::Arc;
+
+use semel_broker_replicas::{Asked, Claim, Failure, Protocol};
+use semel_kafka_wire::{
+    ErrorCode, KString,
+    messages::add_partitions_to_txn::{
+        AddPartitionsToTxnRequest, AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
+    },
+};
+use semel_model::{ProducerEpoch, ProducerId};
+
+use crate::{context::RequestContext, coordinators::Coordinators};
+
+/// The first version that knows TRANSACTION_ABORTABLE.
+const VERSION: i16 = 5;
+
+/// One transaction, and how its producer speaks.
+type Transaction = (Arc<Claim>, ProducerId, ProducerEpoch);
+
+fn transaction(asked: &Asked) -> Transaction {
+    let semel_store::produced::Asked { claim, question } = &asked.asked;
+    (claim.clone(), question.producer_id, question.producer_epoch)
+}
+
+/// Brings the coordinator's answers to partitions, in the background: what waits there belongs to more than the request
+/// that asks. Questions of one request go in one call.
+pub(crate) fn confirm(coordinators: &Arc<Coordinators>, mut asked: Vec<Asked>) {
+    if asked.is_empty() {
+        return;
+    }
+    let coordinators = coordinators.clone();
+    tokio::spawn(async move {
+        while let Some(one) = asked.first() {
+            let transaction = transaction(one);
+            let (together, rest) = asked.into_iter().partition(|one| self::transaction(one) == transaction);
+            asked = rest;
+            let answers = ask(&coordinators, &transaction, &together).await;
+            // An answer may lead to the next question.
+            asked.extend(
+                together.into_iter().zip(answers).filter_map(|(one, answer): (Asked, _)| one.answer(answer)),
+            );
+        }
+    });
+}
+
+/// The answers, in the order of `asked`.
+async fn ask(
+    coordinators: &Coordinators,
+    transaction: &Transaction,
+    asked: &[Asked],
+) -> Vec<Result<(), Failure>> {
+    let (claim, producer_id, producer_epoch) = transaction;
+    let mut topics: Vec<AddPartitionsToTxnTopic> = Vec::new();
+    for one in asked {
+        let (name, index) = (one.partition.topic.as_str(), one.partition.id.partition.get());
+        match topics.iter_mut().find(|topic| &*topic.name == name) {
+            Some(topic) => topic.partitions.push(index),
+            None => {
+                topics.push(AddPartitionsToTxnTopic { name: KString::from(name), partitions: vec![index] })
+            }
+        }
+    }
+    let request = AddPartitionsToTxnRequest {
+        transactions: vec![AddPartitionsToTxnTransaction {
+            transactional_id: KString::from(&*claim.transactional_id),
+            producer_id: producer_id.get(),
+            producer_epoch: producer_epoch.get(),
+            verify_only: claim.protocol != Protocol::Add,
+            topics,
+        }],
+        ..Default::default()
+    };
+    let response =
+        coordinators.call(&claim.transactional_id, VERSION, &request, RequestContext::broker()).await;
+    let response = match response {
+        Ok(response) if response.error_code == ErrorCode::None => response,
+        Ok(response) => return vec![Err(refusal(response.error_code, claim.protocol)); asked.len()],
+        Err(failure) => return vec![Err(refusal(failure.code, claim.protocol)); asked.len()],
+    };
+    let code = |one: &Asked| {
+        response
+            .results_by_transaction
+            .iter()
+            .flat_map(|transaction| &transaction.topic_results)
+            .filter(|topic| &*topic.name == one.partition.topic.as_str())
+            .flat_map(|topic| &topic.results_by_partition)
+            .find(|result| result.partition_index == one.partition.id.partition.get())
+            .map_or(ErrorCode::UnknownServerError, |result| result.partition_error_code)
+    };
+    asked
+        .iter()
+        .map(|one| match code(one) {
+            ErrorCode::None => Ok(()),
+            code => Err(refusal(code, claim.protocol)),
+        })
+        .collect()
+}
+
+/// What the producer is told when its coordinator says `code`: as Kafka does, an error that its version knows and acts on
+/// rightly.
+fn refusal(code: ErrorCode, protocol: Protocol) -> Failure {
+    use ErrorCode as E;
+    let told = match code {
+        E::ProducerFenced => E::InvalidProducerEpoch,
+        E::TransactionAbortable if protocol == Protocol::Verify => E::InvalidTxnState,
+        E::ConcurrentTransactions if protocol == Protocol::Add => code,
+        // Older producers would take these for the end of the world, or look at their metadata; this one they repeat.
+        E::ConcurrentTransactions
+        | E::CoordinatorNotAvailable
+        | E::CoordinatorLoadInProgress
+        | E::NotCoordinator
+        | E::RequestTimedOut
+        | E::NetworkException => E::NotEnoughReplicas,
+        code => code,
+    };
+    Failure::new(
+        told,
+        format!("the transaction's coordinator did not confirm the partition: {}", code.name()),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn producers_are_told_what_their_version_knows() {
+        use ErrorCode as E;
+        use Protocol::{Add, Verify, VerifyAbortable};
+        for (code, protocol, told) in [
+            (E::TransactionAbortable, Verify, E::InvalidTxnState),
+            (E::TransactionAbortable, VerifyAbortable, E::TransactionAbortable),
+            (E::TransactionAbortable, Add, E::TransactionAbortable),
+            (E::ConcurrentTransactions, VerifyAbortable, E::NotEnoughReplicas),
+            (E::ConcurrentTransactions, Add, E::ConcurrentTransactions),
+            (E::ProducerFenced, Add, E::InvalidProducerEpoch),
+            (E::InvalidProducerEpoch, Verify, E::InvalidProducerEpoch),
+            (E::NotCoordinator, Add, E::NotEnoughReplicas),
+            (E::CoordinatorLoadInProgress, Verify, E::NotEnoughReplicas),
+            (E::InvalidProducerIdMapping, Add, E::InvalidProducerIdMapping),
+            (E::InvalidTxnState, Verify, E::InvalidTxnState),
+        ] {
+            assert_eq!(refusal(code, protocol).code, told, "{code:?} {protocol:?}");
+        }
+    }
+}

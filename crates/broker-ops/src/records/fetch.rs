@@ -1,0 +1,211 @@
+//! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. The records stay in their files.
+
+use std::{cmp::Reverse, sync::Arc};
+
+use semel_broker_replicas::{Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Watermarks};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{BrokerId, LeaderEpoch, Offset};
+use tokio::{sync::Notify, time::Instant};
+
+use super::{Records, TopicRef};
+use crate::context::RequestContext;
+
+/// The bounds of a fetch.
+#[derive(Clone, Debug)]
+pub struct FetchOptions {
+    /// Whether it ends at the last stable offset or at the high watermark.
+    pub isolation: Isolation,
+    /// Whether the reader understands that a follower may serve it (KIP-392).
+    pub served_by: ServedBy,
+    /// The reader's rack, if it may be sent to a replica there.
+    pub rack: Option<String>,
+    /// Of all partitions together; the first batch comes however large it is (KIP-74).
+    pub max_bytes: u32,
+    /// A long poll ends with so many bytes.
+    pub min_bytes: u32,
+}
+
+/// Where a reader is in one partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchPosition {
+    /// The next offset to read.
+    pub offset: Offset,
+    /// Of this partition.
+    pub max_bytes: u32,
+    /// The leadership that the reader believes in.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// The result for one partition.
+pub struct Fetched {
+    /// Its offsets, and the batches that were found.
+    pub read: Read,
+    /// The replica that the reader had better ask; then there are no batches.
+    pub preferred_replica: Option<BrokerId>,
+}
+
+/// A fetch of some partitions. Results are in the order in which they were added.
+pub struct Fetch {
+    records: Arc<Records>,
+    options: FetchOptions,
+    targets: Vec<(Result<Arc<Partition>, Failure>, FetchPosition)>,
+}
+
+/// One look at all partitions.
+struct Attempt {
+    results: Vec<Result<Fetched, Failure>>,
+    /// Whether waiting would be for nothing: there is enough, a partition has an error or a better replica, or more bytes lie behind
+    /// those found, since a read ends with its segment.
+    is_complete: bool,
+    /// Whether a partition would say more once the broker has reached the read index.
+    needs_read_index: bool,
+}
+
+impl Records {
+    /// Begins a fetch, within `fetch.max.bytes` and the client's quota.
+    #[must_use]
+    pub fn fetch(self: &Arc<Self>, context: &RequestContext, mut options: FetchOptions) -> Fetch {
+        let settings = self.membership.settings.now();
+        options.max_bytes = self.quotas.fetch_bytes(context, options.max_bytes);
+        // More than may be sent can't be waited for.
+        options.min_bytes = options.min_bytes.min(options.max_bytes);
+        options.max_bytes = options.max_bytes.min(settings.fetch_bytes_max);
+        options.rack.take_if(|_| !settings.rack_aware_reads);
+        Fetch { records: self.clone(), options, targets: Vec::new() }
+    }
+
+    /// The replica in a reader's rack that it had better ask: in sync, with everything up to the offset, and of those the one
+    /// that has most. `None` if this broker stands there itself, or does not lead.
+    fn preferred_replica(&self, partition: &Partition, offset: Offset, rack: &str) -> Option<BrokerId> {
+        let image = self.membership.metadata.image();
+        let is_near =
+            |id| image.broker(id).is_some_and(|one| one.is_alive() && one.rack.as_deref() == Some(rack));
+        if is_near(self.membership.id) {
+            return None;
+        }
+        let followers = partition.followers_with(offset).into_iter().filter(|(id, _)| is_near(*id));
+        followers.max_by_key(|(id, end)| (*end, Reverse(*id))).map(|(id, _)| id)
+    }
+}
+
+impl Fetch {
+    /// Adds a partition. One that is not here has its error as its result.
+    pub fn add(
+        &mut self,
+        context: &RequestContext,
+        topic: TopicRef<'_>,
+        index: i32,
+        position: FetchPosition,
+    ) {
+        self.targets.push((self.records.partition(context, topic, index), position));
+    }
+
+    /// Errors: of the first partition that is not here.
+    pub fn check(&self) -> Result<(), Failure> {
+        self.targets
+            .iter()
+            .try_for_each(|(partition, _)| partition.as_ref().map(drop).map_err(Failure::clone))
+    }
+
+    /// Moves the reader of a single partition on.
+    pub fn seek(&mut self, offset: Offset) {
+        self.targets.iter_mut().for_each(|(_, position)| position.offset = offset);
+    }
+
+    /// The results, unless something has to be waited for. With `may_wait` false that is only the read index.
+    #[must_use]
+    pub fn try_now(&self, may_wait: bool) -> Option<Vec<Result<Fetched, Failure>>> {
+        let attempt = self.attempt(false);
+        (!attempt.needs_read_index && (attempt.is_complete || !may_wait)).then_some(attempt.results)
+    }
+
+    /// The results as they are, however few bytes there are.
+    pub async fn read(&self) -> Vec<Result<Fetched, Failure>> {
+        self.settled(self.attempt(false)).await
+    }
+
+    /// Looks again each time one of the partitions moves, until there is enough or `deadline` has come.
+    pub async fn long_poll(&self, deadline: Instant) -> Vec<Result<Fetched, Failure>> {
+        loop {
+            let changed = self.subscribe();
+            let attempt = self.attempt(false);
+            if attempt.is_complete || tokio::time::timeout_at(deadline, changed.notified()).await.is_err() {
+                return self.settled(attempt).await;
+            }
+            // Usually this is it, and nothing has to be registered again.
+            let attempt = self.attempt(false);
+            if attempt.is_complete {
+                return self.settled(attempt).await;
+            }
+        }
+    }
+
+    /// Notified at the next change of any of the partitions. To be called before a read, so that a change after it is not missed.
+    #[must_use]
+    pub fn subscribe(&self) -> Arc<Notify> {
+        let changed = Arc::new(Notify::new());
+        for partition in self.targets.iter().flat_map(|(partition, _)| partition) {
+            partition.waiters().on_change(&changed);
+        }
+        changed
+    }
+
+    /// A leader that was replaced and does not know it must not tell a reader that its offset is out of range.
+    async fn settled(&self, attempt: Attempt) -> Vec<Result<Fetched, Failure>> {
+        if !attempt.needs_read_index {
+            return attempt.results;
+        }
+        self.attempt(self.records.membership.reach_read_index().await).results
+    }
+
+    fn attempt(&self, is_proven: bool) -> Attempt {
+        let FetchOptions { isolation, served_by, max_bytes, min_bytes, .. } = self.options;
+        let (mut bytes, mut at_once, mut needs_read_index) = (0_u32, self.targets.is_empty(), false);
+        let results = self.targets.iter().map(|(partition, position)| {
+            let spec = ReadSpec {
+                offset: position.offset,
+                max_bytes: position.max_bytes.min(max_bytes.saturating_sub(bytes)),
+                isolation,
+                at_least_one: bytes == 0,
+                leader_epoch: position.leader_epoch,
+                served_by,
+                is_proven,
+            };
+            let result = partition
+                .as_ref()
+                .map_err(Failure::clone)
+                .and_then(|partition| self.read_one(partition, &spec));
+            match &result {
+                Ok(Fetched { read, preferred_replica }) => {
+                    bytes = bytes.saturating_add(read.slice.as_ref().map_or(0, |slice| slice.len));
+                    at_once |= read.more_follows || preferred_replica.is_some();
+                }
+                Err(failure) => {
+                    at_once = true;
+                    needs_read_index |= failure.code == ErrorCode::OffsetNotAvailable;
+                }
+            }
+            result
+        });
+        Attempt { results: results.collect(), is_complete: at_once || bytes >= min_bytes, needs_read_index }
+    }
+
+    fn read_one(&self, partition: &Partition, spec: &ReadSpec) -> Result<Fetched, Failure> {
+        let rack = self.options.rack.as_deref();
+        let preferred_replica =
+            rack.and_then(|rack| self.records.preferred_replica(partition, spec.offset, rack));
+        if preferred_replica.is_none() {
+            return Ok(Fetched { read: partition.read(spec)?, preferred_replica });
+        }
+        let Watermarks { log_start_offset, last_stable_offset, high_watermark, .. } = partition.watermarks();
+        let read = Read {
+            slice: None,
+            more_follows: false,
+            high_watermark,
+            last_stable_offset,
+            log_start_offset,
+            aborted: Vec::new(),
+        };
+        Ok(Fetched { read, preferred_replica })
+    }
+}

@@ -1,0 +1,157 @@
+//! What coordinators and operators write: markers that end transactions, and the logs of coordinators' shards.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use semel_broker_replicas::{Coordinated, Ending, Failure, Partition, Written};
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::CoordinatorKind;
+use semel_model::{Offset, PartitionIndex, ProducerId};
+use semel_partition::{Lease, TransactionVersion};
+use semel_proto::internal::v1::{WriteMarkersRequest, write_markers_request};
+use semel_record::{Batches, Outcome};
+use tokio::time::Instant;
+
+use super::{Records, TopicRef};
+use crate::context::RequestContext;
+
+/// How long an append or a marker may wait to be replicated. The caller sends it again then, and nothing is doubled.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A write that is in the leader's log.
+pub struct Unreplicated(Written);
+
+impl Records {
+    /// Ends a transaction in a partition that this broker leads, unless its marker stands there.
+    ///
+    /// Errors: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED; INVALID_TOPIC_EXCEPTION for a coordinator's shard.
+    pub fn write_marker(
+        &self,
+        context: &RequestContext,
+        topic: TopicRef<'_>,
+        index: i32,
+        ending: &Ending,
+    ) -> Result<Unreplicated, Failure> {
+        self.unleased(context, topic, index)?.end_transaction(ending, self.clock.now()).map(Unreplicated)
+    }
+
+    /// Ends a transaction that its coordinator has forgotten (KIP-664): in a partition that this broker leads, or in groups' offsets,
+    /// whose coordinators write for themselves.
+    pub async fn write_operators_marker(
+        &self,
+        context: &RequestContext,
+        (topic, index): (&str, i32),
+        ending: &Ending,
+    ) -> Result<(), Failure> {
+        match CoordinatorKind::of_topic(topic) {
+            Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending).await,
+            // No user's transaction is in there.
+            Some(CoordinatorKind::Transaction) => Err(Failure::new(
+                ErrorCode::InvalidTopicException,
+                format!("transactions have nothing to end in {topic:?}"),
+            )),
+            None => {
+                self.write_marker(context, TopicRef::Name(topic), index, ending)?.replicated().await.map(drop)
+            }
+        }
+    }
+
+    /// Aborts the transaction of a producer that began at `open_from`. Errors: INVALID_TXN_STATE if that is not what it has open.
+    pub fn abort_hanging(
+        &self,
+        context: &RequestContext,
+        (topic, index): (&str, i32),
+        producer_id: ProducerId,
+        open_from: Offset,
+    ) -> Result<Unreplicated, Failure> {
+        let partition = self.unleased(context, TopicRef::Name(topic), index)?;
+        partition.abort_hanging(producer_id, open_from, self.clock.now()).map(Unreplicated)
+    }
+
+    /// Appends batches of a shard's owner at `expected_offset`. Without one they begin its lease, and where that begins is returned too.
+    ///
+    /// Errors: INVALID_PRODUCER_EPOCH if the lease is not the current one; OFFSET_OUT_OF_RANGE; CORRUPT_MESSAGE.
+    pub fn append_to_shard(
+        &self,
+        context: &RequestContext,
+        (kind, shard): (CoordinatorKind, i32),
+        lease: &Lease,
+        expected_offset: Option<Offset>,
+        batches: Bytes,
+    ) -> Result<(Unreplicated, Option<Offset>), Failure> {
+        let partition = self.partition(context, TopicRef::Name(kind.topic()), shard)?;
+        let mut bytes = Batches::new(batches);
+        let batches =
+            bytes.by_ref().map(|batch| Ok(Coordinated::new(batch?)?)).collect::<Result<Vec<_>, Failure>>()?;
+        if batches.is_empty() || !bytes.remainder().is_empty() {
+            return Err(Failure::new(
+                ErrorCode::CorruptMessage,
+                "an append needs whole batches, one at least",
+            ));
+        }
+        let now = self.clock.now();
+        Ok(match expected_offset {
+            Some(offset) => (Unreplicated(partition.append_leased(lease, offset, &batches, now)?), None),
+            None => {
+                let (written, begun_at) = partition.begin_lease(&batches, now)?;
+                (Unreplicated(written), Some(begun_at))
+            }
+        })
+    }
+
+    /// A partition that is no shard: the owner of one would no longer know where its log ends.
+    fn unleased(
+        &self,
+        context: &RequestContext,
+        topic: TopicRef<'_>,
+        index: i32,
+    ) -> Result<Arc<Partition>, Failure> {
+        let partition = self.partition(context, topic, index)?;
+        if CoordinatorKind::of_topic(partition.topic.as_str()).is_some() {
+            let why = format!("only the owner of {} writes markers to it", partition.name());
+            return Err(Failure::new(ErrorCode::InvalidTopicException, why));
+        }
+        Ok(partition)
+    }
+
+    async fn end_in_group(
+        &self,
+        context: &RequestContext,
+        index: i32,
+        ending: &Ending,
+    ) -> Result<(), Failure> {
+        let kind = CoordinatorKind::Group;
+        let image = self.membership.metadata.image();
+        let topic = image.topic_by_name(kind.topic()).ok_or_else(|| Failure::unknown_topic(kind.topic()))?;
+        let request = WriteMarkersRequest {
+            markers: vec![write_markers_request::Marker {
+                transaction_start: 0,
+                producer_id: ending.producer_id.get(),
+                producer_epoch: i32::from(ending.producer_epoch.get()),
+                committed: ending.marker.outcome == Outcome::Commit,
+                coordinator_epoch: ending.marker.coordinator_epoch.get(),
+                transaction_version: if ending.version == TransactionVersion::V2 { 2 } else { 1 },
+                topics: vec![write_markers_request::TopicPartitions {
+                    topic_id: topic.id.to_bytes().to_vec().into(),
+                    partitions: vec![index],
+                    leader_epochs: Vec::new(),
+                }],
+            }],
+        };
+        self.coordinators.write_group_markers(context, PartitionIndex(index), request).await
+    }
+}
+
+impl Unreplicated {
+    /// The offset behind it, once it is replicated, and on stable storage where the topic says so.
+    pub async fn replicated(self) -> Result<Offset, Failure> {
+        let Written { end_offset, ack } = self.0;
+        if let Some(ack) = ack
+            && !ack.acknowledged_by(Instant::now() + REPLICATION_TIMEOUT).await?
+        {
+            let why = format!("in the log before offset {end_offset}, not replicated in time");
+            return Err(Failure::new(ErrorCode::RequestTimedOut, why));
+        }
+        Ok(end_offset)
+    }
+}

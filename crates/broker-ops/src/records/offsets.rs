@@ -1,0 +1,60 @@
+//! Looking offsets up, and moving a log's start.
+
+use std::sync::Arc;
+
+use semel_broker_replicas::{Failure, Found, Isolation, Partition, Position};
+use semel_model::{EpochEnd, LeaderEpoch, Offset};
+use tokio::time::Instant;
+
+use super::{Records, TopicRef};
+use crate::context::RequestContext;
+
+/// A log start offset that has moved, and may not be on stable storage yet.
+pub struct Deletion {
+    partition: Arc<Partition>,
+    log_start_offset: Offset,
+}
+
+impl Records {
+    /// The offset at a position; `None`: there is no such record. Blocks if the position [needs records](Position::needs_records).
+    pub fn list_offset(
+        &self,
+        context: &RequestContext,
+        (topic, index): (&str, i32),
+        position: Position,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<Found>, Failure> {
+        self.partition(context, TopicRef::Name(topic), index)?.find_offset(position, isolation, leader_epoch)
+    }
+
+    /// Where the epoch `wanted` ended in the leader's log (KIP-101).
+    pub fn end_of_epoch(
+        &self,
+        context: &RequestContext,
+        (topic, index): (&str, i32),
+        wanted: LeaderEpoch,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<EpochEnd>, Failure> {
+        self.partition(context, TopicRef::Name(topic), index)?.end_of_epoch(wanted, leader_epoch)
+    }
+
+    /// Deletes the records below `before`; -1 is the high watermark. Errors: POLICY_VIOLATION, OFFSET_OUT_OF_RANGE.
+    pub fn delete_records(
+        &self,
+        context: &RequestContext,
+        (topic, index): (&str, i32),
+        before: Offset,
+    ) -> Result<Deletion, Failure> {
+        let partition = self.partition(context, TopicRef::Name(topic), index)?;
+        Ok(Deletion { log_start_offset: partition.delete_records(before)?, partition })
+    }
+}
+
+impl Deletion {
+    /// The new log start offset, once every in-sync replica has it on stable storage. Errors: REQUEST_TIMED_OUT at `deadline`.
+    pub async fn durable(self, deadline: Instant) -> Result<Offset, Failure> {
+        self.partition.until_start_is_durable(self.log_start_offset, deadline).await?;
+        Ok(self.log_start_offset)
+    }
+}

@@ -1,0 +1,251 @@
+//! A share group's member says what became of its records, and gets more.
+//!
+//! Acknowledgements take effect at once, so that there is room for the next records, and are answered when they are stored.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::ShareSettings;
+use semel_model::{Millis, TopicPartition};
+use semel_share::{Acknowledgement, Member, SessionError, Sessions, Ticket, Verdict, Wanted};
+use tokio::{sync::Notify, time::Instant};
+
+use super::{Shared, Shares, Taken, limits};
+use crate::{context::RequestContext, coordinators::GroupProtocol};
+
+/// Partitions that one request may name.
+const NAMED_MAX: usize = 100_000;
+
+/// A member's request in its share session.
+pub struct ShareRequest {
+    /// Who asks.
+    pub member: Member,
+    /// Counts the session's requests; 0 opens one, -1 closes it.
+    pub session_epoch: i32,
+    /// The partitions that become part of the session, and those that leave it; `None` for a request that only acknowledges.
+    pub reads: Option<(Vec<TopicPartition>, Vec<TopicPartition>)>,
+    /// What it says of its records in each partition, or why that can't be read.
+    pub acknowledged: Vec<(TopicPartition, Result<Vec<Acknowledgement>, Failure>)>,
+}
+
+/// The bounds of a share fetch.
+#[derive(Clone, Copy)]
+pub struct ShareBounds {
+    /// How many records.
+    pub wanted: Wanted,
+    /// Of all partitions together.
+    pub max_bytes: u32,
+    /// The wait ends with so many bytes.
+    pub min_bytes: u32,
+    /// Or then.
+    pub deadline: Instant,
+}
+
+/// The result for one partition.
+#[derive(Default)]
+pub struct ShareResult {
+    /// The records that the member has been given.
+    pub taken: Option<Taken>,
+    /// Why there are none.
+    pub error: Option<Failure>,
+    /// Why its acknowledgements don't count.
+    pub acknowledge_error: Option<Failure>,
+}
+
+/// Acknowledgements that count when this version of their queue is stored.
+type Unstored = (Arc<Shared>, u64);
+
+/// A request that has its place in a session, and whose acknowledgements have taken effect.
+pub struct ShareFetch {
+    shares: Arc<Shares>,
+    member: Member,
+    ticket: Ticket,
+    settings: ShareSettings,
+    acknowledged: Vec<(TopicPartition, Result<Unstored, Failure>)>,
+    results: BTreeMap<TopicPartition, ShareResult>,
+}
+
+impl Shares {
+    /// Enters a request into its session, and applies its acknowledgements.
+    ///
+    /// Errors: UNSUPPORTED_VERSION, INVALID_REQUEST, and those of sessions.
+    pub fn begin(
+        self: &Arc<Self>,
+        context: &RequestContext,
+        request: &ShareRequest,
+    ) -> Result<ShareFetch, Failure> {
+        let ShareRequest { member, session_epoch, reads, acknowledged } = request;
+        if !self.coordinators.speaks(GroupProtocol::Share) {
+            return Err(Failure::new(ErrorCode::UnsupportedVersion, "the cluster's share.version is 0"));
+        }
+        request.validate().map_err(|why| Failure::new(ErrorCode::InvalidRequest, why))?;
+        let connection = context.connection().map_or(0, |(connection, _)| connection);
+        let reads = reads.as_ref().map(|(added, forgotten)| (&added[..], &forgotten[..]));
+        let ticket =
+            self.sessions.lock().enter(member, connection, *session_epoch, reads).map_err(refused)?;
+        let (now, settings) = (self.clock.monotonic(), self.settings(&member.group));
+        let acknowledge = |of, said: &Result<Vec<Acknowledgement>, Failure>| {
+            let queue = self.queue(&member.group, of)?;
+            let said = said.as_ref().map_err(Failure::clone)?;
+            if !settings.renews && said.iter().any(|one| one.verdict == Verdict::Renew) {
+                let why = "the group's share.renew.acknowledge.enable is false";
+                return Err(Failure::new(ErrorCode::InvalidRecordState, why));
+            }
+            let version = if said.is_empty() { 0 } else { queue.acknowledge(&member.id, now, said)? };
+            Ok((queue, version))
+        };
+        let acknowledged = acknowledged.iter().map(|(of, said)| (*of, acknowledge(*of, said))).collect();
+        if *session_epoch == Sessions::CLOSE {
+            self.release(member);
+        }
+        ticket.added.iter().flat_map(|of| self.queue(&member.group, *of)).for_each(|queue| queue.doubt());
+        // The response that opens a session names all its partitions.
+        let opened = ticket.partitions.iter().filter(|_| *session_epoch == Sessions::OPEN && reads.is_some());
+        let results = opened.map(|of| (*of, ShareResult::default())).collect();
+        Ok(ShareFetch {
+            shares: self.clone(),
+            member: member.clone(),
+            ticket,
+            settings,
+            acknowledged,
+            results,
+        })
+    }
+
+    /// After SHARE_SESSION_LIMIT_REACHED: takes the place of a session that ends before `deadline`. Clients that are refused ask again
+    /// at once, so they wait here.
+    pub async fn begin_when_free(
+        self: &Arc<Self>,
+        context: &RequestContext,
+        request: &ShareRequest,
+        deadline: Instant,
+    ) -> Result<ShareFetch, Failure> {
+        loop {
+            let room = self.room.notified();
+            let begun = self.begin(context, request);
+            let is_full =
+                begun.as_ref().is_err_and(|failure| failure.code == ErrorCode::ShareSessionLimitReached);
+            if !is_full || tokio::time::timeout_at(deadline, room).await.is_err() {
+                return begun;
+            }
+        }
+    }
+}
+
+impl ShareRequest {
+    fn validate(&self) -> Result<(), &'static str> {
+        if self.member.group.is_empty() || self.member.id.is_empty() {
+            Err("a group id and a member id are needed")
+        } else if self.reads.as_ref().map_or(self.acknowledged.len(), |(added, _)| added.len()) > NAMED_MAX {
+            Err("the request names too many partitions")
+        } else if self.session_epoch == Sessions::OPEN
+            && self.reads.is_some()
+            && !self.acknowledged.is_empty()
+        {
+            Err("the request that opens a session can't acknowledge")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl ShareFetch {
+    /// How long the member has its records.
+    #[must_use]
+    pub const fn lock_duration(&self) -> Millis {
+        self.settings.lock
+    }
+
+    /// Looks again each time one of the queues may have something, until it has records or an error, or the time is over.
+    pub async fn acquire(&mut self, context: &RequestContext, mut bounds: ShareBounds) {
+        bounds.max_bytes = self.shares.quotas.fetch_bytes(context, bounds.max_bytes);
+        let least = bounds.min_bytes.min(bounds.max_bytes).max(1);
+        while !self.ticket.partitions.is_empty()
+            && self.shares.sessions.lock().lasts(&self.member, &self.ticket)
+        {
+            let changed = Arc::new(Notify::new());
+            let queues =
+                self.ticket.partitions.iter().map(|of| (*of, self.shares.queue(&self.member.group, *of)));
+            let queues: Vec<_> = queues.collect();
+            queues.iter().flat_map(|(_, queue)| queue).for_each(|queue| queue.on_change(&changed));
+            let ahead = || {
+                queues
+                    .iter()
+                    .map(|(_, queue)| queue.as_ref().map_or(least.into(), |queue| queue.bytes_ahead(least)))
+            };
+            let is_over = Instant::now() >= bounds.deadline;
+            let is_enough = least == 1 || is_over || ahead().sum::<u64>() >= least.into();
+            if is_enough && self.take(bounds, queues) || is_over {
+                return;
+            }
+            // After the deadline it looks once more.
+            let _ = tokio::time::timeout_at(bounds.deadline, changed.notified()).await;
+            // A long run of aborted records keeps it busy without a wait.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Whether there is anything to tell.
+    fn take(
+        &mut self,
+        bounds: ShareBounds,
+        queues: Vec<(TopicPartition, Result<Arc<Shared>, Failure>)>,
+    ) -> bool {
+        let mut wanted = bounds.wanted;
+        let mut room = bounds.max_bytes.min(self.shares.membership.settings.now().fetch_bytes_max);
+        let (now, mut has_result) = (self.shares.clock.monotonic(), false);
+        for (of, queue) in queues {
+            let is_first = !wanted.has_others;
+            match queue
+                .and_then(|queue| queue.acquire(&self.member.id, now, &self.settings, wanted, room, is_first))
+            {
+                Ok(None) => continue,
+                Ok(Some(taken)) => {
+                    wanted.records -=
+                        taken.acquired.iter().map(|one| one.last.next().since(one.first)).sum::<i64>();
+                    wanted.has_others = true;
+                    if limits(&self.settings).is_suspect(taken.acquired[0].deliveries) {
+                        wanted.records = 0;
+                    }
+                    room = room.saturating_sub(taken.batches.len);
+                    self.results.entry(of).or_default().taken = Some(taken);
+                }
+                Err(failure) => self.results.entry(of).or_default().error = Some(failure),
+            }
+            has_result = true;
+            if wanted.records <= 0 {
+                break;
+            }
+        }
+        has_result
+    }
+
+    /// The results, once the acknowledgements are stored.
+    pub async fn finish(mut self) -> BTreeMap<TopicPartition, ShareResult> {
+        for (of, applied) in self.acknowledged {
+            let result = self.results.entry(of).or_default();
+            result.acknowledge_error = match applied {
+                Ok((queue, version)) => {
+                    let error = queue.stored(version).await.err();
+                    if let (Some(_), Some(taken)) = (&error, &mut result.taken) {
+                        // Their queue has ended, and the next gives them to anybody.
+                        taken.acquired.clear();
+                    }
+                    error
+                }
+                Err(failure) => Some(failure),
+            };
+        }
+        self.results
+    }
+}
+
+fn refused(error: SessionError) -> Failure {
+    let code = match error {
+        SessionError::ShareSessionNotFound => ErrorCode::ShareSessionNotFound,
+        SessionError::InvalidShareSessionEpoch => ErrorCode::InvalidShareSessionEpoch,
+        SessionError::ShareSessionLimitReached => ErrorCode::ShareSessionLimitReached,
+    };
+    Failure::new(code, error.to_string())
+}

@@ -1,0 +1,305 @@
+//! The partitions that this broker leads, as queues of share groups (KIP-932).
+//!
+//! What goes to whom is [`semel_share`]'s decision. Here each [`Queue`] is put behind a lock, given the log's batches, and kept
+//! by a task of its own ([`keeper`]) that has its progress stored at the group's coordinator.
+
+pub(crate) mod fetch;
+mod keeper;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use semel_broker_membership::Membership;
+use semel_broker_replicas::{
+    Failure, Isolation, Partition, Partitions, Read, ReadSpec, ServedBy, Slice, Waiters, storage_failure,
+};
+use semel_env::Clock;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::{ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, resolve_group};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Sessions, Wanted};
+use tokio::sync::{Notify, watch};
+
+use crate::{coordinators::Coordinators, quotas::Quotas};
+
+/// Reads of one partition for one request. A read may find nothing but markers and aborted records.
+const READS_MAX: usize = 4;
+/// Queues of all groups together.
+const QUEUES_MAX: usize = 100_000;
+
+/// A group's id and a partition.
+type Key = (Arc<str>, TopicPartition);
+
+/// All share groups at this broker.
+pub struct Shares {
+    membership: Arc<Membership>,
+    partitions: Arc<Partitions>,
+    coordinators: Arc<Coordinators>,
+    quotas: Arc<Quotas>,
+    clock: Arc<dyn Clock>,
+    sessions: Mutex<Sessions>,
+    /// Tells those that wait for a session that one has ended.
+    room: Notify,
+    queues: Mutex<BTreeMap<Key, Arc<Shared>>>,
+}
+
+/// One partition for one group, under one leadership.
+pub(crate) struct Shared {
+    group: Arc<str>,
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    state: Mutex<State>,
+    /// The queue's version that is stored. Closed when the keeper has ended: later ones never will be.
+    stored: watch::Receiver<u64>,
+    /// Wakes the keeper.
+    work: Notify,
+    /// Members that wait for records to come back, or for room.
+    waiters: Waiters,
+}
+
+struct State {
+    /// `None` until the progress is loaded, and when the keeper has ended.
+    queue: Option<Queue>,
+    reads_committed: bool,
+    last_used: Duration,
+}
+
+/// What a member was given.
+pub struct Taken {
+    /// The records, with their delivery counts.
+    pub acquired: Vec<Acquired>,
+    /// The batches that hold them, and others in between.
+    pub batches: Slice,
+}
+
+impl Shares {
+    pub(crate) fn new(
+        membership: Arc<Membership>,
+        partitions: Arc<Partitions>,
+        coordinators: Arc<Coordinators>,
+        quotas: Arc<Quotas>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let sessions =
+            Mutex::new(Sessions::new(membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS)));
+        Self {
+            membership,
+            partitions,
+            coordinators,
+            quotas,
+            clock,
+            sessions,
+            room: Notify::new(),
+            queues: Mutex::default(),
+        }
+    }
+
+    /// The queue of a partition that this broker leads. One that is new has no records until its progress is loaded.
+    ///
+    /// Errors: as a fetch's.
+    fn queue(self: &Arc<Self>, group: &Arc<str>, of: TopicPartition) -> Result<Arc<Shared>, Failure> {
+        let partition = self.partitions.by_id(of)?;
+        let leader_epoch = partition.leadership()?;
+        let (key, mut queues) = ((group.clone(), of), self.queues.lock());
+        if let Some(known) = queues.get(&key).filter(|known| known.leader_epoch == leader_epoch) {
+            return Ok(known.clone());
+        }
+        if queues.len() >= QUEUES_MAX {
+            return Err(Failure::new(
+                ErrorCode::UnknownServerError,
+                "share groups read too many partitions here",
+            ));
+        }
+        let (tell, stored) = watch::channel(0);
+        let state =
+            Mutex::new(State { queue: None, reads_committed: false, last_used: self.clock.monotonic() });
+        let (group, work, waiters) = (group.clone(), Notify::new(), Waiters::default());
+        let shared = Arc::new(Shared { group, partition, leader_epoch, state, stored, work, waiters });
+        queues.insert(key, shared.clone());
+        tokio::spawn(keeper::keep(Arc::downgrade(self), shared.clone(), tell));
+        Ok(shared)
+    }
+
+    /// A member has gone: its records and its session's place are for the others.
+    fn release(&self, member: &Member) {
+        self.room.notify_waiters();
+        let first =
+            (member.group.clone(), TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(0) });
+        let queues = self.queues.lock();
+        let of_group = queues.range(first..).take_while(|((group, _), _)| *group == member.group);
+        let of_group: Vec<_> = of_group.map(|(_, shared)| shared.clone()).collect();
+        drop(queues);
+        for shared in of_group {
+            if shared.state.lock().queue.as_mut().is_some_and(|queue| queue.release_all(&member.id)) {
+                shared.changed();
+            }
+        }
+    }
+
+    /// A group's settings as they are now.
+    fn settings(&self, group: &str) -> ShareSettings {
+        let Membership { id, metadata, settings, .. } = &*self.membership;
+        ShareSettings::of(&resolve_group(&metadata.image(), *id, settings.statics(), group))
+    }
+
+    /// Ends the sessions of a connection.
+    pub fn disconnected(&self, connection: u64) {
+        let ended = self.sessions.lock().disconnected(connection);
+        ended.iter().for_each(|member| self.release(member));
+    }
+}
+
+pub(crate) fn limits(settings: &ShareSettings) -> Limits {
+    let lock = Duration::from_millis(settings.lock.0.unsigned_abs());
+    Limits { lock, deliveries: settings.deliveries, window: settings.window }
+}
+
+impl Shared {
+    /// Another member begins to read. While the group had none, an operator may have moved it.
+    pub(crate) fn doubt(&self) {
+        if let Some(queue) = &mut self.state.lock().queue {
+            queue.doubt();
+            self.work.notify_one();
+        }
+    }
+
+    /// Registers for whatever may bring records.
+    pub(crate) fn on_change(&self, notify: &Arc<Notify>) {
+        self.waiters.on_change(notify);
+        self.partition.waiters().on_change(notify);
+    }
+
+    /// How many bytes of the log lie ahead, up to about `most`.
+    pub(crate) fn bytes_ahead(&self, most: u32) -> u64 {
+        let mut state = self.state.lock();
+        match self.read(&mut state, most, true) {
+            Ok(Some((_, Read { slice: Some(slice), more_follows: false, .. }))) => slice.len.into(),
+            Ok(Some((_, Read { slice: None, .. })) | None) => 0,
+            // Neither gets better by waiting.
+            Ok(Some(_)) | Err(_) => most.into(),
+        }
+    }
+
+    /// Gives a member records, in batches of up to `max_bytes`; with `at_least_one` the first may be larger.
+    ///
+    /// Errors: as a fetch's.
+    pub(crate) fn acquire(
+        &self,
+        member: &Arc<str>,
+        now: Duration,
+        settings: &ShareSettings,
+        wanted: Wanted,
+        max_bytes: u32,
+        at_least_one: bool,
+    ) -> Result<Option<Taken>, Failure> {
+        let mut state = self.state.lock();
+        (state.last_used, state.reads_committed) = (now, settings.reads_committed);
+        for _ in 0..READS_MAX {
+            let Some((from, Read { slice: Some(slice), aborted, .. })) =
+                self.read(&mut state, max_bytes, at_least_one)?
+            else {
+                return Ok(None);
+            };
+            let Some(queue) = &mut state.queue else { return Ok(None) };
+            queue.set_limits(limits(settings));
+            let aborted: BTreeMap<_, _> =
+                aborted.iter().map(|one| ((one.producer_id, one.last_offset), one.first_offset)).collect();
+            let (mut seen, mut failure) = (Vec::new(), None);
+            let headers =
+                slice.headers().map_while(|found| found.map_err(|error| failure = Some(error)).ok());
+            let batches = headers.map(|(position, header)| {
+                let (first, last, producer) = (header.base_offset, header.last_offset(), header.producer_id);
+                seen.push((first, last, position, position + header.size_in_bytes() as u64));
+                let next_abort = aborted.range((producer, first)..).next();
+                let is_aborted = header.attributes.is_transactional()
+                    && next_abort.is_some_and(|((of, _), begun)| *of == producer && *begun <= first);
+                // As in Kafka, markers are handed out too: members acknowledge them as gaps.
+                let is_for_members =
+                    header.record_count > 0 && (header.attributes.is_control() || !is_aborted);
+                Batch { first, last, is_for_members }
+            });
+            let (version, acquired) = (queue.version(), queue.acquire(member, now, wanted, from, batches));
+            let has_passed_over = queue.version() > version;
+            // It has new locks to watch, or what was passed over to store.
+            self.work.notify_one();
+            if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
+                seen.retain(|(begin, end, ..)| *end >= first.first && *begin <= last.last);
+                let (position, end) = (seen[0].2, seen[seen.len() - 1].3);
+                let len = u32::try_from(end - position).unwrap_or(slice.len);
+                return Ok(Some(Taken { acquired, batches: Slice { position, len, ..slice.clone() } }));
+            }
+            if let Some(error) = failure {
+                return Err(storage_failure(&error));
+            }
+            if !has_passed_over {
+                return Ok(None);
+            }
+        }
+        // There may be more behind: whoever waits looks again.
+        self.waiters.changed();
+        Ok(None)
+    }
+
+    /// The log from where the queue goes on; `None` if it gives nothing now.
+    fn read(
+        &self,
+        state: &mut State,
+        max_bytes: u32,
+        at_least_one: bool,
+    ) -> Result<Option<(Offset, Read)>, Failure> {
+        let marks = self.partition.watermarks();
+        let next = state.queue.as_mut().and_then(|queue| queue.next_offset(marks.log_start_offset));
+        let Some(offset) = next.filter(|next| *next < marks.high_watermark) else { return Ok(None) };
+        let isolation =
+            if state.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
+        let (leader_epoch, served_by) = (Some(self.leader_epoch), ServedBy::Leader);
+        let spec =
+            ReadSpec { offset, max_bytes, isolation, at_least_one, leader_epoch, served_by, is_proven: true };
+        match self.partition.read(&spec) {
+            // Deleted this moment: the next look passes over it.
+            Err(failure) if failure.code == ErrorCode::OffsetOutOfRange => Ok(None),
+            read => Ok(Some((offset, read?))),
+        }
+    }
+
+    /// Takes what a member says of its records; gives the version that must be [`stored`](Self::stored) for it to count.
+    ///
+    /// Errors: INVALID_REQUEST, INVALID_RECORD_STATE.
+    pub(crate) fn acknowledge(
+        &self,
+        member: &str,
+        now: Duration,
+        said: &[Acknowledgement],
+    ) -> Result<u64, Failure> {
+        let mut state = self.state.lock();
+        state.last_used = now;
+        let Some(queue) = &mut state.queue else {
+            return Err(Failure::new(
+                ErrorCode::InvalidRecordState,
+                "the records were taken from an earlier leader",
+            ));
+        };
+        let (taken, version) = (queue.acknowledge(member, now, said), queue.version());
+        drop(state);
+        self.changed();
+        taken.map(|()| version).map_err(|refused| {
+            let code = match refused {
+                Refused::InvalidRequest => ErrorCode::InvalidRequest,
+                Refused::InvalidRecordState(_) => ErrorCode::InvalidRecordState,
+            };
+            Failure::new(code, refused.to_string())
+        })
+    }
+
+    /// Ends when that version is with the coordinator. Errors: NOT_LEADER_OR_FOLLOWER, if it may never be.
+    pub(crate) async fn stored(&self, version: u64) -> Result<(), Failure> {
+        let is_stored = self.stored.clone().wait_for(|stored| *stored >= version).await.is_ok();
+        let why = "the group's progress could not be stored: the records may be handed out again";
+        if is_stored { Ok(()) } else { Err(Failure::new(ErrorCode::NotLeaderOrFollower, why)) }
+    }
+
+    fn changed(&self) {
+        self.work.notify_one();
+        self.waiters.changed();
+    }
+}

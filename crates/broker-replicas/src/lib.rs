@@ -1,0 +1,51 @@
+//! A broker's replicas and log directories: opened, recovered, appended to, read, synced, cleaned, retained and moved.
+//!
+//! It joins the [`semel_store`] of each partition to locks, threads and real disks, and knows nothing of the network: replication
+//! reaches it through [`Partition`], and is told whom to follow through [`ReplicaFetchers`].
+//!
+//! Invariants:
+//! - an append is acknowledged only when the high watermark has passed it (acks=all), and under `semel.durability=fsync` that is only
+//!   after it is on stable storage;
+//! - no lock is held across an await or a sync, and nothing is copied or allocated per record;
+//! - a directory that fails takes its partitions offline, not the broker; a full disk refuses appends and nothing else.
+//!
+//! Start with [`Partitions`], then [`Partition`].
+
+mod assignment;
+mod cleaner;
+mod directory;
+mod disk_monitor;
+mod failure;
+mod flusher;
+mod gauges;
+mod given_up;
+mod housekeeping;
+mod metrics;
+mod news;
+mod partition;
+mod partitions;
+mod producer_budget;
+mod relocations;
+mod scrubber;
+mod topic_settings;
+mod waiters;
+
+pub use cleaner::Cleaner;
+pub use directory::Directory;
+pub use disk_monitor::{DiskMonitor, DiskStatus, SLOW_OPERATION};
+pub use failure::Failure;
+pub use gauges::register_gauges;
+pub use given_up::GivenUp;
+pub use housekeeping::Housekeeping;
+pub use metrics::PartitionMetrics;
+pub use news::{Inbox, Subscription};
+pub use partition::{
+    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, LeaderOffsets,
+    Partition, Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Whereabouts, Written,
+    appended, storage_failure,
+};
+pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
+pub use relocations::Relocations;
+pub use scrubber::Scrubber;
+pub use topic_settings::TopicSettings;
+pub use waiters::{AckWait, Waiters};

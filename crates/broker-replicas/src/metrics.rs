@@ -1,0 +1,67 @@
+//! What the broker counts. Labels come from what the node serves, never from what a client sends.
+
+use semel_service::metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
+
+use crate::producer_budget::ProducerBudget;
+
+/// Shared by all partitions of the node.
+pub struct PartitionMetrics {
+    pub(crate) duplicates: IntCounter,
+    bytes_in: IntCounter,
+    records_in: IntCounter,
+    batches_in: IntCounter,
+    pub(crate) fsync_seconds: Histogram,
+    pub(crate) compacted_bytes: IntCounter,
+    pub(crate) deleted_bytes: IntCounter,
+    /// Bytes of batches that came from leaders.
+    pub(crate) replicated_bytes: IntCounter,
+    pub(crate) isr_shrinks: IntCounter,
+    pub(crate) isr_expands: IntCounter,
+    pub(crate) producers: ProducerBudget,
+    pub(crate) stepped_out: IntCounter,
+    pub(crate) scrubbed_bytes: IntCounter,
+}
+
+impl PartitionMetrics {
+    /// `producers_max` is `semel.producer.state.max.entries`.
+    #[must_use]
+    pub fn new(registry: &Registry, producers_max: i64) -> Self {
+        Self {
+            producers: ProducerBudget::new(registry, producers_max),
+            stepped_out: registry.counter(
+                "damaged_replicas_given_up_total",
+                "Replicas here that left the in-sync replicas because their logs were damaged",
+            ),
+            scrubbed_bytes: registry
+                .counter("log_scrubbed_bytes_total", "Bytes that were checked for damage"),
+            duplicates: registry.counter(
+                "duplicate_batches_total",
+                "Retries of acknowledged batches, answered with their first offset",
+            ),
+            bytes_in: registry.counter("log_append_bytes_total", "Bytes of batches appended"),
+            records_in: registry.counter("log_append_records_total", "Records appended"),
+            batches_in: registry.counter("log_append_batches_total", "Batches appended"),
+            fsync_seconds: registry.histogram(
+                "log_fsync_seconds",
+                "One sync of one partition",
+                LATENCY_BUCKETS,
+            ),
+            compacted_bytes: registry.counter("log_compacted_bytes_total", "Bytes that compaction removed"),
+            deleted_bytes: registry.counter("log_deleted_bytes_total", "Bytes that retention removed"),
+            replicated_bytes: registry.counter(
+                "replication_bytes_in_total",
+                "Bytes of batches that followers here got from leaders",
+            ),
+            isr_shrinks: registry
+                .counter("isr_shrinks_total", "ISR shrinks requested by leaders on this broker"),
+            isr_expands: registry
+                .counter("isr_expands_total", "ISR expansions requested by leaders on this broker"),
+        }
+    }
+
+    pub(crate) fn appended(&self, bytes: usize, records: i32) {
+        self.bytes_in.inc_by(bytes as u64);
+        self.records_in.inc_by(u64::from(records.unsigned_abs()));
+        self.batches_in.inc();
+    }
+}

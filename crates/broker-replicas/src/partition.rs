@@ -1,0 +1,592 @@
+//! One partition on this broker: a [`Replica`] that decides and a [`PartitionLog`] that stores, behind one lock.
+//!
+//! The lock is held for a header's check and one write to the page cache, never across an await and never while
+//! something is synced. Checks that need no state (structure, CRC, compression) happen before it is taken.
+//!
+//! Here are reads, roles and durability; [`append`] has what producers send, [`coordinated`] what coordinators do,
+//! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
+
+mod append;
+mod coordinated;
+mod deleted;
+mod offsets;
+mod relocated;
+mod replicated;
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
+use semel_env::RealDisk;
+use semel_kafka_wire::ErrorCode;
+use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
+use semel_model::{
+    BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, OffsetRange, ProducerId, Timestamp, TopicName,
+    TopicPartition, causes::one_line,
+};
+use semel_partition::{FollowerState, LeaderState, Replica, RoleKind, Verifications};
+use semel_record::ProducerSnapshotEntry;
+use semel_store::{Store, produced::Work};
+
+use self::append::Waiter;
+use crate::{
+    directory::{Call, Directory},
+    failure::{Failure, partition_failure, read_failure},
+    flusher::{Flush, Turn},
+    metrics::PartitionMetrics,
+    news::Subscribers,
+    topic_settings::TopicSettings,
+    waiters::{WaitError, Waiters},
+};
+
+pub use semel_partition::{Acks, Isolation, ServedBy};
+
+pub use self::append::{Append, Appended, Asked, Claim, Protocol, appended};
+pub use self::coordinated::{Coordinated, Ending, Written};
+pub use self::offsets::{Found, Position};
+pub use self::replicated::{Fed, LeaderOffsets, Whereabouts};
+
+/// Whole batches in a file, for `sendfile`.
+pub type Slice = semel_log::Slice<RealDisk>;
+
+/// A replica with its log on a real disk.
+pub(crate) type DiskStore = Store<RealDisk>;
+
+/// Aborted transactions that one fetch may have to name; Kafka has no bound, and a reader must be told all or none.
+const ABORTED_MAX: usize = 100_000;
+
+/// A partition's replica here, with its log.
+pub struct Partition {
+    /// Its topic's id and its index.
+    pub id: TopicPartition,
+    /// Its topic's name.
+    pub topic: TopicName,
+    /// Changed only under the lock of `state`.
+    directory: ArcSwap<Directory>,
+    settings: ArcSwap<TopicSettings>,
+    waiters: Arc<Waiters>,
+    /// Followers' streams, or this broker's own following.
+    subscribers: Subscribers,
+    /// For the directory's flusher.
+    flush_turn: Turn,
+    /// Held from a flush ticket to the note of its end. The system reports a lost page to one sync only: a second
+    /// sync beside it would come back with success.
+    flushing: Mutex<()>,
+    last_fed: Mutex<Option<replicated::LastFed>>,
+    /// Whether housekeeping was called for damage in this log.
+    is_damage_told: AtomicBool,
+    metrics: Arc<PartitionMetrics>,
+    state: Mutex<State>,
+}
+
+struct State {
+    store: DiskStore,
+    /// Batches whose transaction has yet to be confirmed by its coordinator.
+    verifications: Verifications<Work<Waiter>>,
+    starts: deleted::DurableStarts,
+    /// When something was first seen that is not synced yet; for `flush.ms`.
+    unflushed_from: Option<Timestamp>,
+    /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
+    /// may be done to it by path.
+    retired: bool,
+}
+
+/// What to read.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadSpec {
+    /// Inclusive.
+    pub offset: Offset,
+    /// Of whole batches.
+    pub max_bytes: u32,
+    /// Whether it ends at the last stable offset or at the high watermark.
+    pub isolation: Isolation,
+    /// A batch larger than `max_bytes` is given all the same, if it is the first.
+    pub at_least_one: bool,
+    /// The leadership that the reader believes in.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// Who may answer: a reader that knows of KIP-392 may be sent to a follower, or stay with one.
+    pub served_by: ServedBy,
+    /// This broker's roles were proven since the reader asked. Without that, an offset beyond the log may be
+    /// `OFFSET_NOT_AVAILABLE`.
+    pub is_proven: bool,
+}
+
+/// What was read.
+pub struct Read {
+    /// `None` if there is nothing at the offset yet.
+    pub slice: Option<Slice>,
+    /// Whether the reader could have been given more than `slice`: it ends with its segment, or at the limit.
+    pub more_follows: bool,
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Exclusive.
+    pub last_stable_offset: Offset,
+    /// Inclusive.
+    pub log_start_offset: Offset,
+    /// Under read_committed, the aborted transactions among the batches.
+    pub aborted: Vec<Aborted>,
+}
+
+/// An aborted transaction, as a fetch lists it beside the batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Aborted {
+    /// Its producer.
+    pub producer_id: ProducerId,
+    /// Of its first record.
+    pub first_offset: Offset,
+    /// Of its marker.
+    pub last_offset: Offset,
+}
+
+/// The watermarks of a moment.
+#[derive(Clone, Copy, Debug)]
+pub struct Watermarks {
+    /// Inclusive.
+    pub log_start_offset: Offset,
+    /// Exclusive.
+    pub last_stable_offset: Offset,
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Exclusive.
+    pub log_end_offset: Offset,
+}
+
+impl Partition {
+    pub(crate) fn new(
+        id: TopicPartition,
+        topic: TopicName,
+        directory: Arc<Directory>,
+        settings: Arc<TopicSettings>,
+        metrics: Arc<PartitionMetrics>,
+        store: DiskStore,
+    ) -> Self {
+        Self {
+            id,
+            topic,
+            directory: ArcSwap::new(directory),
+            settings: ArcSwap::new(settings),
+            waiters: Arc::default(),
+            subscribers: Subscribers::default(),
+            flush_turn: Turn::default(),
+            flushing: Mutex::new(()),
+            last_fed: Mutex::default(),
+            is_damage_told: AtomicBool::new(false),
+            metrics,
+            state: Mutex::new(State {
+                starts: deleted::DurableStarts::new(store.log.log_start_offset()),
+                store,
+                verifications: Verifications::default(),
+                unflushed_from: None,
+                retired: false,
+            }),
+        }
+    }
+
+    /// As messages name it: `topic-partition`.
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.id.partition)
+    }
+
+    /// Where its log is now.
+    pub fn directory(&self) -> Guard<Arc<Directory>> {
+        self.directory.load()
+    }
+
+    /// Producers that wait for the high watermark, and readers that wait for a change.
+    pub fn waiters(&self) -> &Waiters {
+        &self.waiters
+    }
+
+    /// Of its topic, as they are in force.
+    pub fn settings(&self) -> Arc<TopicSettings> {
+        self.settings.load_full()
+    }
+
+    /// If this replica leads: the in-sync followers that have the offset and what comes before it, with the ends of their logs.
+    pub fn followers_with(&self, offset: Offset) -> Vec<(BrokerId, Offset)> {
+        let state = self.state.lock();
+        let replica = &state.store.replica;
+        // What is no longer in the log is for the leader to say.
+        if offset < replica.log_start_offset() {
+            return Vec::new();
+        }
+        replica.in_sync_followers().filter(|(_, end)| *end >= offset).collect()
+    }
+
+    /// Finds what a reader may see at an offset. Reads no records: those leave by `sendfile`.
+    pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
+        let state = self.state.lock();
+        state
+            .store
+            .replica
+            .validate_fetch_epoch(spec.leader_epoch, spec.served_by)
+            .map_err(|error| partition_failure(&error))?;
+        if !spec.is_proven && state.store.replica.may_lie_with_a_successor(spec.offset) {
+            let why =
+                format!("offset {} is beyond this log, and another broker may lead by now", spec.offset);
+            return Err(Failure::new(ErrorCode::OffsetNotAvailable, why));
+        }
+        let bound = state.store.replica.fetch_bound(spec.isolation);
+        let mut read = Read {
+            slice: None,
+            more_follows: false,
+            high_watermark: state.store.replica.high_watermark(),
+            last_stable_offset: state.store.replica.last_stable_offset(),
+            log_start_offset: state.store.replica.log_start_offset(),
+            aborted: Vec::new(),
+        };
+        // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
+        let slice =
+            state.store.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
+                let failure = self.read_failed(&error);
+                // Another replica is about to serve it: clients try again after this error, and give up after CORRUPT_MESSAGE.
+                let has_others = state.store.replica.isr().is_none_or(|isr| isr.len() > 1);
+                match failure.code {
+                    ErrorCode::CorruptMessage if has_others => {
+                        Failure { code: ErrorCode::KafkaStorageError, ..failure }
+                    }
+                    _ => failure,
+                }
+            })?;
+        if !slice.is_empty() {
+            if spec.isolation == Isolation::ReadCommitted {
+                read.aborted = state
+                    .store
+                    .log
+                    .aborted_transactions(spec.offset, slice.next_offset, ABORTED_MAX)
+                    .map_err(|error| self.read_failed(&error))?
+                    .into_iter()
+                    .map(|one| Aborted {
+                        producer_id: one.producer_id,
+                        first_offset: one.first_offset,
+                        last_offset: one.last_offset,
+                    })
+                    .collect();
+            }
+            read.more_follows = slice.next_offset < bound;
+            read.slice = Some(slice);
+        }
+        Ok(read)
+    }
+
+    fn read_failed(&self, error: &ReadError) -> Failure {
+        match error {
+            ReadError::Storage(cause) => self.directory().trouble(cause),
+            ReadError::Corrupt { .. } => self.found_damage(),
+            _ => {}
+        }
+        read_failure(error)
+    }
+
+    /// Has housekeeping look at this replica now, and not at its next round.
+    pub(crate) fn found_damage(&self) {
+        if !self.is_damage_told.swap(true, Ordering::Relaxed) {
+            self.directory().attention.call(Call::Heal);
+        }
+    }
+
+    /// The offsets of its log that are known to be damaged.
+    pub fn damaged(&self) -> Vec<OffsetRange> {
+        let log = &self.state.lock().store.log;
+        let mut ranges = log.corrupt_ranges();
+        ranges.retain(|range| range.end > log.log_start_offset());
+        ranges
+    }
+
+    /// Its offsets at this moment.
+    pub fn watermarks(&self) -> Watermarks {
+        let state = self.state.lock();
+        Watermarks {
+            log_start_offset: state.store.replica.log_start_offset(),
+            last_stable_offset: state.store.replica.last_stable_offset(),
+            high_watermark: state.store.replica.high_watermark(),
+            log_end_offset: state.store.replica.log_end_offset(),
+        }
+    }
+
+    /// Of its batches.
+    pub fn size_in_bytes(&self) -> u64 {
+        self.state.lock().store.log.size_in_bytes()
+    }
+
+    /// Runs `look` on the leader's state; `leader_epoch` is the leadership the client believes in.
+    fn as_leader<T>(
+        &self,
+        leader_epoch: Option<LeaderEpoch>,
+        look: impl FnOnce(&Replica, &PartitionLog<RealDisk>) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let state = self.state.lock();
+        state
+            .store
+            .replica
+            .validate_fetch_epoch(leader_epoch, ServedBy::Leader)
+            .map_err(|error| partition_failure(&error))?;
+        look(&state.store.replica, &state.store.log)
+    }
+
+    /// Under which this replica leads. Errors: NOT_LEADER_OR_FOLLOWER.
+    pub fn leadership(&self) -> Result<LeaderEpoch, Failure> {
+        self.as_leader(None, |replica, _| Ok(replica.leader_epoch()))
+    }
+
+    /// The latest offset a reader of that isolation may reach (exclusive).
+    pub fn latest(
+        &self,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<(Offset, LeaderEpoch), Failure> {
+        self.as_leader(leader_epoch, |replica, _| {
+            let offset =
+                replica.latest_offset(isolation, leader_epoch).map_err(|error| partition_failure(&error))?;
+            Ok((offset, replica.leader_epoch()))
+        })
+    }
+
+    /// The log's start and the leadership that wrote it.
+    pub fn earliest(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Failure> {
+        self.as_leader(leader_epoch, |replica, log| {
+            let start = replica.log_start_offset();
+            Ok((start, log.epoch_at(start)))
+        })
+    }
+
+    /// The first record of that time or later, of those a reader of that isolation may see.
+    pub fn at_time(
+        &self,
+        time: Timestamp,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<TimestampOffset>, Failure> {
+        self.as_leader(leader_epoch, |replica, log| {
+            let found = log.offset_for_timestamp(time).map_err(|error| self.read_failed(&error))?;
+            Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)))
+        })
+    }
+
+    /// The record with the greatest time, if a reader of that isolation may see it.
+    pub(crate) fn max_timestamp(
+        &self,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<TimestampOffset>, Failure> {
+        self.as_leader(leader_epoch, |replica, log| {
+            let found = log.max_timestamp().map_err(|error| self.read_failed(&error))?;
+            Ok(found.filter(|found| found.offset < replica.fetch_bound(isolation)))
+        })
+    }
+
+    /// Where `wanted` ended in this log (KIP-101).
+    pub fn end_of_epoch(
+        &self,
+        wanted: LeaderEpoch,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<EpochEnd>, Failure> {
+        self.as_leader(leader_epoch, |replica, log| {
+            // A leadership is in the log's history from its first batch on; until then this replica alone knows it.
+            if wanted == replica.leader_epoch() {
+                let end_offset = replica.log_end_offset();
+                return Ok(Some(EpochEnd { leader_epoch: wanted, end_offset }));
+            }
+            Ok(log.end_offset_for_epoch(wanted))
+        })
+    }
+
+    /// The producers that the leader remembers. Errors: NOT_LEADER_OR_FOLLOWER.
+    pub fn active_producers(&self) -> Result<Vec<ProducerSnapshotEntry>, Failure> {
+        self.as_leader(None, |replica, _| Ok(replica.active_producers().collect()))
+    }
+
+    /// The controller decided who leads.
+    pub(crate) fn take_role(&self, me: BrokerId, state: &semel_metadata::Partition, now: Timestamp) {
+        let mut locked = self.state.lock();
+        let was_leader = locked.store.replica.role() == RoleKind::Leader;
+        if locked.store.replica.leader_epoch() != state.leader_epoch {
+            locked.verifications.leadership_changed();
+        }
+        let changed = if state.leader == Some(me) {
+            let leader = LeaderState {
+                leader_epoch: state.leader_epoch,
+                partition_epoch: state.partition_epoch,
+                isr: state.isr.iter().copied().collect(),
+                replicas: state.replicas.iter().copied().collect::<BTreeSet<_>>(),
+            };
+            locked.store.replica.become_leader(leader, now)
+        } else {
+            let follower = FollowerState {
+                leader_epoch: state.leader_epoch,
+                partition_epoch: state.partition_epoch,
+                leader: state.leader.unwrap_or(BrokerId::NONE),
+            };
+            locked.store.replica.become_follower(follower).map(|()| None)
+        };
+        let role = locked.store.replica.role();
+        let too_few = role == RoleKind::Leader && locked.store.replica.check_in_sync().is_err();
+        drop(locked);
+        match changed {
+            Ok(Some(high_watermark)) => self.high_watermark_moved(Some(high_watermark)),
+            Ok(None) => self.waiters.changed(),
+            Err(error) => tracing::warn!(partition = self.name(), %error, "change of leadership refused"),
+        }
+        if was_leader && role != RoleKind::Leader {
+            self.waiters.fail(WaitError::NoLongerLeader);
+        } else if too_few {
+            // The high watermark stands still: whoever waits would only learn it by a time-out.
+            self.waiters.fail(WaitError::TooFewInSync);
+        }
+        tracing::debug!(partition = self.name(), ?role, leader_epoch = %state.leader_epoch, "role taken");
+    }
+
+    /// `min.insync.replicas` of its topic.
+    pub fn min_insync_replicas(&self) -> usize {
+        self.settings.load().min_insync_replicas
+    }
+
+    /// Puts a changed configuration in force.
+    pub(crate) fn reconfigure(&self, settings: Arc<TopicSettings>, config: semel_partition::Config) {
+        let mut state = self.state.lock();
+        state.store.log.set_config(settings.log_of(self.id));
+        let moved = state.store.replica.reconfigure(config);
+        drop(state);
+        self.settings.store(settings);
+        self.high_watermark_moved(moved);
+    }
+
+    /// Syncs what was appended and lets the high watermark follow. Called by the directory's flusher; appends go on
+    /// meanwhile.
+    ///
+    /// On an error the directory has failed, and this partition's log with it.
+    pub(crate) fn flush(&self) -> Result<(), StorageError> {
+        let _flushing = self.flushing.lock();
+        let ticket = {
+            let state = self.state.lock();
+            // After a sync that failed a later one may claim success for pages that are gone.
+            if state.retired || state.store.log.has_failed() || !state.store.log.needs_flush() {
+                return Ok(());
+            }
+            state.store.log.flush_ticket()
+        };
+        let synced = self.directory.load_full().health.timed(|| ticket.sync());
+        let mut state = self.state.lock();
+        // Renamed meanwhile, and perhaps somebody else's name by now: whatever the sync says is about nothing.
+        if state.retired {
+            return Ok(());
+        }
+        if let Err(error) = synced {
+            state.store.log.mark_failed();
+            drop(state);
+            self.directory().fail(&error);
+            return Err(error);
+        }
+        if state.store.log.has_failed() {
+            return Ok(());
+        }
+        let moved = state.store.flushed(&ticket);
+        state.unflushed_from = None;
+        drop(state);
+        if let Some(high_watermark) = moved {
+            self.waiters.moved(high_watermark);
+        }
+        // Also if it did not: a follower tells its leader what is safe here.
+        self.subscribers.tell();
+        Ok(())
+    }
+
+    /// Tells whoever waits, if the high watermark moved.
+    fn high_watermark_moved(&self, to: Option<Offset>) {
+        if let Some(high_watermark) = to {
+            self.waiters.moved(high_watermark);
+            self.subscribers.tell();
+        }
+    }
+
+    /// Whether something is not synced yet and was first seen so at least `span` ago.
+    pub(crate) fn unflushed_since(&self, now: Timestamp, span: Millis) -> bool {
+        let mut state = self.state.lock();
+        if !state.store.log.needs_flush() {
+            state.unflushed_from = None;
+            return false;
+        }
+        let from = *state.unflushed_from.get_or_insert(now);
+        now.since(from) >= span
+    }
+
+    /// The directory failed, or the log: nothing more is appended or read here, and nobody waits any longer.
+    pub(crate) fn go_offline(&self) {
+        let mut state = self.state.lock();
+        state.store.log.mark_failed();
+        state.store.replica.go_offline();
+        drop(state);
+        self.waiters.fail(WaitError::Storage);
+    }
+
+    /// The partition is not this broker's any more. To be called before anything happens to its directory.
+    pub(crate) fn retire(&self) {
+        let mut state = self.state.lock();
+        state.retired = true;
+        state.store.log.mark_failed();
+        state.store.replica.retire();
+        drop(state);
+        self.waiters.fail(WaitError::NoLongerLeader);
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.state.lock().retired
+    }
+
+    /// Whether the log refuses everything until it is opened again.
+    pub fn has_failed(&self) -> bool {
+        self.state.lock().store.log.has_failed()
+    }
+
+    /// Ends the log in order and refuses everything afterwards: nothing may be appended behind what was synced and
+    /// checkpointed.
+    pub fn close(&self) -> Result<(), StorageError> {
+        let _flushing = self.flushing.lock();
+        let mut state = self.state.lock();
+        if state.retired {
+            return Ok(());
+        }
+        let Store { replica, log } = &mut state.store;
+        let closed = log.close(&replica.snapshot_producers());
+        let moved = if closed.is_ok() { replica.flushed(log.flushed_end()) } else { None };
+        log.mark_failed();
+        replica.retire();
+        drop(state);
+        self.high_watermark_moved(moved);
+        self.waiters.fail(WaitError::NoLongerLeader);
+        closed
+    }
+
+    /// Runs one piece of housekeeping under the lock; `None` if the partition is no longer this broker's.
+    pub fn tend<T>(&self, tend: impl FnOnce(&mut Replica, &mut PartitionLog<RealDisk>) -> T) -> Option<T> {
+        let mut state = self.state.lock();
+        if state.retired {
+            return None;
+        }
+        let Store { replica, log } = &mut state.store;
+        Some(tend(replica, log))
+    }
+}
+
+/// An I/O error met while bytes that are known to be there are read.
+pub fn storage_failure(error: &std::io::Error) -> Failure {
+    Failure::new(ErrorCode::KafkaStorageError, one_line(error))
+}
+
+impl Flush for Partition {
+    fn turn(&self) -> &Turn {
+        &self.flush_turn
+    }
+
+    fn sync(&self) -> bool {
+        self.flush()
+            .inspect_err(|error| tracing::debug!(partition = self.name(), %error, "sync failed"))
+            .is_ok()
+    }
+}

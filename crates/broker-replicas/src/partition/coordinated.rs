@@ -1,0 +1,145 @@
+//! What coordinators append: batches under the lease of an internal partition, and markers that end transactions.
+
+use std::sync::Arc;
+
+use semel_kafka_wire::ErrorCode;
+use semel_model::{CoordinatorEpoch, Offset, ProducerId, Timestamp};
+use semel_partition::{Lease, TransactionVersion};
+use semel_record::{EndTransactionMarker, Outcome};
+
+use semel_store::{Refusal, ToWrite};
+
+use super::{DiskStore, Partition, State};
+use crate::{failure::Failure, waiters::AckWait};
+
+pub use semel_store::{Coordinated, Ending};
+
+/// What stands in the log, and what is left to wait for.
+pub struct Written {
+    /// Exclusive: behind what was to be written.
+    pub end_offset: Offset,
+    /// Until it is replicated; `None` if it is.
+    pub ack: Option<AckWait>,
+}
+
+/// Why an owner's append ended: what the disk says of a read is for the directory to know.
+enum NotWritten {
+    Refused(Refusal),
+    Failed(Failure),
+}
+
+impl From<Refusal> for NotWritten {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl Partition {
+    /// Begins a lease of this partition: appends its markers, unless they stand in the log. Gives where it begins: whatever
+    /// earlier owners wrote lies before. That holds once the markers are replicated: until then a new leader may lack them, and
+    /// take what an earlier owner sends.
+    ///
+    /// Errors: INVALID_PRODUCER_EPOCH if a newer lease has begun.
+    pub fn begin_lease(
+        self: &Arc<Self>,
+        markers: &[Coordinated],
+        now: Timestamp,
+    ) -> Result<(Written, Offset), Failure> {
+        let settings = self.settings.load();
+        let mut state = self.state.lock();
+        let at = state.store.begin_lease(markers, now, &mut |store, to| self.write(store, to))?;
+        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
+        self.unlock(state, &settings);
+        Ok((written, at))
+    }
+
+    /// Appends batches of the partition's owner, the first at `place`; those that stand there already are not appended
+    /// again.
+    ///
+    /// Errors: INVALID_PRODUCER_EPOCH if the lease is not the current one; OFFSET_OUT_OF_RANGE if the owner is wrong about
+    /// the log's end.
+    pub fn append_leased(
+        self: &Arc<Self>,
+        lease: &Lease,
+        place: Offset,
+        batches: &[Coordinated],
+        now: Timestamp,
+    ) -> Result<Written, Failure> {
+        let settings = self.settings.load();
+        let mut state = self.state.lock();
+        let put =
+            &mut |store: &mut DiskStore, to: ToWrite<'_>| self.write(store, to).map_err(NotWritten::Failed);
+        let end_offset =
+            state.store.append_leased(lease, place, batches, now, put).map_err(|why| match why {
+                NotWritten::Refused(Refusal::Read(error)) => self.read_failed(&error),
+                NotWritten::Refused(refusal) => refusal.into(),
+                NotWritten::Failed(failure) => failure,
+            })?;
+        let written = self.until_replicated(&state, end_offset);
+        self.unlock(state, &settings);
+        Ok(written)
+    }
+
+    /// Ends a transaction in this partition, unless its marker stands in the log.
+    ///
+    /// Errors: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED, those of a partition that this broker does not lead,
+    /// or not in that epoch.
+    pub fn end_transaction(self: &Arc<Self>, ending: &Ending, now: Timestamp) -> Result<Written, Failure> {
+        let settings = self.settings.load();
+        let mut state = self.state.lock();
+        self.put_marker(&mut state, ending, now)?;
+        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
+        self.unlock(state, &settings);
+        Ok(written)
+    }
+
+    /// Aborts the transaction of `producer_id` that began at `open_from`, for an operator who knows that no coordinator
+    /// will (KIP-664).
+    ///
+    /// Errors: INVALID_TXN_STATE if that is not what the producer has open.
+    pub fn abort_hanging(
+        self: &Arc<Self>,
+        producer_id: ProducerId,
+        open_from: Offset,
+        now: Timestamp,
+    ) -> Result<Written, Failure> {
+        let settings = self.settings.load();
+        let mut state = self.state.lock();
+        let open =
+            state.store.replica.active_producers().find(|row| {
+                row.producer_id == producer_id && row.current_txn_first_offset == Some(open_from)
+            });
+        let Some(open) = open else {
+            return Err(Failure::new(
+                ErrorCode::InvalidTxnState,
+                format!("producer {producer_id} has no transaction open from offset {open_from}"),
+            ));
+        };
+        let ending = Ending {
+            producer_id,
+            producer_epoch: open.producer_epoch,
+            marker: EndTransactionMarker {
+                outcome: Outcome::Abort,
+                coordinator_epoch: open.coordinator_epoch.max(CoordinatorEpoch(0)),
+            },
+            version: TransactionVersion::V1,
+            started: None,
+            leader_epoch: None,
+        };
+        self.put_marker(&mut state, &ending, now)?;
+        let written = self.until_replicated(&state, state.store.replica.log_end_offset());
+        self.unlock(state, &settings);
+        Ok(written)
+    }
+
+    fn put_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
+        let State { store, verifications, .. } = state;
+        store.end_transaction(verifications, ending, now, &mut |store, to| self.write(store, to))
+    }
+
+    fn until_replicated(&self, state: &State, end_offset: Offset) -> Written {
+        let replicated = state.store.replica.high_watermark() >= end_offset;
+        let ack = (!replicated).then(|| self.waiters.until_high_watermark(end_offset));
+        Written { end_offset, ack }
+    }
+}

@@ -1,0 +1,113 @@
+//! DeleteRecords. The log start offset is kept in a checkpoint alone, so it is answered when the checkpoints of all in-sync
+//! replicas have it: then neither a crash nor a failover brings the records back.
+
+use semel_model::causes::one_line;
+use std::{collections::BTreeMap, sync::Arc};
+
+use semel_kafka_wire::ErrorCode;
+use semel_log::RetentionError;
+use semel_model::{BrokerId, Offset};
+use semel_partition::ServedBy;
+use semel_store::Store;
+use tokio::{sync::Notify, time::Instant};
+
+use super::Partition;
+use crate::failure::{Failure, partition_failure};
+
+/// Log start offsets as a restart would find them.
+pub(super) struct DurableStarts {
+    pub(super) own: Offset,
+    /// `None`: of a release that does not tell it, and is not waited for.
+    followers: BTreeMap<BrokerId, Option<Offset>>,
+}
+
+impl DurableStarts {
+    pub(super) fn new(own: Offset) -> Self {
+        Self { own, followers: BTreeMap::new() }
+    }
+
+    /// Whether that is news.
+    pub(super) fn follower_is_at(&mut self, follower: BrokerId, start: Option<Offset>) -> bool {
+        self.followers.insert(follower, start) != Some(start)
+    }
+}
+
+impl Partition {
+    /// Deletes records below `before`; [`Offset`] -1 is the high watermark. Returns the new log start, which is not
+    /// to be told before [`until_start_is_durable`](Self::until_start_is_durable).
+    pub fn delete_records(&self, before: Offset) -> Result<Offset, Failure> {
+        if !self.settings.load().log.cleanup_policy.delete {
+            return Err(Failure::new(
+                ErrorCode::PolicyViolation,
+                format!(
+                    "records of {:?} can't be deleted: its cleanup.policy is not delete",
+                    self.topic.as_str()
+                ),
+            ));
+        }
+        let mut state = self.state.lock();
+        state
+            .store
+            .replica
+            .validate_fetch_epoch(None, ServedBy::Leader)
+            .map_err(|error| partition_failure(&error))?;
+        let high_watermark = state.store.replica.high_watermark();
+        let to = if before == Offset(-1) { high_watermark } else { before };
+        if to < Offset::ZERO || to > high_watermark {
+            return Err(Failure::new(
+                ErrorCode::OffsetOutOfRange,
+                format!("can't delete before {to}: the high watermark is {high_watermark}"),
+            ));
+        }
+        let Store { replica, log } = &mut state.store;
+        log.delete_before(to, high_watermark).map_err(|error| {
+            if let RetentionError::Storage(cause) = &error {
+                self.directory().trouble(cause);
+            }
+            Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
+        })?;
+        replica.log_start_moved(log.log_start_offset());
+        let log_start_offset = replica.log_start_offset();
+        drop(state);
+        self.directory().checkpoint_soon();
+        self.waiters.changed();
+        self.subscribers.tell();
+        Ok(log_start_offset)
+    }
+
+    /// Errors: NOT_LEADER_OR_FOLLOWER; REQUEST_TIMED_OUT, and the deletion goes on.
+    pub async fn until_start_is_durable(&self, start: Offset, deadline: Instant) -> Result<(), Failure> {
+        let changed = Arc::new(Notify::new());
+        loop {
+            self.waiters.on_change(&changed);
+            if self.is_start_durable(start)? {
+                return Ok(());
+            }
+            if tokio::time::timeout_at(deadline, changed.notified()).await.is_err() {
+                let why =
+                    format!("not every in-sync replica has log start offset {start} on stable storage yet");
+                return Err(Failure::new(ErrorCode::RequestTimedOut, why));
+            }
+        }
+    }
+
+    fn is_start_durable(&self, start: Offset) -> Result<bool, Failure> {
+        let state = self.state.lock();
+        let (replica, starts) = (&state.store.replica, &state.starts);
+        replica.validate_fetch_epoch(None, ServedBy::Leader).map_err(|error| partition_failure(&error))?;
+        let has_it = |(id, _)| starts.followers.get(&id).is_some_and(|at| at.is_none_or(|at| at >= start));
+        Ok(starts.own >= start && replica.in_sync_followers().all(has_it))
+    }
+
+    /// A checkpoint that names this log, with this start, is on stable storage.
+    pub(crate) fn checkpointed(&self, log_start_offset: Offset) {
+        let mut state = self.state.lock();
+        state.store.log.set_awaits_checkpoint(false);
+        let before = std::mem::replace(&mut state.starts.own, log_start_offset);
+        drop(state);
+        if before != log_start_offset {
+            self.waiters.changed();
+            self.subscribers.tell();
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Looking offsets up.
+
+use semel_model::{LeaderEpoch, Offset, Timestamp};
+
+use super::{Isolation, Partition};
+use crate::failure::Failure;
+
+/// What is looked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// The log start offset.
+    Earliest,
+    /// The end, for the reader's isolation.
+    Latest,
+    /// The record with the greatest time (KIP-734).
+    MaxTimestamp,
+    /// The first record of this time or later.
+    At(Timestamp),
+}
+
+/// What was found. Without a record (earliest, latest) the time is [`Timestamp::NONE`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// Of the record, or of the position.
+    pub offset: Offset,
+    /// Of the record.
+    pub timestamp: Timestamp,
+    /// Under which it was written.
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl Position {
+    /// Whether batches must be looked into: a search by time decodes some, which is no work for a network thread.
+    #[must_use]
+    pub const fn needs_records(self) -> bool {
+        matches!(self, Self::At(_) | Self::MaxTimestamp)
+    }
+}
+
+impl Partition {
+    /// `None`: there is no such record.
+    pub fn find_offset(
+        &self,
+        position: Position,
+        isolation: Isolation,
+        leader_epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<Found>, Failure> {
+        let bare = |(offset, leader_epoch)| Found { offset, timestamp: Timestamp::NONE, leader_epoch };
+        let record = |found: semel_log::TimestampOffset| Found {
+            offset: found.offset,
+            timestamp: found.timestamp,
+            leader_epoch: found.leader_epoch,
+        };
+        Ok(match position {
+            Position::Earliest => Some(bare(self.earliest(leader_epoch)?)),
+            Position::Latest => Some(bare(self.latest(isolation, leader_epoch)?)),
+            Position::MaxTimestamp => self.max_timestamp(isolation, leader_epoch)?.map(record),
+            Position::At(time) => self.at_time(time, isolation, leader_epoch)?.map(record),
+        })
+    }
+}

@@ -1,0 +1,413 @@
+//! Replication: what a leader gives its followers and learns from them, and what a follower takes.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use semel_env::DiskFile as _;
+use semel_kafka_wire::ErrorCode;
+use semel_log::StorageError;
+use semel_model::{
+    BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp, causes::one_line,
+};
+use semel_partition::{FlowStart, FollowerPosition, IsrChange, RoleKind, ServedBy};
+use semel_store::FollowError;
+
+use super::{Partition, Slice, storage_failure};
+use crate::{
+    failure::{Failure, partition_failure},
+    news::Subscription,
+    topic_settings::Durability,
+};
+
+/// What a leader has for a follower that is at some offset.
+pub struct Fed {
+    /// What follows there, if anything does.
+    pub slice: Option<Slice>,
+    /// To be told with it.
+    pub offsets: LeaderOffsets,
+    /// Of the leader.
+    pub log_end_offset: Offset,
+}
+
+/// The offsets that a leader tells its followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderOffsets {
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Inclusive.
+    pub log_start_offset: Offset,
+    /// See [`semel_partition::Replica::replicated_end`]. Only compaction needs it: 0 for other topics.
+    pub replicated_end: Offset,
+}
+
+/// Where this follower is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Whereabouts {
+    /// Of the leader that it follows.
+    pub leader_epoch: LeaderEpoch,
+    /// The end of its log, and the epoch of its last batch.
+    pub tip: EpochEnd,
+    /// The end of what is on stable storage.
+    pub flushed_end: Offset,
+    /// The log start offset that a restart would find.
+    pub durable_log_start: Offset,
+    /// Whether the leader waits for `flushed_end` and not for the log's end.
+    pub counts_synced: bool,
+}
+
+/// What was last read for a follower, as long as anybody still sends it: the others, which are told of an append at the same
+/// moment, get the same bytes. No memory is kept for it.
+pub(super) struct LastFed {
+    /// Under a leadership its leader's log is never cut, so that an offset means the same batches.
+    leader_epoch: LeaderEpoch,
+    start: Offset,
+    next: Offset,
+    bytes: Weak<Vec<u8>>,
+}
+
+/// Bytes that others may share while they last.
+struct Shared(Arc<Vec<u8>>);
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Partition {
+    /// Reads a slice that [`feed`](Self::feed) gave under `leader_epoch`, or finds it read: the batches from its start on, and
+    /// the offset behind them. May block on a disk.
+    pub fn read_fed(
+        &self,
+        leader_epoch: LeaderEpoch,
+        slice: &Slice,
+        may_wait: bool,
+    ) -> io::Result<(Bytes, Offset)> {
+        // Held while reading: who comes second waits for the first instead of doing the same. Not on a network thread: the
+        // first may have met a disk that hangs.
+        let Some(mut last) = (if may_wait { Some(self.last_fed.lock()) } else { self.last_fed.try_lock() })
+        else {
+            return Ok((slice.read()?, slice.next_offset));
+        };
+        if let Some(last) = &*last
+            && (last.leader_epoch, last.start) == (leader_epoch, slice.start_offset)
+            && let Some(bytes) = last.bytes.upgrade()
+        {
+            return Ok((Bytes::from_owner(Shared(bytes)), last.next));
+        }
+        let bytes = Arc::new(slice.file.read_vec_at(slice.len as usize, slice.position)?);
+        *last = Some(LastFed {
+            leader_epoch,
+            start: slice.start_offset,
+            next: slice.next_offset,
+            bytes: Arc::downgrade(&bytes),
+        });
+        Ok((Bytes::from_owner(Shared(bytes)), slice.next_offset))
+    }
+
+    /// Bytes of this leader's log can't be read. A drive that fails must not go on leading: its followers would leave the
+    /// in-sync replicas one after the other, though they are the ones that are well.
+    pub fn feeding_failed(&self, cause: io::Error) -> Failure {
+        let failure = storage_failure(&cause);
+        // Not if it was only the thread that ended.
+        if cause.raw_os_error().is_some() {
+            let path = self.directory().dir.path().join(self.name());
+            self.directory().trouble(&StorageError { doing: "read", path, cause });
+        }
+        failure
+    }
+
+    /// From now on the subscription is told when this partition moves.
+    pub fn subscribe(&self, subscription: &Arc<Subscription>) {
+        self.subscribers.add(subscription);
+    }
+
+    /// Ends that.
+    pub fn unsubscribe(&self, subscription: &Arc<Subscription>) {
+        self.subscribers.remove(subscription);
+    }
+
+    /// A follower begins to follow from `tip`.
+    ///
+    /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
+    pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Failure> {
+        let state = self.state.lock();
+        state
+            .store
+            .replica
+            .validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)
+            .map_err(|error| partition_failure(&error))?;
+        Ok(state.store.compare(tip))
+    }
+
+    /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`begin_flow`](Self::begin_flow).
+    pub fn follower_is_at(
+        &self,
+        broker: BrokerId,
+        position: FollowerPosition,
+        durable_log_start: Option<Offset>,
+        now: Timestamp,
+        lag_max: Millis,
+        may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
+    ) -> Result<bool, Failure> {
+        let mut state = self.state.lock();
+        let replicated_end = self.replicated_end(&state.store.replica);
+        let moved = state
+            .store
+            .replica
+            .follower_fetched(broker, position, now)
+            .map_err(|error| partition_failure(&error))?;
+        let has_new_start = state.starts.follower_is_at(broker, durable_log_start);
+        // One that is in sync and keeps up changes nothing: this is asked with each position.
+        let replica = &state.store.replica;
+        let is_in_sync = replica.isr().is_some_and(|isr| isr.contains(&broker));
+        let wants_isr_change = !is_in_sync && replica.isr_change(now, lag_max, may_join).is_some();
+        let has_new_end = self.replicated_end(replica) != replicated_end;
+        drop(state);
+        self.high_watermark_moved(moved);
+        if has_new_start {
+            self.waiters.changed();
+        }
+        if has_new_end && moved.is_none() {
+            self.subscribers.tell();
+        }
+        Ok(wants_isr_change)
+    }
+
+    fn replicated_end(&self, replica: &semel_partition::Replica) -> Offset {
+        if self.settings.load().log.cleanup_policy.compact { replica.replicated_end() } else { Offset::ZERO }
+    }
+
+    /// Whether producers wait for that follower.
+    pub fn waits_for(&self, follower: BrokerId) -> bool {
+        self.state.lock().store.replica.waits_for(follower)
+    }
+
+    /// What follows `next` in the leader's log, as far as it goes.
+    ///
+    /// Errors: as [`begin_flow`](Self::begin_flow), and OFFSET_OUT_OF_RANGE if it was deleted.
+    pub fn feed(&self, leader_epoch: LeaderEpoch, next: Offset, max_bytes: u32) -> Result<Fed, Failure> {
+        let state = self.state.lock();
+        let replica = &state.store.replica;
+        replica
+            .validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)
+            .map_err(|error| partition_failure(&error))?;
+        let log_end_offset = replica.log_end_offset();
+        let slice =
+            state.store.read_for_follower(next, max_bytes).map_err(|error| self.read_failed(&error))?;
+        Ok(Fed {
+            slice: (!slice.is_empty()).then_some(slice),
+            offsets: LeaderOffsets {
+                high_watermark: replica.high_watermark(),
+                log_start_offset: replica.log_start_offset(),
+                replicated_end: self.replicated_end(replica),
+            },
+            log_end_offset,
+        })
+    }
+
+    /// Errors: as [`begin_flow`](Self::begin_flow).
+    pub fn leads(&self, leader_epoch: LeaderEpoch) -> Result<(), Failure> {
+        self.as_leader(Some(leader_epoch), |_, _| Ok(()))
+    }
+
+    /// The change of the in-sync replicas that this leader wants, which the caller asks the controller for.
+    pub fn take_isr_change(
+        &self,
+        now: Timestamp,
+        lag_max: Millis,
+        may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
+    ) -> Option<IsrChange> {
+        let mut state = self.state.lock();
+        let before = state.store.replica.isr().map_or(0, BTreeSet::len);
+        let change = state.store.replica.isr_change(now, lag_max, may_join)?;
+        if change.isr.len() < before {
+            self.metrics.isr_shrinks.inc();
+        } else {
+            self.metrics.isr_expands.inc();
+        }
+        state.store.replica.isr_asked(&change);
+        Some(change)
+    }
+
+    /// The controller has refused the change, for good.
+    pub fn isr_change_was_refused(&self, change: &IsrChange) {
+        let moved = self.state.lock().store.replica.isr_refused(change);
+        self.high_watermark_moved(moved);
+    }
+
+    /// Whether too few replicas are in sync for acks=all.
+    pub(crate) fn refuses_all(&self) -> bool {
+        self.state.lock().store.replica.check_in_sync().is_err()
+    }
+
+    /// Where this replica is, if it follows somebody.
+    pub fn whereabouts(&self) -> Option<Whereabouts> {
+        let state = self.state.lock();
+        let replica = &state.store.replica;
+        (replica.role() == RoleKind::Follower).then(|| Whereabouts {
+            leader_epoch: replica.leader_epoch(),
+            tip: state.store.tip(),
+            flushed_end: replica.flushed_end(),
+            durable_log_start: state.starts.own,
+            counts_synced: replica.config().durability == Durability::Fsync,
+        })
+    }
+
+    /// Takes what the leader of `leader_epoch` sent.
+    ///
+    /// Errors: NOT_LEADER_OR_FOLLOWER if this replica obeys another leadership by now; what the log says.
+    pub fn take_replicated(
+        self: &Arc<Self>,
+        leader_epoch: LeaderEpoch,
+        batches: &Bytes,
+        leader: LeaderOffsets,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let settings = self.settings.load();
+        let mut state = self.state.lock();
+        self.check_follows(&state.store.replica, leader_epoch)?;
+        let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
+        state.store.replica.leader_replicated_end(leader.replicated_end);
+        let taken = state
+            .store
+            .replicate(batches, now)
+            .and_then(|()| state.store.leader_moved(leader.high_watermark, leader.log_start_offset));
+        if state.store.log.log_start_offset() > start {
+            self.directory().checkpoint_soon();
+        }
+        // Also of what came before an error: it has to be synced and told like the rest.
+        if state.store.log.log_end_offset() > before {
+            self.unlock(state, &settings);
+        } else {
+            drop(state);
+        }
+        let moved = taken.map_err(|error| self.follow_failed(&error))?;
+        if !batches.is_empty() {
+            self.metrics.replicated_bytes.inc_by(batches.len() as u64);
+            self.directory().fine();
+        }
+        self.high_watermark_moved(moved);
+        Ok(())
+    }
+
+    /// Cuts the log where the leader of `leader_epoch` says that it parts from its own. Blocks: the cut is synced.
+    pub fn cut(&self, leader_epoch: LeaderEpoch, leader: EpochEnd, now: Timestamp) -> Result<(), Failure> {
+        self.change_log(leader_epoch, |store| store.diverged(leader, now))
+    }
+
+    /// Drops the log and begins anew at `offset`, as the leader of `leader_epoch` says. Blocks: it is synced.
+    pub fn start_over(
+        &self,
+        leader_epoch: LeaderEpoch,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        self.change_log(leader_epoch, |store| store.start_over(offset, now))
+    }
+
+    /// Whether it was opened with damage, and has had no role since.
+    pub(crate) fn was_opened_damaged(&self) -> bool {
+        let store = &self.state.lock().store;
+        store.replica.role() == RoleKind::Unassigned && !store.log.corrupt_ranges().is_empty()
+    }
+
+    /// Before its first role, if another leads and this one is not eligible: see [`semel_store::Store::drop_damage`]. Blocks.
+    pub(crate) fn drop_damage(
+        &self,
+        me: BrokerId,
+        state: &semel_metadata::Partition,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        if state.leader.is_none() || state.isr.contains(&me) || state.elr.contains(&me) {
+            return Ok(());
+        }
+        let _flushing = self.flushing.lock();
+        let dropped = self.state.lock().store.drop_damage(state.isr.len(), now);
+        if dropped.map_err(|error| self.follow_failed(&error))? {
+            tracing::warn!(
+                partition = self.name(),
+                "what is damaged is dropped, and copied from the leader again"
+            );
+        }
+        Ok(())
+    }
+
+    /// After each change of its role: see [`semel_store::Store::go_on_copying`]. Blocks.
+    pub(crate) fn go_on_copying(
+        &self,
+        me: BrokerId,
+        state: &semel_metadata::Partition,
+        now: Timestamp,
+    ) -> Result<(), Failure> {
+        let is_eligible = state.isr.contains(&me) || state.elr.contains(&me);
+        let standing = semel_store::Standing { is_eligible, is_added: state.adding_replicas.contains(&me) };
+        let is_due = |store: &super::DiskStore| {
+            store.replica.leader_epoch() == state.leader_epoch && store.is_first_copy(standing)
+        };
+        if state.leader.is_none() || !is_due(&self.state.lock().store) {
+            return Ok(());
+        }
+        let _flushing = self.flushing.lock();
+        let dropped = self.state.lock().store.go_on_copying(standing, now);
+        if dropped.map_err(|error| self.follow_failed(&error))? {
+            tracing::info!(partition = self.name(), "compacted log is replicated again from its new leader");
+        }
+        Ok(())
+    }
+
+    fn change_log(
+        &self,
+        leader_epoch: LeaderEpoch,
+        change: impl FnOnce(&mut super::DiskStore) -> Result<(), FollowError>,
+    ) -> Result<(), Failure> {
+        // A sync that is under way would be of what is cut off.
+        let _flushing = self.flushing.lock();
+        let mut state = self.state.lock();
+        self.check_follows(&state.store.replica, leader_epoch)?;
+        let (from, high_watermark) = (state.store.tip().end_offset, state.store.replica.high_watermark());
+        let changed = change(&mut state.store);
+        let to = state.store.tip().end_offset;
+        drop(state);
+        changed.map_err(|error| self.follow_failed(&error))?;
+        tracing::info!(
+            partition = self.name(), %from, %to, %high_watermark, %leader_epoch,
+            "truncated the log to match the leader's"
+        );
+        Ok(())
+    }
+
+    fn check_follows(
+        &self,
+        replica: &semel_partition::Replica,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), Failure> {
+        if replica.role() == RoleKind::Follower && replica.leader_epoch() == leader_epoch {
+            return Ok(());
+        }
+        Err(Failure::new(
+            ErrorCode::NotLeaderOrFollower,
+            format!("{} does not follow the leader of epoch {leader_epoch} any more", self.name()),
+        ))
+    }
+
+    fn follow_failed(&self, error: &FollowError) -> Failure {
+        if let Some(cause) = error.storage() {
+            self.directory().trouble(cause);
+        }
+        let code = match error {
+            FollowError::Refused(error) => return partition_failure(error),
+            FollowError::Batch(_) => ErrorCode::CorruptMessage,
+            FollowError::Write(_)
+            | FollowError::Cut(_)
+            | FollowError::Read(_)
+            | FollowError::StartOver(_)
+            | FollowError::Delete(_) => ErrorCode::KafkaStorageError,
+        };
+        Failure::new(code, one_line(error))
+    }
+}

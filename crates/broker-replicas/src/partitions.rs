@@ -1,0 +1,251 @@
+//! All partitions of this broker, looked up by every request without a lock.
+//!
+//! [`apply`] does what the metadata says, with the help of [`open`] and [`removal`]; [`offline`] and [`damaged`] deal with failures.
+
+mod apply;
+mod checkpoint;
+mod damaged;
+mod describe;
+mod hosted;
+mod offline;
+mod open;
+mod removal;
+
+pub use self::describe::{DirectoryInfo, ReplicaInfo};
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use semel_broker_membership::{LiveSettings, Membership, MetadataCache, Registration};
+use semel_env::{Clock, Entropy, RealDisk};
+use semel_kafka_wire::ErrorCode;
+use semel_log::{Known, LogDir, LogDirError, Opened, PartitionDir, PartitionName};
+use semel_metadata::{ClusterImage, Topic};
+use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+
+use self::hosted::Hosted;
+use crate::{
+    directory::{Attention, Checkpoints, Directory},
+    failure::Failure,
+    flusher::Flusher,
+    given_up::GivenUp,
+    metrics::PartitionMetrics,
+    partition::Partition,
+};
+
+/// A log on disk that is not open: found at the start, or given up because it failed.
+#[derive(Clone)]
+pub(crate) struct FoundLog {
+    directory: Arc<Directory>,
+    at: PartitionDir,
+    known: Known,
+    high_watermark: Offset,
+    cleaned_to: Offset,
+}
+
+/// What the partitions of a broker have in common.
+pub struct Partitions {
+    me: BrokerId,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) entropy: Arc<dyn Entropy>,
+    /// Of the housekeeping thread.
+    pub(crate) attention: Arc<Attention>,
+    metadata: Arc<MetadataCache>,
+    pub(crate) metrics: Arc<PartitionMetrics>,
+    directories: Vec<Arc<Directory>>,
+    pub(crate) settings: Arc<LiveSettings>,
+    registration: Registration,
+    fetchers: Arc<dyn ReplicaFetchers>,
+    /// Log directories that this start could not open.
+    unusable: Vec<UnusableDir>,
+    /// The logs that have failed.
+    pub given_up: GivenUp,
+    hosted: ArcSwap<Hosted>,
+    /// Held by whoever changes `hosted`: the metadata's task, and housekeeping when it opens a log again. The image whose
+    /// roles are in force here, which is published a moment later.
+    obeyed: Mutex<ClusterImage>,
+    found: Mutex<BTreeMap<PartitionName, FoundLog>>,
+    /// Partitions of this broker whose logs could not be opened: tried again until they can.
+    unopened: Mutex<BTreeSet<TopicPartition>>,
+    /// Whether an image has come that knows this start of the broker.
+    is_up_to_date: AtomicBool,
+
+    /// Partitions older than this start that were not found: they may lie in the directory that is missing.
+    missing: Mutex<BTreeSet<TopicPartition>>,
+    /// Partitions of topics that were restored, until their logs are open.
+    restored: Mutex<BTreeSet<TopicPartition>>,
+    /// Logs that went to the trash with records that were not synced, and their log directories.
+    unsynced_trash: Mutex<Vec<(TopicId, PathBuf)>>,
+    /// Directories of partitions that are gone, to be removed once their readers had time to finish.
+    doomed: Mutex<Vec<(semel_model::Timestamp, Arc<Directory>, PathBuf)>>,
+    /// When replicas were last given up for damage, on the monotonic clock.
+    stepped_out: Mutex<BTreeMap<TopicPartition, Duration>>,
+    /// How many logs had known damage when housekeeping last looked.
+    damaged: AtomicUsize,
+}
+
+/// The replication of the partitions that this broker follows.
+pub trait ReplicaFetchers: Send + Sync {
+    /// After each change of a partition's role: follows `leader`, unless that is nobody or this broker.
+    fn follow(&self, partition: &Arc<Partition>, leader: Option<BrokerId>, epoch: LeaderEpoch);
+
+    /// Stops following a partition.
+    fn leave(&self, id: TopicPartition);
+
+    /// `num.replica.fetchers`, for the partitions that are followed from now on.
+    fn set_streams(&self, per_leader: usize);
+}
+
+/// What [`Partitions::new`] needs.
+pub struct Parts {
+    /// The broker's clock.
+    pub clock: Arc<dyn Clock>,
+    /// For the names of deleted directories, and the cleaner's hashes.
+    pub entropy: Arc<dyn Entropy>,
+    /// Of all partitions.
+    pub metrics: Arc<PartitionMetrics>,
+    /// The followers' end of replication.
+    pub fetchers: Arc<dyn ReplicaFetchers>,
+    /// The log directories, each with what was found in it.
+    pub directories: Vec<(LogDir<RealDisk>, Opened)>,
+    /// Those of the configuration that could not be opened.
+    pub unusable: Vec<UnusableDir>,
+}
+
+/// A log directory that the broker runs without: its disk refused.
+#[derive(Debug)]
+pub struct UnusableDir {
+    /// As configured.
+    pub path: PathBuf,
+    /// Why it could not be opened.
+    pub error: LogDirError,
+}
+
+impl Partitions {
+    /// Starts each directory's flusher; no log is opened before there is metadata. Errors: the system refused a thread.
+    pub fn new(membership: &Membership, parts: Parts) -> std::io::Result<Self> {
+        let attention = Arc::new(Attention::default());
+        let mut found = BTreeMap::new();
+        let mut directories = Vec::new();
+        for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
+            let flusher = Flusher::start(number, &parts.metrics.fsync_seconds)?;
+            let directory =
+                Arc::new(Directory::new(dir, flusher, attention.clone(), Checkpoints::found(&opened)));
+            for at in opened.partitions {
+                let name = at.name.clone();
+                let noted_start = || directory.dir.noted_known(&name).log_start_offset;
+                let log = FoundLog {
+                    directory: directory.clone(),
+                    known: Known {
+                        recovery_point: opened.recovery_points.get(&name).copied(),
+                        log_start_offset: opened.log_starts.get(&name).copied().unwrap_or_else(noted_start),
+                        clean: opened.clean,
+                    },
+                    high_watermark: opened.high_watermarks.get(&name).copied().unwrap_or(Offset::ZERO),
+                    cleaned_to: opened.cleaned.get(&name).copied().unwrap_or(Offset::ZERO),
+                    at,
+                };
+                if let Some(other) = found.insert(name, log) {
+                    tracing::error!(
+                        partition = %other.at.name, left_alone = %other.at.path.display(),
+                        "partition is in two log directories, the later one is used"
+                    );
+                }
+            }
+            directories.push(directory);
+        }
+        Ok(Self {
+            me: membership.id,
+            attention,
+            clock: parts.clock,
+            entropy: parts.entropy,
+
+            metadata: membership.metadata.clone(),
+            metrics: parts.metrics,
+            directories,
+            settings: membership.settings.clone(),
+            registration: membership.registration.clone(),
+            fetchers: parts.fetchers,
+            given_up: GivenUp::default(),
+            hosted: ArcSwap::default(),
+            obeyed: Mutex::new(ClusterImage::new()),
+            found: Mutex::new(found),
+            unopened: Mutex::default(),
+            is_up_to_date: AtomicBool::new(false),
+            unusable: parts.unusable,
+            missing: Mutex::default(),
+            restored: Mutex::default(),
+            unsynced_trash: Mutex::default(),
+            doomed: Mutex::default(),
+            stepped_out: Mutex::default(),
+            damaged: AtomicUsize::new(0),
+        })
+    }
+
+    /// The partition, for a request that names its topic.
+    ///
+    /// Errors: UNKNOWN_TOPIC_OR_PARTITION; NOT_LEADER_OR_FOLLOWER if another broker has it;
+    /// KAFKA_STORAGE_ERROR if its log could not be opened.
+    pub fn by_name(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, Failure> {
+        let index = PartitionIndex(partition);
+        if let Some(found) = self.hosted.load().by_name.get(topic).and_then(|of_topic| of_topic.get(&index)) {
+            return Ok(found.clone());
+        }
+        let image = self.metadata.image();
+        let Some(known) = image.topic_by_name(topic) else { return Err(Failure::unknown_topic(topic)) };
+        Err(self.elsewhere(known, index))
+    }
+
+    /// The partition, for a request that names its topic by id. Errors: as [`by_name`](Self::by_name), and
+    /// UNKNOWN_TOPIC_ID.
+    pub fn by_id(&self, id: TopicPartition) -> Result<Arc<Partition>, Failure> {
+        if let Some(found) = self.hosted.load().by_id.get(&id) {
+            return Ok(found.clone());
+        }
+        let image = self.metadata.image();
+        let Some(known) = image.topic(id.topic) else {
+            return Err(Failure::new(ErrorCode::UnknownTopicId, format!("no topic with id {}", id.topic)));
+        };
+        Err(self.elsewhere(known, id.partition))
+    }
+
+    fn elsewhere(&self, topic: &Topic, index: PartitionIndex) -> Failure {
+        let id = TopicPartition { topic: topic.id, partition: index };
+        match topic.partition(index) {
+            None => Failure::unknown_partition(topic.name.as_str(), index.get()),
+            // The image does not tell: it still names a log that has just been dropped.
+            Some(_) if self.unopened.lock().contains(&id) => Failure::new(
+                ErrorCode::KafkaStorageError,
+                format!("the log of {}-{index} is not available on this broker", topic.name),
+            ),
+            Some(_) => Failure::new(
+                ErrorCode::NotLeaderOrFollower,
+                format!("broker {} is no replica of {}-{index}", self.me, topic.name),
+            ),
+        }
+    }
+
+    /// Every open partition.
+    pub fn all(&self) -> Vec<Arc<Partition>> {
+        self.hosted.load().by_id.values().cloned().collect()
+    }
+
+    /// The log directories that this start could not open.
+    pub fn unusable_directories(&self) -> &[UnusableDir] {
+        &self.unusable
+    }
+
+    /// The log directories in use, failed ones too.
+    pub fn directories(&self) -> &[Arc<Directory>] {
+        &self.directories
+    }
+}

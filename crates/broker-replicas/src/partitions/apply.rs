@@ -1,0 +1,154 @@
+//! Applying a change of the metadata: partitions are dropped, hosted, reconfigured and given their roles.
+
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
+
+use semel_log::{Known, PartitionName};
+use semel_metadata::{Change, ClusterImage, changes_between};
+use semel_model::{PartitionIndex, TopicId, TopicPartition};
+
+use super::{Partitions, hosted::Hosted};
+use crate::assignment::{Step, steps};
+
+/// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
+const SMALL_LOG_BYTES: u64 = 16 << 20;
+
+impl Partitions {
+    /// Does what the step from `before` to `after` asks of this broker. Blocks: logs are opened and recovered.
+    pub fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
+        let mut obeyed = self.obeyed.lock();
+        self.registration.saw_metadata(after.index());
+        let changes = changes_between(before, after);
+        let steps = steps(self.me, &changes, after, &self.hosted.load().by_id);
+        // What goes, goes first: a topic that was deleted and made again needs its name.
+        let mut dropped = BTreeSet::new();
+        let mut to_host = Vec::new();
+        for step in &steps {
+            match step {
+                Step::Drop(id) => self.drop_partition(*id, after, &mut dropped),
+                Step::Host(id) => to_host.push(*id),
+                Step::TakeRole(_) | Step::Reconfigure(_) => {}
+            }
+        }
+        self.unopened
+            .lock()
+            .retain(|id| after.partition(*id).is_some_and(|state| state.replicas.contains(&self.me)));
+        if !dropped.is_empty() {
+            // The checkpoints must not speak of what is gone when its name is used again.
+            for directory in
+                self.directories.iter().filter(|directory| dropped.contains(directory.dir.path()))
+            {
+                self.checkpoint(directory);
+            }
+        }
+        {
+            let mut restored = self.restored.lock();
+            restored.retain(|id| after.partition(*id).is_some());
+            restored.extend(to_host.iter().filter(|id| before.trashed(id.topic).is_some()));
+        }
+        self.unsynced_trash.lock().retain(|(topic, _)| after.trashed(*topic).is_some());
+        self.host_all(&to_host, after);
+        // Settings first: what a leader makes of other in-sync replicas depends on `min.insync.replicas`.
+        for step in &steps {
+            if let Step::Reconfigure(topic) = step {
+                self.reconfigure(*topic, after);
+            }
+        }
+        for step in steps {
+            if let Step::TakeRole(id) = step {
+                self.take_role(id, after);
+            }
+        }
+        // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
+        // does not know the newest topics, and their logs are not strays.
+        let current = after.broker(self.me).is_some_and(|broker| broker.epoch == self.registration.epoch());
+        let is_first = current && !self.is_up_to_date.swap(true, Ordering::Relaxed);
+        let has_left_trash = |change: &Change| match change {
+            Change::TopicCreated(id) => before.trashed(*id).is_some(),
+            change => matches!(change, Change::TopicPurged { .. }),
+        };
+        if is_first || (self.is_up_to_date.load(Ordering::Relaxed) && changes.iter().any(has_left_trash)) {
+            self.sweep_trash(after);
+        }
+        if is_first {
+            self.drop_strays(after);
+            for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
+                self.take_role(waiting.id, after);
+            }
+        }
+        *obeyed = after.clone();
+    }
+
+    /// Spreads what this broker follows over so many streams to each leader.
+    pub fn follow_by(&self, streams: usize) {
+        let obeyed = self.obeyed.lock();
+        self.fetchers.set_streams(streams);
+        self.all().iter().for_each(|partition| self.take_role(partition.id, &obeyed));
+    }
+
+    pub(super) fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
+        let partition = self.hosted.load().by_id.get(&id).cloned();
+        if let (Some(partition), Some(state)) = (partition, image.partition(id)) {
+            if self.given_up.failed.lock().may_not_lead(id, self.me, state) {
+                return;
+            }
+            if partition.was_opened_damaged() {
+                // An image from before this start may not know that it has become the last in sync.
+                if !self.is_up_to_date.load(Ordering::Relaxed) {
+                    return;
+                }
+                // The change that takes it out of the in-sync replicas gives it its role.
+                if state.isr.contains(&self.me) && self.given_up.failed.lock().is_untold(id, self.me, image) {
+                    return;
+                }
+                if let Err(error) = partition.drop_damage(self.me, state, self.clock.now()) {
+                    tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
+                }
+            }
+            partition.take_role(self.me, state, self.clock.now());
+            if let Err(error) = partition.go_on_copying(self.me, state, self.clock.now()) {
+                tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
+            }
+            self.fetchers.follow(&partition, state.leader, state.leader_epoch);
+        }
+    }
+
+    fn reconfigure(&self, topic: TopicId, image: &ClusterImage) {
+        let Some(known) = image.topic(topic) else { return };
+        let settings = self.settings(image, known);
+        let config = self.partition_config(&settings);
+        let hosted = self.hosted.load();
+        let first = TopicPartition { topic, partition: PartitionIndex(0) };
+        for (_, partition) in hosted.by_id.range(first..).take_while(|(id, _)| id.topic == topic) {
+            partition.reconfigure(settings.clone(), config);
+            // What waited for a sync under the old durability must not wait for the next append.
+            partition.directory().flusher.enqueue(partition);
+        }
+    }
+
+    fn drop_partition(&self, id: TopicPartition, image: &ClusterImage, touched: &mut BTreeSet<PathBuf>) {
+        let mut hosted = Hosted::clone(&self.hosted.load());
+        let Some(partition) = hosted.remove(id) else { return };
+        self.hosted.store(Arc::new(hosted));
+        self.fetchers.leave(id);
+        let known = partition.tend(|_, log| {
+            let log_start_offset = log.log_start_offset();
+            (log.segments().next() != Some(log_start_offset) || log.size_in_bytes() >= SMALL_LOG_BYTES)
+                .then(|| Known { recovery_point: Some(log.flushed_end()), log_start_offset, clean: false })
+        });
+        if partition.tend(|_, log| log.flushed_end() < log.log_end_offset()) != Some(false) {
+            self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
+        }
+        partition.retire();
+        let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
+        touched.insert(partition.directory().dir.path().to_owned());
+        if let Err(error) =
+            self.discard(&partition.directory(), &name, Some(id.topic), known.flatten(), image)
+        {
+            tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The checkpoint files of the log directories, and the clean shutdown.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+
+use parking_lot::Mutex;
+use semel_log::PartitionName;
+use semel_model::causes::one_line;
+
+use super::Partitions;
+use crate::directory::{Checkpoints, Directory};
+
+/// Threads that close logs at a stop. Each log ends with syncs of its own, and one commit of the file system's journal serves
+/// all that wait for it.
+const CLOSING_THREADS: usize = 16;
+
+impl Partitions {
+    /// Writes what a start needs to know of the logs in a directory and can't read from them. A failure costs that
+    /// start time, nothing else.
+    pub(crate) fn checkpoint(&self, directory: &Arc<Directory>) {
+        if directory.dir.has_failed() {
+            return;
+        }
+        let mut written = directory.checkpoints.lock();
+        let mut points = Checkpoints::default();
+        points.metadata_index = self.registration.metadata_seen().get();
+        for (name, log) in &*self.found.lock() {
+            if Arc::ptr_eq(&log.directory, directory) {
+                if let Some(point) = log.known.recovery_point {
+                    points.recovery_points.insert(name.clone(), point);
+                }
+                points.log_starts.insert(name.clone(), log.known.log_start_offset);
+                points.high_watermarks.insert(name.clone(), log.high_watermark);
+                points.cleaned.insert(name.clone(), log.cleaned_to);
+            }
+        }
+        let mut open = self.all();
+        open.retain(|partition| Arc::ptr_eq(&partition.directory(), directory));
+        let mut starts = Vec::with_capacity(open.len());
+        for partition in &open {
+            let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+            partition.tend(|replica, log| {
+                starts.push((partition, log.log_start_offset()));
+                points.recovery_points.insert(name.clone(), log.flushed_end());
+                points.log_starts.insert(name.clone(), log.log_start_offset());
+                points.high_watermarks.insert(name.clone(), replica.high_watermark());
+                points.cleaned.insert(name, log.cleaned_to());
+            });
+        }
+        if let Err(error) = directory.health.timed(|| points.write(&directory.dir, &mut written)) {
+            directory.trouble(&error);
+            return;
+        }
+        for (partition, log_start_offset) in starts {
+            partition.checkpointed(log_start_offset);
+        }
+    }
+
+    /// Makes sure that the directory's checkpoints don't speak of an earlier partition of this name: a start after a
+    /// crash would take its offsets for promises of the new one.
+    pub(crate) fn forget_name(
+        &self,
+        directory: &Arc<Directory>,
+        name: &PartitionName,
+    ) -> Result<(), anyhow::Error> {
+        let may_name = || directory.checkpoints.lock().may_name(name);
+        if may_name() {
+            self.checkpoint(directory);
+        }
+        anyhow::ensure!(!may_name(), "the checkpoints of {} still name it", directory.dir.path().display());
+        Ok(())
+    }
+
+    /// Syncs what is queued, and ends the flushers' threads.
+    pub fn stop_flushers(&self) {
+        self.directories.iter().for_each(|directory| directory.flusher.stop());
+    }
+
+    /// Ends every log in order: what is in it is synced and indexed, so that the next start reads nothing.
+    pub fn close(&self, broker_epoch: semel_model::BrokerEpoch) {
+        let dirty: Mutex<BTreeSet<PathBuf>> = Mutex::default();
+        let all = self.all();
+        let left = Mutex::new(all.iter());
+        let close_some = || {
+            while let Some(partition) = { left.lock().next() } {
+                if let Err(error) = partition.close() {
+                    tracing::error!(
+                        partition = partition.name(),
+                        error = one_line(&error),
+                        "cannot close log"
+                    );
+                    dirty.lock().insert(partition.directory().dir.path().to_owned());
+                }
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 1..CLOSING_THREADS.min(all.len()) {
+                // Without another thread it takes longer, no more.
+                let _ = std::thread::Builder::new().spawn_scoped(scope, close_some);
+            }
+            close_some();
+        });
+        let mut dirty = dirty.into_inner();
+        // A clean stop tells the controllers that every log here is whole, also one that is restored later.
+        dirty.extend(self.unsynced_trash.lock().iter().map(|(_, directory)| directory.clone()));
+        // What was not closed properly before this start and was not opened since is still to be recovered.
+        let unrecovered = self.found.lock();
+        dirty.extend(
+            unrecovered
+                .values()
+                .filter(|log| !log.known.clean)
+                .map(|log| log.directory.dir.path().to_owned()),
+        );
+        drop(unrecovered);
+        for directory in &self.directories {
+            self.checkpoint(directory);
+            if dirty.contains(directory.dir.path()) || directory.dir.has_failed() {
+                continue;
+            }
+            if let Err(error) = directory.dir.mark_clean(broker_epoch) {
+                tracing::warn!(error = one_line(&error), "cannot write the clean shutdown file");
+            }
+        }
+    }
+}

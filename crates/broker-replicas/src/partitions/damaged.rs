@@ -1,0 +1,52 @@
+//! Replicas in whose logs damage was found while they ran. One is given up as a failed log is: the controllers take it out of the
+//! in-sync replicas, and it drops the damage before it follows again.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use semel_metadata::ClusterImage;
+use semel_partition::{RoleKind, flow::steps_out};
+
+use super::Partitions;
+use crate::partition::Partition;
+
+/// Before a replica is given up again: where each is damaged, the leadership would never rest.
+const PAUSE: Duration = Duration::from_secs(60);
+
+impl Partitions {
+    /// How many logs here have damage that is known.
+    pub fn damaged_count(&self) -> usize {
+        self.damaged.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_damaged(&self) {
+        let count = self.all().iter().filter(|partition| !partition.damaged().is_empty()).count();
+        self.damaged.store(count, Ordering::Relaxed);
+    }
+
+    /// Whether a replica is to be given up now, for damage.
+    pub(super) fn is_to_step_out(&self, partition: &Arc<Partition>, image: &ClusterImage) -> bool {
+        let damaged = partition.damaged();
+        let Some(state) = image.partition(partition.id).filter(|_| !damaged.is_empty()) else { return false };
+        let others = state.isr.iter().filter(|id| **id != self.me && image.is_alive(**id)).count();
+        let decided = partition.tend(|replica, log| {
+            let (role, minimum) = (replica.role(), replica.config().min_insync_replicas);
+            matches!(role, RoleKind::Leader | RoleKind::Follower)
+                && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
+        });
+        let (now, mut recent) = (self.clock.monotonic(), self.stepped_out.lock());
+        recent.retain(|_, at| now < *at + PAUSE);
+        if decided != Some(true) || recent.contains_key(&partition.id) {
+            return false;
+        }
+        recent.insert(partition.id, now);
+        self.metrics.stepped_out.inc();
+        tracing::warn!(
+            partition = partition.name(),
+            "log is damaged, this replica leaves the in-sync replicas"
+        );
+        true
+    }
+}

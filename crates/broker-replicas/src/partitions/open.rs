@@ -1,0 +1,219 @@
+//! Opening and recovering logs, and choosing the directory of a new one.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering},
+};
+
+use semel_env::Disk as _;
+use semel_log::{Known, LogDirError, PartitionLog, PartitionName};
+use semel_metadata::{
+    ClusterImage, Topic,
+    config::{broker, resolve_topic},
+};
+use semel_model::{Millis, Offset, TopicId, TopicName, TopicPartition};
+use semel_store::Store;
+
+use super::{Partitions, hosted::Hosted};
+use crate::{directory::Directory, partition::Partition, topic_settings::TopicSettings};
+
+/// Threads that open logs at a start (Kafka's `num.recovery.threads.per.data.dir`).
+const RECOVERY_THREADS: usize = 4;
+
+impl Partitions {
+    pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
+        Arc::new(TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs)))
+    }
+
+    pub(super) fn host_all(&self, ids: &[TopicPartition], image: &ClusterImage) {
+        let mut settings: BTreeMap<TopicId, Arc<TopicSettings>> = BTreeMap::new();
+        let wanted: Vec<_> = ids
+            .iter()
+            .filter_map(|id| {
+                let topic = image.topic(id.topic)?;
+                let settings =
+                    settings.entry(id.topic).or_insert_with(|| self.settings(image, topic)).clone();
+                Some((*id, topic.name.clone(), settings))
+            })
+            .collect();
+        let host = |(id, topic, settings): &(TopicPartition, TopicName, Arc<TopicSettings>)| {
+            let opened = self.open(*id, topic, settings.clone(), image);
+            if let Err(error) = &opened {
+                tracing::error!(
+                    partition = %format_args!("{topic}-{}", id.partition), error = format!("{error:#}"),
+                    "cannot open log, tried again"
+                );
+            }
+            opened.ok()
+        };
+        let opened: Vec<Partition> = if wanted.len() <= RECOVERY_THREADS {
+            wanted.iter().filter_map(host).collect()
+        } else {
+            // Recovery waits for the disk: a few at a time, each thread with its own share.
+            std::thread::scope(|scope| {
+                let share = wanted.len().div_ceil(RECOVERY_THREADS);
+                let threads: Vec<_> = wanted
+                    .chunks(share)
+                    .map(|share| scope.spawn(move || share.iter().filter_map(host).collect::<Vec<_>>()))
+                    .collect();
+                let joined = threads.into_iter().map(|thread| {
+                    thread.join().unwrap_or_else(|_| {
+                        tracing::error!("a recovery thread had panicked, its logs are tried again");
+                        Vec::new()
+                    })
+                });
+                joined.flatten().collect()
+            })
+        };
+        let mut hosted = Hosted::clone(&self.hosted.load());
+        let mut unopened = self.unopened.lock();
+        unopened.extend(wanted.iter().map(|(id, _, _)| *id));
+        for partition in opened {
+            unopened.remove(&partition.id);
+            self.found
+                .lock()
+                .remove(&PartitionName { topic: partition.topic.clone(), partition: partition.id.partition });
+            hosted.insert(Arc::new(partition));
+        }
+        if !unopened.is_empty() {
+            self.given_up.look();
+        }
+        drop(unopened);
+        self.hosted.store(Arc::new(hosted));
+    }
+
+    /// Opens or creates the log of a partition, and builds its replica from what is in it.
+    fn open(
+        &self,
+        id: TopicPartition,
+        topic: &TopicName,
+        settings: Arc<TopicSettings>,
+        image: &ClusterImage,
+    ) -> Result<Partition, anyhow::Error> {
+        let name = PartitionName { topic: topic.clone(), partition: id.partition };
+        let now = self.clock.now();
+        // It stays listed until the log is open: what is known of it must not be lost with a failure.
+        let found = self.found.lock().get(&name).cloned();
+        let found = match found {
+            // Deleted and created again while this broker was away.
+            Some(old) if old.at.topic_id.is_some_and(|found| found != id.topic) => {
+                self.discard(&old.directory, &name, old.at.topic_id, Some(old.known), image)?;
+                self.found.lock().remove(&name);
+                self.forget_name(&old.directory, &name)?;
+                None
+            }
+            other => other,
+        };
+        let mut is_back = self.restored.lock().contains(&id);
+        let (directory, known, high_watermark, cleaned_to) = match found {
+            // Not somewhere else: there it would begin empty.
+            Some(found) if found.directory.dir.has_failed() => anyhow::bail!("its log directory has failed"),
+            Some(found) => (found.directory, found.known, found.high_watermark, found.cleaned_to),
+            None => {
+                is_back |= self.take_back(&name, id.topic)?;
+                let directory = self.place(&name)?;
+                let exists =
+                    directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok();
+                anyhow::ensure!(
+                    exists || !self.may_be_missing(id),
+                    "it may lie in a log directory that could not be opened"
+                );
+                // Nothing is in a new one, so nothing has to be recovered. One that is there was left by a failure.
+                let known = if exists {
+                    let noted = directory.dir.noted_known(&name);
+                    Known { recovery_point: noted.recovery_point.filter(|_| is_back), ..noted }
+                } else {
+                    self.forget_name(&directory, &name)?;
+                    Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true }
+                };
+                (directory, known, Offset::ZERO, Offset::ZERO)
+            }
+        };
+        let at = match directory.dir.create_partition(&name, id.topic) {
+            Err(LogDirError::InconsistentTopicId { found, .. }) => {
+                self.discard(&directory, &name, Some(found), None, image)?;
+                self.forget_name(&directory, &name)?;
+                // From the top: this topic's own log may be waiting for the name.
+                return self.open(id, topic, settings, image);
+            }
+            other => other?,
+        };
+        let opened = PartitionLog::open(*directory.dir.disk(), at.path, settings.log_of(id), known, now);
+        let (mut log, recovery) = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                if let semel_log::ReadError::Storage(cause) = &error {
+                    directory.trouble(cause);
+                }
+                return Err(error.into());
+            }
+        };
+        log.set_cleaned_to(cleaned_to);
+        if recovery.truncated_bytes > 0 {
+            tracing::warn!(
+                partition = %name, bytes = recovery.truncated_bytes, log_end_offset = %log.log_end_offset(),
+                "truncated an incomplete write that was never acknowledged"
+            );
+        }
+        for damaged in &recovery.corrupt {
+            tracing::error!(
+                partition = %name, from = %damaged.start, to = %damaged.end,
+                "stored batches are damaged and are not served"
+            );
+        }
+        if let Some(lost) = recovery.lost {
+            tracing::error!(partition = %name, from = %lost.start, to = %lost.end, "offsets that were on stable storage are gone");
+        }
+        if recovery.rebuilt_indexes > 0 {
+            tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
+        }
+        log.set_awaits_checkpoint(true);
+        let config = self.partition_config(&settings);
+        let mut store = Store::open(self.me, config, log, high_watermark, now)?;
+        if is_back {
+            store.replica.doubt_open_transactions();
+            self.restored.lock().remove(&id);
+        }
+        Ok(Partition::new(id, topic.clone(), directory, settings, self.metrics.clone(), store))
+    }
+
+    pub(super) fn partition_config(&self, settings: &TopicSettings) -> semel_partition::Config {
+        semel_partition::Config {
+            durability: settings.durability,
+            min_insync_replicas: settings.min_insync_replicas,
+            producer_id_expiration: Millis(self.settings.value(broker::PRODUCER_ID_EXPIRATION_MS).into()),
+            transaction_verification: self.settings.value(broker::TRANSACTION_PARTITION_VERIFICATION_ENABLE),
+            // The broker's budget bounds them, and forgets nobody.
+            producers_max: usize::MAX,
+        }
+    }
+
+    /// Whether a partition that was not found may lie in a directory that could not be opened. What this broker is
+    /// told of before it has seen itself in the metadata is older than this start.
+    fn may_be_missing(&self, id: TopicPartition) -> bool {
+        if self.restored.lock().contains(&id) {
+            return !self.unusable.is_empty()
+                || self.directories.iter().any(|directory| directory.dir.has_failed());
+        }
+        if self.unusable.is_empty() {
+            return false;
+        }
+        let mut missing = self.missing.lock();
+        if !self.is_up_to_date.load(Ordering::Relaxed) {
+            missing.insert(id);
+        }
+        missing.contains(&id)
+    }
+
+    /// Where a partition that was not found at the start goes: where it lies, else where the fewest are.
+    fn place(&self, name: &PartitionName) -> Result<Arc<Directory>, anyhow::Error> {
+        let mut usable = self.directories.iter().filter(|directory| !directory.dir.has_failed());
+        let there = usable.find(|directory| {
+            directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok()
+        });
+        there
+            .or_else(|| semel_log::pick(&self.directories, |directory| &directory.dir))
+            .cloned()
+            .ok_or_else(|| anyhow::anyhow!("every log directory has failed"))
+    }
+}

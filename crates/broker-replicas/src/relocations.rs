@@ -1,0 +1,193 @@
+//! Replicas that are to move to another log directory of this broker (KIP-113): one at a time, while they are read and written.
+//!
+//! The cleaner's thread does it, so that a log is not compacted while it moves. A wish ends with the process: whoever had it asks again.
+
+use std::{
+    collections::BTreeMap,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use semel_kafka_wire::ErrorCode;
+use semel_log::{PartitionName, Relocation, SwitchError};
+use semel_metadata::config::broker::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND;
+use semel_model::{TopicPartition, causes::one_line};
+use semel_partition::throttle::Quota;
+
+use crate::{
+    directory::{Attention, Call, Directory},
+    failure::Failure,
+    partition::Partition,
+    partitions::Partitions,
+};
+
+/// When one round of copying had no more than this to do, the partition stands still for the rest.
+const LAST_BYTES: u64 = 4 << 20;
+
+/// While a move lasts, other logs are compacted this often.
+const MEANWHILE: Duration = Duration::from_secs(15);
+
+/// Where replicas are to go.
+#[derive(Default)]
+pub struct Relocations {
+    wanted: Mutex<BTreeMap<TopicPartition, Arc<Directory>>>,
+    /// Of the cleaner's thread.
+    pub(crate) attention: Attention,
+}
+
+impl Relocations {
+    /// Where a replica is to go, if anywhere.
+    pub fn target_of(&self, id: TopicPartition) -> Option<Arc<Directory>> {
+        self.wanted.lock().get(&id).cloned()
+    }
+
+    fn is_wanted(&self, id: TopicPartition, to: &Arc<Directory>) -> bool {
+        self.target_of(id).is_some_and(|target| Arc::ptr_eq(&target, to))
+    }
+}
+
+impl Relocations {
+    /// Has the cleaner's thread look at its settings again.
+    pub fn wake_cleaner(&self) {
+        self.attention.call(Call::Relocate);
+    }
+
+    /// Begins to move a replica to one of `log.dirs`. To name the one where it is ends a move.
+    ///
+    /// Errors: LOG_DIR_NOT_FOUND; KAFKA_STORAGE_ERROR if either directory has failed, or it can't take the log; REPLICA_NOT_AVAILABLE.
+    pub fn relocate(
+        &self,
+        partitions: &Partitions,
+        topic: &str,
+        partition: i32,
+        path: &Path,
+    ) -> Result<(), Failure> {
+        let failed = || Failure::new(ErrorCode::KafkaStorageError, "the log directory has failed");
+        let Some(to) = partitions.directories().iter().find(|directory| directory.dir.path() == path) else {
+            let unknown =
+                Failure::new(ErrorCode::LogDirNotFound, format!("{} is no log directory", path.display()));
+            return Err(if partitions.unusable_directories().iter().any(|dir| dir.path == path) {
+                failed()
+            } else {
+                unknown
+            });
+        };
+        let partition = partitions.by_name(topic, partition).map_err(|failure| match failure.code {
+            ErrorCode::KafkaStorageError => failure,
+            // Kafka's tool asks again after this one, until a reassignment has brought the replica here.
+            _ => Failure::new(ErrorCode::ReplicaNotAvailable, failure.message),
+        })?;
+        if to.dir.has_failed() || partition.directory().dir.has_failed() {
+            return Err(failed());
+        }
+        if !Arc::ptr_eq(to, &partition.directory()) {
+            let checked = Relocation::new(&to.dir, name_of(&partition)).check();
+            checked.map_err(|error| Failure::new(ErrorCode::KafkaStorageError, one_line(&error)))?;
+        }
+        self.wanted.lock().insert(partition.id, to.clone());
+        self.attention.call(Call::Relocate);
+        Ok(())
+    }
+}
+
+fn name_of(partition: &Partition) -> PartitionName {
+    PartitionName { topic: partition.topic.clone(), partition: partition.id.partition }
+}
+
+/// Does the next move, to its end or until `stop`, and calls `meanwhile` now and then; whether there was one.
+pub(crate) fn relocate_one(
+    partitions: &Partitions,
+    relocations: &Relocations,
+    stop: &AtomicBool,
+    meanwhile: &mut dyn FnMut(),
+) -> bool {
+    let next = relocations.wanted.lock().first_key_value().map(|(id, to)| (*id, to.clone()));
+    let Some((id, to)) = next else { return false };
+    if let Ok(partition) = partitions.by_id(id)
+        && !Arc::ptr_eq(&partition.directory(), &to)
+    {
+        let goes_on = || {
+            !stop.load(Ordering::Relaxed)
+                && relocations.is_wanted(id, &to)
+                && !partition.is_retired()
+                && !to.dir.has_failed()
+        };
+        let (mut quota, mut others_at) = (Quota::default(), partitions.clock.monotonic() + MEANWHILE);
+        let mut pace = |bytes| {
+            quota.take(bytes);
+            while goes_on() {
+                if partitions.clock.monotonic() >= others_at {
+                    meanwhile();
+                    others_at = partitions.clock.monotonic() + MEANWHILE;
+                }
+                let rate =
+                    partitions.settings.value(REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND).unsigned_abs();
+                if quota.room(rate, partitions.clock.monotonic()) > 0 {
+                    return true;
+                }
+                // The rate may be raised.
+                relocations
+                    .attention
+                    .wait(Duration::from_millis(quota.wait(rate).0.min(1000).unsigned_abs()));
+            }
+            false
+        };
+        let (name, path) = (partition.name(), to.dir.path().display());
+        match relocate(partitions, &partition, &to, &mut pace) {
+            Ok(true) => tracing::info!(partition = name, to = %path, "moved to another log directory"),
+            Err(error) if goes_on() => {
+                tracing::warn!(partition = name, to = %path, error = format!("{error:#}"), "cannot move log");
+            }
+            Ok(false) | Err(_) => {
+                tracing::info!(partition = name, to = %path, "move between log directories was cancelled")
+            }
+        }
+    }
+    relocations.wanted.lock().retain(|other, target| *other != id || !Arc::ptr_eq(target, &to));
+    true
+}
+
+/// `pace` is told what was copied, and says whether to go on; false if it said no.
+fn relocate(
+    partitions: &Partitions,
+    partition: &Partition,
+    to: &Arc<Directory>,
+    pace: &mut dyn FnMut(u64) -> bool,
+) -> Result<bool, anyhow::Error> {
+    let name = name_of(partition);
+    partitions.forget_name(to, &name)?;
+    let (from, mut relocation) = (Arc::clone(&partition.directory()), Relocation::new(&to.dir, name.clone()));
+    // Until little is left. That is never, if the partition is written to faster than it may be copied.
+    let mut round = |pace: &mut dyn FnMut(u64) -> bool| {
+        let Some(segments) = partition.tend(|_, log| log.segments_to_copy()) else { return Ok(None) };
+        if relocation.copy(&segments, pace).map_err(SwitchError::Stayed)? > LAST_BYTES {
+            return Ok(None);
+        }
+        // So that there is little to sync while the partition stands still.
+        partition.flush().map_err(SwitchError::Stayed)?;
+        // Only the directory's checkpoint says where a log starts: deleted records must not come back with a crash.
+        let mut written = to.checkpoints.lock();
+        written.log_starts.insert(name.clone(), partition.watermarks().log_start_offset);
+        to.dir.write_log_starts(&written.log_starts).map_err(SwitchError::Stayed)?;
+        partition.switch(&mut relocation, to, partitions.entropy.uuid().as_u128(), partitions.clock.now())
+    };
+    let mut switched = Ok(None);
+    while matches!(switched, Ok(None)) && pace(0) {
+        switched = round(pace);
+    }
+    if let Ok(None) | Err(SwitchError::Stayed(_)) = switched
+        && let Err(error) = relocation.remove()
+    {
+        to.trouble(&error);
+    }
+    let Some(old) = switched? else { return Ok(false) };
+    partitions.checkpoint(to);
+    partitions.checkpoint(&from);
+    partitions.remove_later(from, old);
+    Ok(true)
+}

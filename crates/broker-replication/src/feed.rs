@@ -1,0 +1,441 @@
+//! `ReplicationService`: a leader's end. Batches go to a follower as soon as they are in the log, without being asked for
+//! one by one; what the follower says meanwhile moves the high watermark.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use semel_broker_replicas::{Failure, Fed, Inbox, LeaderOffsets, Partition, Subscription};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{
+    BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionIndex, TopicPartition,
+};
+use semel_partition::{FlowStart, FollowerPosition};
+use semel_proto::{
+    internal::v1::{
+        ReplicaPart, ReplicaPosition, ReplicateRequest, ReplicateResponse,
+        replica_part::{Divergence, End},
+        replication_service_server::ReplicationService,
+    },
+    metadata::{topic_id, topic_id_bytes},
+};
+use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::{isr::may_join, leader::Leader};
+
+/// What one partition gets at a time, in bytes: others shall have their turn. A larger batch goes all the same.
+const PART_BYTES: u32 = 1 << 20;
+/// A message is sent once it holds this much, in bytes.
+const MESSAGE_BYTES: usize = 1 << 20;
+/// Messages that wait for the connection.
+const MESSAGES_WAITING: usize = 2;
+/// Reads beyond this size may meet a disk: they leave the network's threads alone.
+const READ_IN_PLACE: u32 = 256 << 10;
+/// How long a throttled partition is left alone at a time.
+const HELD_BACK_MAX: Duration = Duration::from_secs(1);
+/// How long news of watermarks alone may wait for a batch to go with.
+const WATERMARKS_WAIT: Duration = Duration::from_millis(5);
+
+/// The gRPC service.
+#[derive(Clone)]
+pub struct Replication {
+    /// Fails while the broker starts or stops.
+    pub leader: Arc<dyn Fn() -> Result<Arc<Leader>, Failure> + Send + Sync>,
+    /// Ends the streams.
+    pub closed: CancellationToken,
+}
+
+#[tonic::async_trait]
+impl ReplicationService for Replication {
+    type ReplicateStream = ReceiverStream<Result<ReplicateResponse, Status>>;
+
+    async fn replicate(
+        &self,
+        request: Request<Streaming<ReplicateRequest>>,
+    ) -> Result<Response<Self::ReplicateStream>, Status> {
+        let leader = (self.leader)()?;
+        let mut positions = request.into_inner();
+        let Some(first) = positions.message().await? else {
+            return Err(Failure::new(ErrorCode::InvalidRequest, "a follower must say who it is").into());
+        };
+        let feed = Arc::new(Feed {
+            leader,
+            follower: BrokerId(first.broker_id),
+            life: BrokerEpoch(first.broker_epoch),
+            inbox: Arc::default(),
+            flows: Mutex::default(),
+            ends: Mutex::default(),
+        });
+        let (messages, receiver) = mpsc::channel(MESSAGES_WAITING);
+        let closed = self.closed.clone();
+        tokio::spawn(async move {
+            feed.hear(first.positions);
+            tokio::select! {
+                ended = feed.listen(positions) => {
+                    tracing::debug!(follower = %feed.follower, ?ended, "follower's stream ended");
+                }
+                () = feed.speak(&messages) => {}
+                () = closed.cancelled() => {}
+            }
+            feed.end();
+        });
+        Ok(Response::new(ReceiverStream::new(receiver)))
+    }
+}
+
+/// One follower's stream.
+struct Feed {
+    leader: Arc<Leader>,
+    follower: BrokerId,
+    life: BrokerEpoch,
+    inbox: Arc<Inbox>,
+    flows: Mutex<BTreeMap<TopicPartition, Flow>>,
+    /// Flows that ended or never began, for the next message.
+    ends: Mutex<Vec<ReplicaPart>>,
+}
+
+/// What is sent of one partition.
+struct Flow {
+    number: u64,
+    partition: Arc<Partition>,
+    subscription: Arc<Subscription>,
+    leader_epoch: LeaderEpoch,
+    next: Offset,
+    /// The watermarks that the follower was told last.
+    told: Option<LeaderOffsets>,
+    /// Bytes of batches sent in this flow, and how many the follower takes; `None`: no limit.
+    sent: u64,
+    take_max: Option<u64>,
+}
+
+impl Feed {
+    async fn listen(&self, mut positions: Streaming<ReplicateRequest>) -> Result<(), Status> {
+        while let Some(message) = positions.message().await? {
+            self.hear(message.positions);
+        }
+        Ok(())
+    }
+
+    fn hear(&self, positions: Vec<ReplicaPosition>) {
+        for position in positions {
+            let Ok(topic) = topic_id(&position.topic_id) else { continue };
+            let id = TopicPartition { topic, partition: PartitionIndex(position.partition) };
+            if let Err(failure) = self.position(id, &position) {
+                self.finish(id, position.flow, End::Error(failure.to_grpc()));
+            }
+        }
+    }
+
+    fn position(&self, id: TopicPartition, position: &ReplicaPosition) -> Result<(), Failure> {
+        let at = FollowerPosition {
+            broker_epoch: self.life,
+            leader_epoch: LeaderEpoch(position.leader_epoch),
+            log_end_offset: Offset(position.log_end_offset),
+            flushed_end: Offset(position.flushed_end),
+        };
+        if position.ended {
+            self.drop_flow(id);
+            return Ok(());
+        }
+        let partition = match position.last_epoch {
+            Some(last) => {
+                let partition = self.leader.partitions.by_id(id)?;
+                let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
+                match partition.begin_flow(at.leader_epoch, tip)? {
+                    FlowStart::Agrees => self.begin(id, position, &partition, &at),
+                    FlowStart::Diverges(end) => {
+                        let end = Divergence {
+                            leader_epoch: end.leader_epoch.get(),
+                            end_offset: end.end_offset.get(),
+                        };
+                        self.finish(id, position.flow, End::Diverges(end));
+                        return Ok(());
+                    }
+                    FlowStart::StartOver(offset) => {
+                        self.finish(id, position.flow, End::StartOverAt(offset.get()));
+                        return Ok(());
+                    }
+                }
+                partition
+            }
+            None => match self.flows.lock().get_mut(&id) {
+                Some(flow) if flow.number == position.flow => {
+                    if flow.take_max != position.take_max {
+                        flow.take_max = position.take_max;
+                        flow.subscription.tell();
+                    }
+                    flow.partition.clone()
+                }
+                // Of a flow that is over: the follower has been told, or will be.
+                _ => return Ok(()),
+            },
+        };
+        let leader = &self.leader;
+        let may_join = |broker, life| may_join(&leader.membership.metadata.image(), id, broker, life);
+        let start = position.durable_log_start_offset.map(Offset);
+        let wants_isr_change = partition.follower_is_at(
+            self.follower,
+            at,
+            start,
+            leader.clock.now(),
+            leader.isr.lag_max(),
+            &may_join,
+        )?;
+        if wants_isr_change {
+            self.leader.isr.consider(&partition);
+        }
+        Ok(())
+    }
+
+    fn begin(
+        &self,
+        id: TopicPartition,
+        position: &ReplicaPosition,
+        partition: &Arc<Partition>,
+        at: &FollowerPosition,
+    ) {
+        self.drop_flow(id);
+        let subscription = self.inbox.subscribe(id);
+        partition.subscribe(&subscription);
+        let flow = Flow {
+            number: position.flow,
+            partition: partition.clone(),
+            subscription: subscription.clone(),
+            leader_epoch: at.leader_epoch,
+            next: at.log_end_offset,
+            told: None,
+            sent: 0,
+            take_max: position.take_max,
+        };
+        self.flows.lock().insert(id, flow);
+        subscription.tell();
+    }
+
+    fn drop_flow(&self, id: TopicPartition) {
+        if let Some(flow) = self.flows.lock().remove(&id) {
+            flow.partition.unsubscribe(&flow.subscription);
+        }
+    }
+
+    /// Tells the follower how a flow ended.
+    fn finish(&self, id: TopicPartition, flow: u64, end: End) {
+        self.drop_flow(id);
+        self.ends.lock().push(ReplicaPart {
+            topic_id: topic_id_bytes(id.topic),
+            partition: id.partition.get(),
+            flow,
+            end: Some(end),
+            ..Default::default()
+        });
+        self.inbox.nudge();
+    }
+
+    fn end(&self) {
+        for flow in std::mem::take(&mut *self.flows.lock()).into_values() {
+            flow.partition.unsubscribe(&flow.subscription);
+        }
+    }
+
+    /// Sends what there is, until the follower has gone.
+    async fn speak(&self, messages: &mpsc::Sender<Result<ReplicateResponse, Status>>) {
+        // Partitions with nothing new but their watermarks, which may wait a moment.
+        let mut idle: BTreeSet<TopicPartition> = BTreeSet::new();
+        let mut due = Instant::now();
+        // Those that wait for room in this broker's rate, whose turn was last, and when there is room again.
+        let mut held_back: BTreeSet<TopicPartition> = BTreeSet::new();
+        let mut turn = None;
+        let mut room_at = Instant::now();
+        loop {
+            let (news, patient, in_turn) = tokio::select! {
+                news = self.inbox.news() => (news, true, false),
+                () = tokio::time::sleep_until(due), if !idle.is_empty() => {
+                    (std::mem::take(&mut idle).into_iter().collect(), false, false)
+                }
+                () = tokio::time::sleep_until(room_at), if !held_back.is_empty() => {
+                    let next = next_after(&held_back, turn);
+                    next.map(|id| held_back.remove(&id));
+                    (next.into_iter().collect(), true, true)
+                }
+            };
+            let mut message = ReplicateResponse { parts: std::mem::take(&mut *self.ends.lock()) };
+            let mut size = 0;
+            for id in news {
+                // One that is written to all the time would leave the others no room.
+                if !in_turn && !held_back.is_empty() && self.is_throttled(id) {
+                    held_back.insert(id);
+                    continue;
+                }
+                let part = match self.part(id, patient).await {
+                    Ok(Due::Part(part)) => part,
+                    Ok(Due::Watermarks) => {
+                        if idle.is_empty() {
+                            due = Instant::now() + WATERMARKS_WAIT;
+                        }
+                        idle.insert(id);
+                        continue;
+                    }
+                    Ok(Due::Later(wait)) => {
+                        room_at = Instant::now() + wait;
+                        held_back.insert(id);
+                        continue;
+                    }
+                    Ok(Due::Nothing) => continue,
+                    Err((flow, failure)) => {
+                        self.finish(id, flow, End::Error(failure.to_grpc()));
+                        continue;
+                    }
+                };
+                idle.remove(&id);
+                if in_turn {
+                    turn = Some(id);
+                }
+                size += part.batches.len();
+                message.parts.push(part);
+                if size >= MESSAGE_BYTES {
+                    size = 0;
+                    if messages.send(Ok(std::mem::take(&mut message))).await.is_err() {
+                        return;
+                    }
+                }
+            }
+            if !message.parts.is_empty() && messages.send(Ok(message)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Whether this broker holds the follower's copy of a partition back.
+    fn is_throttled(&self, id: TopicPartition) -> bool {
+        let partition = self.flows.lock().get(&id).map(|flow| flow.partition.clone());
+        let rate = |one: Arc<Partition>| {
+            self.leader.sending.rate(&self.leader.membership.metadata.image(), &one, self.follower)
+        };
+        partition.and_then(rate).is_some()
+    }
+
+    /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
+    async fn part(&self, id: TopicPartition, patient: bool) -> Result<Due, (u64, Failure)> {
+        let (number, partition, leader_epoch, next, told, taken) = match self.flows.lock().get(&id) {
+            Some(flow) => (
+                flow.number,
+                flow.partition.clone(),
+                flow.leader_epoch,
+                flow.next,
+                flow.told,
+                flow.take_max.map_or(u64::MAX, |max| max.saturating_sub(flow.sent)),
+            ),
+            None => return Ok(Due::Nothing),
+        };
+        let throttled =
+            self.leader.sending.rate(&self.leader.membership.metadata.image(), &partition, self.follower);
+        let sendable =
+            match throttled.map(|rate| self.leader.sending.room(rate, self.leader.clock.monotonic())) {
+                None => u64::MAX,
+                Some(Ok(room)) => room,
+                Some(Err(wait)) => return Ok(Due::Later(pause(wait))),
+            };
+        // The follower may not have heard yet that producers wait for it.
+        let is_limited = taken < u64::MAX && !partition.waits_for(self.follower);
+        let taken = if is_limited { taken } else { u64::MAX };
+        if taken == 0 {
+            // The follower says when it takes more.
+            return Ok(Due::Nothing);
+        }
+        let bytes_max = PART_BYTES.min(u32::try_from(taken.min(sendable)).unwrap_or(u32::MAX));
+        // If retention was faster than this follower, where it can go on is told when it begins again.
+        let Fed { slice, offsets, log_end_offset } =
+            partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
+        let watermarks = Some(offsets);
+        let (batches, next) = match slice {
+            None if watermarks == told => return Ok(Due::Nothing),
+            None if patient => return Ok(Due::Watermarks),
+            None => (Default::default(), next),
+            Some(slice) => {
+                let read = if slice.len > READ_IN_PLACE {
+                    let partition = partition.clone();
+                    tokio::task::spawn_blocking(move || partition.read_fed(leader_epoch, &slice, true))
+                        .await
+                        .unwrap_or_else(|panic| Err(panic.into()))
+                } else {
+                    partition.read_fed(leader_epoch, &slice, false)
+                };
+                // Who no longer leads may have cut its log and written other batches there while they were read.
+                partition.leads(leader_epoch).map_err(|failure| (number, failure))?;
+                read.map_err(|error| (number, partition.feeding_failed(error)))?
+            }
+        };
+        let mut flows = self.flows.lock();
+        let Some(flow) = flows.get_mut(&id).filter(|flow| flow.number == number) else {
+            return Ok(Due::Nothing);
+        };
+        flow.next = next;
+        flow.told = watermarks;
+        flow.sent += batches.len() as u64;
+        if throttled.is_some() {
+            self.leader.sending.take(batches.len() as u64);
+        }
+        if next < log_end_offset {
+            flow.subscription.tell();
+        }
+        Ok(Due::Part(ReplicaPart {
+            topic_id: topic_id_bytes(id.topic),
+            partition: id.partition.get(),
+            flow: number,
+            high_watermark: offsets.high_watermark.get(),
+            log_start_offset: offsets.log_start_offset.get(),
+            replicated_end: offsets.replicated_end.get(),
+            batches,
+            end: None,
+        }))
+    }
+}
+
+enum Due {
+    Part(ReplicaPart),
+    /// They alone have moved.
+    Watermarks,
+    /// This broker's rate for replicas that are being filled is used up.
+    Later(Duration),
+    Nothing,
+}
+
+/// The next in a round of turns.
+fn next_after(waiting: &BTreeSet<TopicPartition>, turn: Option<TopicPartition>) -> Option<TopicPartition> {
+    let behind = turn.and_then(|turn| waiting.range((Bound::Excluded(turn), Bound::Unbounded)).next());
+    behind.or_else(|| waiting.first()).copied()
+}
+
+/// A long debt is looked at again now and then: the rate may have been raised.
+fn pause(wait: Millis) -> Duration {
+    Duration::from_millis(u64::try_from(wait.get()).unwrap_or(0)).min(HELD_BACK_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_model::TopicId;
+
+    use super::*;
+
+    #[test]
+    fn everybody_gets_a_turn() {
+        let id =
+            |index| TopicPartition { topic: TopicId::from_bytes([1; 16]), partition: PartitionIndex(index) };
+        let waiting: BTreeSet<_> = [0, 1, 2].map(id).into();
+        let mut turn = None;
+        let mut served = Vec::new();
+        for _ in 0..4 {
+            // Whoever was served has more at once.
+            turn = next_after(&waiting, turn);
+            served.extend(turn.map(|id| id.partition.get()));
+        }
+        assert_eq!(served, [0, 1, 2, 0]);
+        assert_eq!(next_after(&BTreeSet::new(), turn), None);
+    }
+}

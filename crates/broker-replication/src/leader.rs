@@ -1,0 +1,38 @@
+//! The leaders' end of replication, shared by all followers' streams.
+
+use std::sync::Arc;
+
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Partitions;
+use semel_env::Clock;
+use semel_metadata::config::broker::REPLICA_LAG_TIME_MAX_MS;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    isr::AlterPartitionManager,
+    throttle::{Side, Throttle},
+};
+
+/// Replication of the partitions that this broker leads.
+pub struct Leader {
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) isr: AlterPartitionManager,
+    /// What is sent to replicas that are being filled.
+    pub(crate) sending: Throttle,
+}
+
+impl Leader {
+    /// It asks for no change of an ISR before [`alter_partitions`](Self::alter_partitions) runs.
+    #[must_use]
+    pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
+        let isr = AlterPartitionManager::new(membership.settings.now().all.millis(REPLICA_LAG_TIME_MAX_MS));
+        Self { sending: Throttle::new(membership.id, Side::Leader), isr, membership, partitions, clock }
+    }
+
+    /// Asks the controller for the changes of in-sync replicas that are due, until `stop`.
+    pub async fn alter_partitions(&self, stop: CancellationToken) {
+        self.isr.run(&self.membership, &self.partitions, &*self.clock, stop).await;
+    }
+}

@@ -1,0 +1,127 @@
+//! The broker's gRPC services, which outlast the broker.
+
+use std::sync::Arc;
+
+use semel_broker_grpc::{Gate, GrpcApi};
+use semel_broker_ops::Operations;
+use semel_broker_replication::{Leader, Replication, Uncopied};
+use semel_metadata::{
+    ClusterImage,
+    config::{
+        broker::{MESSAGE_MAX_BYTES, SOCKET_REQUEST_MAX_BYTES},
+        resolve_broker,
+    },
+};
+use semel_service::grpc::Server;
+
+use crate::config::Config;
+
+/// What a message holds besides its batch.
+const ENVELOPE_BYTES: usize = 1 << 20;
+/// The largest message of a follower: where it is with each of its partitions, a few dozen bytes for one.
+const REPLICATION_BYTES_MAX: usize = 64 << 20;
+
+/// What the gRPC services hold in memory at the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The largest produce request, in bytes, inclusive. Default 100 MiB, as for the Kafka listener.
+    pub message_bytes_max: usize,
+    /// All produce requests that are being received or appended, in bytes. Not less than `message_bytes_max`.
+    /// Default 128 MiB.
+    pub produce_bytes_max: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self { message_bytes_max: 100 << 20, produce_bytes_max: 128 << 20 }
+    }
+}
+
+impl Limits {
+    /// The defaults, or what `socket.request.max.bytes` or `message.max.bytes` in the broker's file need where that is more.
+    #[must_use]
+    pub fn of(config: &Config) -> Self {
+        let default = Self::default();
+        let settings = resolve_broker(&ClusterImage::new(), config.id, &config.settings);
+        let batch = settings.size(MESSAGE_MAX_BYTES).saturating_add(ENVELOPE_BYTES);
+        let message_bytes_max =
+            default.message_bytes_max.max(batch).max(settings.size(SOCKET_REQUEST_MAX_BYTES));
+        Self { message_bytes_max, produce_bytes_max: default.produce_bytes_max.max(message_bytes_max) }
+    }
+}
+
+/// The broker's gRPC services. They can be served before the broker is there, which in one process with the
+/// controller they must be, and after it has stopped; each call then fails with BROKER_NOT_AVAILABLE. Cheap to clone;
+/// all clones are one.
+#[derive(Clone)]
+pub struct FrontDoor {
+    api: Arc<GrpcApi>,
+    leader: Arc<Gate<Leader>>,
+}
+
+impl Default for FrontDoor {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl FrontDoor {
+    /// Closed until the broker has started; with the default limits.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::with_limits(Limits::default())
+    }
+
+    /// As [`new`](Self::new), with other limits.
+    #[must_use]
+    pub fn with_limits(limits: Limits) -> Self {
+        Self {
+            api: Arc::new(GrpcApi::new(limits.message_bytes_max, limits.produce_bytes_max)),
+            leader: Arc::default(),
+        }
+    }
+
+    /// Adds the services to a server.
+    #[must_use]
+    pub fn add_to(&self, server: Server) -> Server {
+        let gate = self.leader.clone();
+        let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
+        self.api.add_to(server).add_service(Uncopied::new(replication, REPLICATION_BYTES_MAX))
+    }
+
+    pub(crate) fn open(&self, operations: Operations, leader: Arc<Leader>) {
+        self.leader.open(leader);
+        self.api.gate.open(Arc::new(operations));
+    }
+
+    /// See [`Gate::close`].
+    pub(crate) async fn close(&self) {
+        tokio::join!(self.api.gate.close(), self.leader.close());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_as_large_as_the_largest_batch_needs() {
+        let mut config = crate::config::tests::config();
+        assert_eq!(Limits::of(&config), Limits::default());
+        config.settings.insert("message.max.bytes".into(), (200 << 20).to_string());
+        let limits = Limits::of(&config);
+        assert_eq!(limits.message_bytes_max, 201 << 20);
+        assert_eq!(limits.produce_bytes_max, limits.message_bytes_max);
+    }
+
+    #[test]
+    fn a_produce_request_may_be_as_large_as_by_the_kafka_listener() {
+        let mut config = crate::config::tests::config();
+        let kafkas = |config: &Config| {
+            resolve_broker(&ClusterImage::new(), config.id, &config.settings).size(SOCKET_REQUEST_MAX_BYTES)
+        };
+        assert_eq!(Limits::of(&config).message_bytes_max, kafkas(&config));
+        config.settings.insert("socket.request.max.bytes".into(), (300 << 20).to_string());
+        assert_eq!(Limits::of(&config).message_bytes_max, kafkas(&config));
+    }
+}

@@ -1,0 +1,155 @@
+//! The layers of a broker that has registered, wired, with the tasks that keep them going.
+
+use std::{sync::Arc, time::Duration};
+
+use semel_broker_membership::{Identity, Membership};
+use semel_broker_replicas::{
+    Cleaner, Housekeeping, PartitionMetrics, Partitions, Parts, Relocations, Scrubber, register_gauges,
+};
+use semel_broker_replication::{Fetchers, Leader, report_offline_replicas};
+use semel_env::{Clock, RealClock, RealEntropy};
+use semel_metadata::{ClusterImage, config::broker::SEMEL_PRODUCER_STATE_MAX_ENTRIES};
+use semel_model::BrokerEpoch;
+use semel_service::{metrics::Registry, shutdown::ShutdownTracker};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    error::StartError,
+    kafka_listener::KafkaListener,
+    log_dirs::{LogDirs, mark_again},
+    metadata_follower::MetadataFollower,
+};
+
+/// How long tasks may take to end.
+const STOP_GRACE: Duration = Duration::from_secs(10);
+
+/// Everything below the APIs: from the registration to the closing of the logs.
+pub(crate) struct Layers {
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) relocations: Arc<Relocations>,
+    pub(crate) leader: Arc<Leader>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) tasks: ShutdownTracker,
+    /// Ends the tasks.
+    pub(crate) stop: CancellationToken,
+    fetchers: Arc<Fetchers>,
+    metadata_task: JoinHandle<()>,
+    /// Those of the directories when they were opened.
+    clean_marks: Vec<Option<BrokerEpoch>>,
+}
+
+impl Layers {
+    /// Begins to follow the metadata, which opens and recovers the logs, and to send heartbeats.
+    pub(crate) fn start(
+        membership: Arc<Membership>,
+        identity: Identity,
+        dirs: LogDirs,
+        listener: &KafkaListener,
+        registry: &Registry,
+    ) -> Result<Self, StartError> {
+        let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
+        let (tasks, stop, clean_marks) =
+            (ShutdownTracker::new(), CancellationToken::new(), dirs.clean_marks());
+        let fetchers = Arc::new(Fetchers::new(&membership, clock.clone(), stop.clone()));
+        let producers_max = membership.settings.value(SEMEL_PRODUCER_STATE_MAX_ENTRIES).into();
+        let parts = Parts {
+            clock: clock.clone(),
+            entropy: Arc::new(RealEntropy),
+            metrics: Arc::new(PartitionMetrics::new(registry, producers_max)),
+            fetchers: fetchers.clone(),
+            directories: dirs.opened,
+            unusable: dirs.unusable,
+        };
+        let partitions = Arc::new(Partitions::new(&membership, parts).map_err(StartError::Thread)?);
+        register_gauges(registry, &membership, &partitions);
+        let relocations = Arc::new(Relocations::default());
+        let leader = Arc::new(Leader::new(membership.clone(), partitions.clone(), clock.clone()));
+
+        let follower = MetadataFollower {
+            membership: membership.clone(),
+            partitions: partitions.clone(),
+            relocations: relocations.clone(),
+            connection_limits: listener.limits.clone(),
+            open_files: listener.open_files,
+        };
+        let metadata_task = tasks.spawn("metadata", Arc::new(follower).run(stop.clone()));
+        let (member, until) = (membership.clone(), stop.clone());
+        tasks.spawn("heartbeat", async move { member.send_heartbeats(&identity, &until).await });
+        let (leads, until) = (leader.clone(), stop.clone());
+        tasks.spawn("in-sync replicas", async move { leads.alter_partitions(until).await });
+        let (member, replicas, until) = (membership.clone(), partitions.clone(), stop.clone());
+        tasks.spawn(
+            "offline replicas",
+            async move { report_offline_replicas(&member, &replicas, until).await },
+        );
+        Ok(Self {
+            membership,
+            partitions,
+            relocations,
+            leader,
+            clock,
+            tasks,
+            stop,
+            fetchers,
+            metadata_task,
+            clean_marks,
+        })
+    }
+
+    /// Ends the tasks, then `maintenance`, and syncs and closes every log.
+    pub(crate) async fn close(self, maintenance: Option<Maintenance>) {
+        self.stop.cancel();
+        self.fetchers.ended(STOP_GRACE).await;
+        if let Err(error) = self.tasks.wait(STOP_GRACE).await {
+            tracing::warn!(%error, "waiting for logs that are being recovered");
+        }
+        // Without a bound: a log that is being recovered must not be closed, nor its directory be marked as cleanly shut down.
+        if self.metadata_task.await.is_err() {
+            tracing::error!("the task that follows the metadata had panicked");
+        }
+        let Self { membership, partitions, clean_marks, .. } = self;
+        let closed = tokio::task::spawn_blocking(move || {
+            if let Some(maintenance) = maintenance {
+                maintenance.stop();
+            }
+            partitions.stop_flushers();
+            let broker_epoch = membership.registration.epoch();
+            if membership.metadata.image().index() > ClusterImage::new().index() {
+                return partitions.close(broker_epoch);
+            }
+            // No log was opened: all is as it was found.
+            for (directory, mark) in partitions.directories().iter().zip(clean_marks) {
+                mark_again(&directory.dir, mark.map(|_| broker_epoch));
+            }
+        });
+        if closed.await.is_err() {
+            tracing::error!("closing the logs had panicked");
+        }
+    }
+}
+
+/// The threads that look after the logs while the broker serves.
+pub(crate) struct Maintenance {
+    housekeeping: Housekeeping,
+    scrubber: Scrubber,
+    cleaner: Cleaner,
+}
+
+impl Maintenance {
+    pub(crate) fn start(layers: &Layers) -> std::io::Result<Self> {
+        let partitions = || layers.partitions.clone();
+        Ok(Self {
+            housekeeping: Housekeeping::start(partitions())?,
+            scrubber: Scrubber::start(partitions())?,
+            cleaner: Cleaner::start(partitions(), layers.relocations.clone())?,
+        })
+    }
+
+    fn stop(self) {
+        self.scrubber.stop();
+        self.cleaner.stop();
+        self.housekeeping.stop();
+    }
+}

@@ -1,0 +1,194 @@
+//! Opening and locking the log directories, before the broker registers.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use semel_broker_replicas::UnusableDir;
+use semel_env::{Entropy, RealDisk};
+use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
+use semel_model::{BrokerEpoch, causes::one_line};
+
+use crate::{config::Config, error::StartError};
+
+/// The log directories of a start.
+pub(crate) struct LogDirs {
+    /// Each with what was found in it.
+    pub(crate) opened: Vec<(LogDir<RealDisk>, Opened)>,
+    /// What the disk refused to open.
+    pub(crate) unusable: Vec<UnusableDir>,
+}
+
+impl LogDirs {
+    /// Opens the directories of the configuration.
+    ///
+    /// Errors: none of them can be used; or one is in use, or another node's or cluster's, which is a mistake of whoever
+    /// wrote the file and no failure of a disk.
+    pub(crate) fn open(config: &Config, entropy: &dyn Entropy) -> Result<Self, StartError> {
+        let mut dirs = Self { opened: Vec::new(), unusable: Vec::new() };
+        if let Some(path) = config.log_dirs.iter().find(|path| path.join(KAFKA_METADATA).exists()) {
+            return Err(StartError::NotImported(path.clone()));
+        }
+        for path in &config.log_dirs {
+            let identity = Identity {
+                cluster_id: None,
+                node_id: config.id,
+                new_directory_id: DirectoryId::from_bytes(entropy.uuid().into_bytes()),
+            };
+            let (dir, found) = match LogDir::open(RealDisk, path.clone(), &identity) {
+                Ok(opened) => opened,
+                Err(error @ LogDirError::Storage(_)) => {
+                    dirs.leave_out(path.clone(), error);
+                    continue;
+                }
+                Err(error) => {
+                    dirs.give_back();
+                    return Err(error.into());
+                }
+            };
+            for name in &found.damaged_checkpoints {
+                tracing::warn!(
+                    directory = %path.display(), checkpoint = name,
+                    "checkpoint is damaged, logs are read instead"
+                );
+            }
+            if !found.clean && !found.partitions.is_empty() {
+                tracing::info!(directory = %path.display(), "was not closed properly, recovering");
+            }
+            dirs.opened.push((dir, found));
+        }
+        while let Err((at, error)) = semel_log::finish_relocations(&mut dirs.opened, dirs.unusable.is_empty())
+        {
+            let (dir, _) = dirs.opened.remove(at);
+            dirs.leave_out(dir.path().to_owned(), error.into());
+        }
+        dirs.or_none_is_left()
+    }
+
+    fn leave_out(&mut self, path: PathBuf, error: LogDirError) {
+        tracing::error!(
+            directory = %path.display(), error = one_line(&error),
+            "cannot use log directory, its partitions are offline"
+        );
+        self.unusable.push(UnusableDir { path, error });
+    }
+
+    fn or_none_is_left(mut self) -> Result<Self, StartError> {
+        if self.opened.is_empty()
+            && let Some(first) = self.unusable.pop()
+        {
+            return Err(first.error.into());
+        }
+        Ok(self)
+    }
+
+    /// The cluster that the directories belong to; empty if all are new.
+    pub(crate) fn cluster_id(&self) -> Result<String, StartError> {
+        let mut agreed = String::new();
+        for (dir, _) in &self.opened {
+            let id = &dir.meta().cluster_id;
+            if agreed.is_empty() {
+                agreed.clone_from(id);
+            } else if !id.is_empty() && *id != agreed {
+                return Err(StartError::TwoClusters(agreed, id.clone()));
+            }
+        }
+        Ok(agreed)
+    }
+
+    /// Binds new directories to the cluster. Errors: as [`open`](Self::open).
+    pub(crate) fn bind_cluster(&mut self, cluster_id: &str) -> Result<(), StartError> {
+        for (mut dir, found) in std::mem::take(&mut self.opened) {
+            match dir.bind_cluster(cluster_id) {
+                Ok(()) => self.opened.push((dir, found)),
+                Err(error @ LogDirError::Storage(_)) => self.leave_out(dir.path().to_owned(), error),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        match self.unusable.pop() {
+            Some(last) if self.opened.is_empty() => Err(last.error.into()),
+            Some(last) => {
+                self.unusable.push(last);
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Which directories were properly ended, and by which life of the broker: in the order of `opened`.
+    pub(crate) fn clean_marks(&self) -> Vec<Option<BrokerEpoch>> {
+        self.opened.iter().map(|(_, found)| clean_mark(found)).collect()
+    }
+
+    /// The life of the broker that ended all of the directories in order; [`BrokerEpoch::NONE`] if there is no such.
+    pub(crate) fn ended_by(&self) -> BrokerEpoch {
+        let marks = self.clean_marks();
+        let first = marks.first().copied().flatten().unwrap_or(BrokerEpoch::NONE);
+        if marks.iter().all(|mark| *mark == Some(first)) { first } else { BrokerEpoch::NONE }
+    }
+
+    /// The ids of the directories this process has locked.
+    pub(crate) fn ids(&self) -> Vec<Bytes> {
+        self.opened
+            .iter()
+            .map(|(dir, _)| Bytes::copy_from_slice(&dir.meta().directory_id.to_bytes()))
+            .collect()
+    }
+
+    /// Undoes the opening: nothing was written, so what was properly ended still is.
+    pub(crate) fn give_back(&self) {
+        for (dir, found) in &self.opened {
+            mark_again(dir, clean_mark(found));
+        }
+    }
+}
+
+fn clean_mark(found: &Opened) -> Option<BrokerEpoch> {
+    found.clean.then_some(found.broker_epoch.unwrap_or(BrokerEpoch::NONE))
+}
+
+/// Writes the mark back that the opening took, if there was one.
+pub(crate) fn mark_again(dir: &LogDir<RealDisk>, mark: Option<BrokerEpoch>) {
+    let Some(epoch) = mark else { return };
+    if let Err(error) = dir.mark_clean(epoch) {
+        tracing::warn!(error = one_line(&error), "cannot write the clean shutdown file");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_env::RealEntropy;
+
+    use super::*;
+
+    #[test]
+    fn a_directory_whose_disk_refuses_is_left_out_and_marks_are_given_back() {
+        let temporary = tempfile::tempdir().unwrap();
+        let (good, bad) = (temporary.path().join("good"), temporary.path().join("bad"));
+        std::fs::write(&bad, "a file where a directory should be").unwrap();
+        let mut config = crate::config::tests::config();
+        config.log_dirs = vec![good.clone()];
+        let first = LogDirs::open(&config, &RealEntropy).unwrap();
+        assert_eq!((first.clean_marks(), first.ended_by()), (vec![None], BrokerEpoch::NONE));
+        first.give_back();
+        mark_again(&first.opened[0].0, Some(BrokerEpoch(7)));
+        drop(first);
+
+        config.log_dirs = vec![bad.clone(), good.clone()];
+        for _ in 0..2 {
+            let dirs = LogDirs::open(&config, &RealEntropy).unwrap();
+            assert_eq!(dirs.clean_marks(), [Some(BrokerEpoch(7))]);
+            assert_eq!(dirs.ended_by(), BrokerEpoch(7));
+            assert_eq!(dirs.unusable.iter().map(|dir| &dir.path).collect::<Vec<_>>(), [&bad]);
+            // The second start finds the mark again.
+            dirs.give_back();
+        }
+
+        config.log_dirs = vec![bad];
+        assert!(matches!(LogDirs::open(&config, &RealEntropy), Err(StartError::LogDir(_))));
+        // What a person must see is no failed disk.
+        config.log_dirs = vec![good];
+        config.id = semel_model::BrokerId(99);
+        let wrong_node = LogDirs::open(&config, &RealEntropy);
+        assert!(matches!(wrong_node, Err(StartError::LogDir(LogDirError::InconsistentNodeId { .. }))));
+    }
+}

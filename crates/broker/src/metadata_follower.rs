@@ -1,0 +1,88 @@
+//! Follows the controllers' metadata: each change is put in force on this broker, and then published.
+
+use std::sync::Arc;
+
+use semel_broker_membership::Membership;
+use semel_broker_replicas::{Partitions, Relocations};
+use semel_kafka_gateway::ConnectionLimits;
+use semel_metadata::{
+    ClusterImage,
+    config::{Effective, broker::*},
+};
+use semel_service::controllers::MetadataWatcher;
+use tokio_util::sync::CancellationToken;
+
+use crate::startup::connections_max;
+
+/// Everything that is told of a change, as it does not look the metadata up at each use.
+pub(crate) struct MetadataFollower {
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) relocations: Arc<Relocations>,
+    /// Of the Kafka listener.
+    pub(crate) connection_limits: ConnectionLimits,
+    /// How many files the process may have open.
+    pub(crate) open_files: u64,
+}
+
+impl MetadataFollower {
+    /// Until `stop`. A change that is being applied then is applied to its end: the logs must not be closed while some are opened.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let mut watcher = MetadataWatcher::new(self.membership.controller.clone());
+        loop {
+            let image = tokio::select! {
+                image = watcher.next() => image,
+                () = stop.cancelled() => return,
+            };
+            // On a blocking thread: recovery may read a lot.
+            let follower = self.clone();
+            let applied = tokio::task::spawn_blocking(move || {
+                follower.apply(&image);
+                image
+            });
+            match applied.await {
+                Ok(image) => self.membership.metadata.publish(image),
+                Err(error) => tracing::error!(%error, "applying the metadata had panicked"),
+            }
+        }
+    }
+
+    fn apply(&self, after: &ClusterImage) {
+        let Membership { metadata, settings, .. } = &*self.membership;
+        // From what was applied last, which after a panic is not what was received last.
+        let (before, settings_before) = (metadata.image(), settings.now().clone());
+        let has_changed = settings.follow(&before, after);
+        self.partitions.follow(&before, after);
+        if has_changed {
+            self.act_on_settings(&settings_before.all);
+        }
+    }
+
+    /// Passes changed settings on to those who do not look them up at each use.
+    fn act_on_settings(&self, before: &Effective) {
+        let now = &self.membership.settings.now().all;
+        let limits =
+            |settings: &Effective| (settings.value(MAX_CONNECTIONS), settings.value(MAX_CONNECTIONS_PER_IP));
+        if limits(now) != limits(before) {
+            self.connection_limits
+                .set(connections_max(now, self.open_files), now.size(MAX_CONNECTIONS_PER_IP));
+        }
+        if now.value(NUM_REPLICA_FETCHERS) != before.value(NUM_REPLICA_FETCHERS) {
+            self.partitions.follow_by(now.size(NUM_REPLICA_FETCHERS));
+        }
+        if now.value(LOG_CLEANER_BACKOFF_MS) != before.value(LOG_CLEANER_BACKOFF_MS) {
+            self.relocations.wake_cleaner();
+        }
+        for (name, own) in
+            self.membership.settings.statics().iter().filter(|(name, _)| now.text(name) != before.text(name))
+        {
+            if let (Some(owner), Some(value)) =
+                (now.file_of(name), now.text(name).filter(|value| value != own))
+            {
+                tracing::warn!(
+                    "{name}={own} in this broker's file is overruled by {value} in the file of {owner}"
+                );
+            }
+        }
+    }
+}
