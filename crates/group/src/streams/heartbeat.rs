@@ -123,8 +123,16 @@ impl Group {
         let config = self.config.streams.members.of(self.image.group_configs(group_id));
         turn.watch(id, Late::Session, Some(config.session_timeout));
 
+        let after = turn.group.currents.get(id).cloned().unwrap_or_default();
+        // Nobody reads the response to a heartbeat that arrives after its member has retried it. If the epoch stays, no later
+        // heartbeat shows that, so new tasks are repeated until the member reports them.
+        let has_gained =
+            after.epoch == before.epoch && !after.is_revoking() && after.assigned != before.assigned;
+        let is_unacknowledged = (has_gained || turn.group.soft.unacknowledged.contains(id))
+            && request.owned.as_ref() != Some(&after.assigned);
+        turn.set_unacknowledged(id, is_unacknowledged);
+
         let group = &turn.group;
-        let after = group.currents.get(id).cloned().unwrap_or_default();
         let statuses = group.statuses();
         let has = |wanted| statuses.iter().any(|(status, _)| *status == wanted);
         let interval = self.interval_among(group.members.len(), &config);
@@ -143,6 +151,7 @@ impl Group {
         let is_news = request.epoch != before.epoch
             || after.assigned != before.assigned
             || request.owned.as_ref().is_some_and(|owned| *owned != after.assigned)
+            || is_unacknowledged
             || request.epoch == 0;
         let endpoints_epoch = group.endpoints_epoch();
         let beaten = Beaten {

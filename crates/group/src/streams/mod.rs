@@ -24,7 +24,7 @@ use std::{
     sync::Arc,
 };
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 /// Which topics an application reads and writes, as it says and as it is stored.
 pub use semel_kafka_wire::messages::streams_group_heartbeat::Topology;
 use semel_metadata::Configs;
@@ -111,6 +111,8 @@ pub struct Soft {
     assign_from: Option<Timestamp>,
     /// Who has asked that the whole application stop.
     shutdown_by: Option<MemberId>,
+    /// Members that got tasks without a new epoch, and have not reported them yet.
+    unacknowledged: OrdSet<MemberId>,
 }
 
 /// A subtopology for one partition number.

@@ -19,12 +19,20 @@ impl StreamsGroup {
         let revoking = current.assigned.only(|task, as_active| !target.has(task, as_active));
         if may_have(&revoking) {
             let kept = current.assigned.only(|task, as_active| target.has(task, as_active));
-            // One that joins again has no epoch to stay in.
-            let epoch = if current.epoch > 0 { current.epoch } else { self.target_epoch };
+            let epoch = match current.epoch {
+                // One that joins again has no epoch to stay in.
+                ..=0 => self.target_epoch,
+                // It has revoked tasks, and the target has moved on. Its late commits for those must be stale from now on.
+                epoch if current.is_revoking() => epoch + 1,
+                epoch => epoch,
+            };
             return current.at(epoch, MemberState::UnrevokedPartitions, kept, revoking);
         }
         let assigned = target.only(|task, as_active| {
-            current.assigned.has(task, as_active) || self.is_free_for(id, task, as_active)
+            // A static member may come back in another process, where a task of its own is still open.
+            let is_running =
+                current.assigned.has(task, as_active) && owned.is_none_or(|owned| owned.has(task, as_active));
+            is_running || self.is_free_for(id, task, as_active)
         });
         let state = if assigned == *target { MemberState::Stable } else { MemberState::UnreleasedPartitions };
         current.at(self.target_epoch, state, assigned, Tasks::default())

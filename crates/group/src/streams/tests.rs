@@ -211,6 +211,22 @@ fn a_commit_of_an_older_epoch_counts_only_for_tasks_that_were_kept() {
 }
 
 #[test]
+fn a_commit_for_a_revoked_task_is_stale_also_while_more_are_revoked() {
+    let mut shard = shard(0);
+    let [mut a, mut b, mut c] = ["a", "b", "c"].map(Client::new);
+    a.beat(&mut shard).unwrap();
+    let old = a.epoch;
+    b.beat(&mut shard).unwrap();
+    a.beat(&mut shard).unwrap();
+    c.beat(&mut shard).unwrap();
+    // It reports the first revocation and is told of a second one.
+    a.beat(&mut shard).unwrap();
+    assert_eq!(a.has.active.len(), 2);
+    assert_eq!(a.commit(&mut shard, old, "table", 2), Err(Error::StaleMemberEpoch));
+    assert_eq!(a.commit(&mut shard, old, "table", 0), Ok(()));
+}
+
+#[test]
 fn one_that_keeps_its_tasks_too_long_is_out() {
     let (mut shard, mut a, mut b) = (shard(0), Client::new("a"), Client::new("b"));
     a.beat(&mut shard).unwrap();
@@ -235,6 +251,48 @@ fn a_static_member_finds_its_tasks_again() {
     second.send(&mut shard, named(&second, 0)).unwrap();
     assert_eq!((second.epoch, &second.has), (before.epoch, &before.has));
     assert_eq!(first.send(&mut shard, named(&before, before.epoch)), Err(Error::FencedInstanceId));
+}
+
+#[test]
+fn a_static_member_in_another_process_waits_for_tasks_that_are_open_there() {
+    let mut shard = shard(1);
+    let mut beat = |client: &mut Client, epoch| {
+        let instance_id = Some(client.name[1..].into());
+        client.send(&mut shard, Heartbeat { instance_id, epoch, ..client.request() }).unwrap();
+        client.epoch
+    };
+    let [mut a1, mut a2, mut b1, mut b2] = ["a1", "a2", "b1", "b2"].map(Client::new);
+    let mut epochs = [0; 2];
+    for _ in 0..4 {
+        epochs = [beat(&mut a1, epochs[0]), beat(&mut a2, epochs[1])];
+    }
+    beat(&mut a1, AWAY);
+    beat(&mut a2, AWAY);
+    epochs[0] = beat(&mut b1, 0);
+    assert_eq!(b1.has.standby, a2.has.active);
+    epochs[1] = beat(&mut b2, 0);
+    assert!(b2.has.is_empty(), "{b1:?} and {b2:?} share a state directory");
+    for _ in 0..3 {
+        epochs = [beat(&mut b1, epochs[0]), beat(&mut b2, epochs[1])];
+    }
+    assert_eq!((b1.has, b2.has), (a1.has, a2.has));
+}
+
+#[test]
+fn tasks_granted_to_a_late_heartbeat_are_repeated_until_they_are_reported() {
+    let (mut shard, mut a, mut b) = (shard(0), Client::new("a"), Client::new("b"));
+    a.beat(&mut shard).unwrap();
+    b.beat(&mut shard).unwrap();
+    a.beat(&mut shard).unwrap();
+    a.beat(&mut shard).unwrap();
+    // Nobody reads the response.
+    let granted = b.clone().beat(&mut shard).unwrap();
+    assert_eq!((granted.epoch, b.has.active.len()), (b.epoch, 0));
+    let unchanged = Heartbeat { owned: None, ..b.request() };
+    b.send(&mut shard, unchanged.clone()).unwrap();
+    assert_eq!(b.has.active.len(), 2);
+    assert_eq!(b.beat(&mut shard).unwrap().tasks, None);
+    assert_eq!(b.send(&mut shard, unchanged).unwrap().tasks, None);
 }
 
 #[test]

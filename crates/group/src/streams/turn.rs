@@ -87,8 +87,17 @@ impl<'a> Turn<'a> {
         self.push(Change::Current(id.clone(), None));
         self.push(Change::Target(id.clone(), None));
         self.push(Change::Member(id.clone(), None));
+        self.set_unacknowledged(id, false);
         self.watch(id, Late::Session, None);
         self.watch(id, Late::Rebalance, None);
+    }
+
+    pub(super) fn set_unacknowledged(&mut self, id: &MemberId, is_so: bool) {
+        match (self.group.soft.unacknowledged.contains(id), is_so) {
+            (false, true) => self.note(|soft| drop(soft.unacknowledged.insert(id.clone()))),
+            (true, false) => self.note(|soft| drop(soft.unacknowledged.remove(id))),
+            (true, true) | (false, false) => {}
+        }
     }
 
     /// The target assignment no longer fits.
