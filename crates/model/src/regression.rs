@@ -2,7 +2,7 @@
 //!
 //! Only the simulator turns the feature `regressions` on. Without it [`Regression::is_planted`] is constantly false.
 
-/// A fault that was fixed.
+/// A fault that was fixed, or a guard that the simulator takes out of a core to show that its checks notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Regression {
     /// A static member that restarts between the rounds of a cooperative rebalance triggers no second round.
@@ -31,6 +31,10 @@ pub enum Regression {
     CopiedFromTwo,
     /// Compaction removes the first batch of a leadership; a copy of that log, as a leader, lets a follower keep what was never committed.
     EpochStartRemoved,
+    /// A streams group assigns a task while its previous owner is still revoking it.
+    TaskAssignedBeforeRevoked,
+    /// A streams group accepts a commit from an older member epoch for a task that has had another owner since.
+    StaleTaskCommitAccepted,
 }
 
 #[cfg(feature = "regressions")]
@@ -40,7 +44,7 @@ thread_local! {
 
 impl Regression {
     /// Every regression.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::SecondRoundSkipped,
         Self::HeartbeatRepeated,
         Self::CommitGoesBack,
@@ -54,6 +58,8 @@ impl Regression {
         Self::StartInsideBatch,
         Self::CopiedFromTwo,
         Self::EpochStartRemoved,
+        Self::TaskAssignedBeforeRevoked,
+        Self::StaleTaskCommitAccepted,
     ];
 
     /// Whether this thread runs without the fix.

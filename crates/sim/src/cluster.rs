@@ -58,6 +58,9 @@ impl Cluster {
         } else if crate::is_wide(seed) {
             settings.widen(&mut random);
         }
+        if aim.is_none() && flaw.is_none() && crate::has_streams(seed) {
+            settings.add_streams(&mut random);
+        }
         let mut history = History::new(is_read);
         history.note(Duration::ZERO, None, None, || format!("{settings:?}"));
         let arena = Arena::default();

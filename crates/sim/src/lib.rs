@@ -6,7 +6,8 @@
 //! `coordinator/` here have the same modules as those shells and must do what they do.
 //!
 //! Semel's own clients are real ones too: the producer and the consumer of [`semel_client_core`], in groups by both protocols, with
-//! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do.
+//! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do, and others as
+//! Kafka Streams does.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -129,6 +130,8 @@ pub struct Outcome {
     pub committed: u64,
     /// Records whose acceptance by the share group was stored.
     pub accepted: u64,
+    /// Offsets that members of the streams group committed.
+    pub streams_commits: u64,
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
@@ -141,6 +144,12 @@ pub struct Outcome {
 #[must_use]
 pub const fn is_wide(seed: u64) -> bool {
     seed % 5 == 4
+}
+
+/// Whether a seed also has a streams group. Half of these seeds are [wide](is_wide).
+#[must_use]
+pub const fn has_streams(seed: u64) -> bool {
+    matches!(seed % 10, 7 | 9)
 }
 
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
@@ -179,6 +188,7 @@ fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
         acknowledged: world.truth.receipts,
         committed: world.truth.transactions().0,
         accepted: world.truth.accepted(),
+        streams_commits: world.truth.streams_commit_count(),
         violation,
         history,
     }

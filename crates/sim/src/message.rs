@@ -237,6 +237,7 @@ impl Question {
             Ask::Group(semel_group::Request::Commit(_)) => (ApiKey::OffsetCommit, 9),
             Ask::Group(semel_group::Request::Fetch(_)) => (ApiKey::OffsetFetch, 9),
             Ask::Group(semel_group::Request::Share(_)) => (ApiKey::WriteShareGroupState, 0),
+            Ask::Group(semel_group::Request::Streams(_)) => (ApiKey::StreamsGroupHeartbeat, 0),
             Ask::Group(_) => (ApiKey::ConsumerGroupHeartbeat, 1),
             Ask::CommitInTransaction(_, may_join, _) => {
                 (ApiKey::TxnOffsetCommit, if *may_join { 5 } else { 4 })

@@ -14,7 +14,7 @@ use semel_shard::Limits;
 
 use crate::{
     Flaw,
-    client::{Duty, Habit, Task},
+    client::{Duty, Habit, StreamsConfig, Task},
     cluster::{SINK, SOURCE},
     nemesis::Fault,
     random::Random,
@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) transaction_timeout: Millis,
     /// `group.consumer.session.timeout.ms`, and `session.timeout.ms` of classic members.
     pub(crate) member_timeout: Millis,
+    /// `group.streams.num.standby.replicas`.
+    pub(crate) standby_replicas: usize,
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i32,
     pub(crate) min_insync_replicas: usize,
@@ -118,6 +120,7 @@ impl Settings {
             producer: draw_producer(request_timeout, random),
             transaction_timeout: random.pick(&[Millis(3000), Millis(20_000)]),
             member_timeout: random.pick(&[Millis(3000), Millis(9000)]),
+            standby_replicas: 0,
             partitions: 1 + i32::try_from(random.below(3)).unwrap_or(0),
             replication_factor: if random.chance(850) { 3 } else { 2 },
             min_insync_replicas: if random.chance(600) { 2 } else { 1 },
@@ -160,6 +163,25 @@ impl Settings {
         }
     }
 
+    /// Adds a streams application, whose instances are killed and paused while its coordinator fails.
+    pub(crate) fn add_streams(&mut self, random: &mut Random) {
+        self.coordinators = self.coordinators.max(2);
+        self.standby_replicas = random.index(3);
+        let (is_static, restarts) = (random.chance(400), random.pick(&[0, 1, 5]));
+        for _ in 0..2 + random.index(2) {
+            self.tasks.push(Task::Streams(StreamsConfig {
+                threads: 1 + random.index(2),
+                is_static,
+                restarts,
+            }));
+        }
+        for fault in [Fault::KillClient, Fault::PauseClient, Fault::KillCoordinator] {
+            if random.chance(500) {
+                self.faults.push((fault, random.spread(Duration::from_secs(3), Duration::from_secs(80))));
+            }
+        }
+    }
+
     /// Makes it likely that this flaw shows: the faults that it takes come often, and much is under way when they do.
     pub(crate) fn provoke(&mut self, flaw: Flaw) {
         let faults: &[Fault] = match flaw {
@@ -193,7 +215,7 @@ impl Settings {
             self.tasks.retain(|task| match task {
                 Task::Produce => true,
                 Task::Consume(habit) => habit.group.is_none(),
-                Task::Work(..) | Task::Update | Task::Share => false,
+                Task::Work(..) | Task::Update | Task::Share | Task::Streams(_) => false,
             });
             self.tasks.iter_mut().for_each(|task| {
                 if let Task::Consume(habit) = task {
@@ -279,6 +301,13 @@ impl Settings {
                 (self.tasks, self.member_timeout) = (readers(eager, false, true), Millis(9000));
                 (self.latency, self.questions_late, self.asks_brokers) = ((millis(0), millis(1)), 50, true);
                 &[]
+            }
+            Regression::TaskAssignedBeforeRevoked | Regression::StaleTaskCommitAccepted => {
+                let instance =
+                    |is_static| Task::Streams(StreamsConfig { threads: 2, is_static, restarts: 5 });
+                (self.tasks, self.standby_replicas) = ([false, true, true].map(instance).into(), 1);
+                (self.member_timeout, self.questions_late, self.answers_lost) = (Millis(3000), 50, 20);
+                &[(Fault::KillClient, 15_000), (Fault::PauseClient, 15_000), (Fault::KillCoordinator, 20_000)]
             }
             Regression::RollNotSynced => {
                 (self.tasks, self.coordinators, self.brokers) = (vec![Task::Produce; 2], 0, 5);

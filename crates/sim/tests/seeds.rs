@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_streams, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -33,6 +33,15 @@ fn compaction_share_groups_and_lost_disks_break_no_promise() {
         accepted += outcome.accepted;
     }
     assert!(accepted > 0, "no share group got anywhere");
+}
+
+#[test]
+fn a_streams_group_breaks_no_promise() {
+    for seed in (1..).filter(|seed| has_streams(*seed)).take(2) {
+        let outcome = run(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+        assert!(outcome.streams_commits > 0, "seed {seed} has shown nothing");
+    }
 }
 
 #[test]
@@ -95,6 +104,8 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::EpochStartRemoved => (21, SAME_TABLE),
             Regression::StartInsideBatch => (2, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
+            Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
+            Regression::StaleTaskCommitAccepted => (8, "11: only a task's latest owner commits for it"),
             Regression::LateOffsetsTaken => {
                 (9, "7: no late request of an ended transaction joins the next one")
             }

@@ -28,7 +28,7 @@ use imbl::{OrdMap, OrdSet};
 /// Which topics an application reads and writes, as it says and as it is stored.
 pub use semel_kafka_wire::messages::streams_group_heartbeat::Topology;
 use semel_metadata::Configs;
-use semel_model::{Millis, Timestamp};
+use semel_model::{Millis, Regression, Timestamp};
 use semel_rsm::{Ctx, Outcome, TimerOp};
 
 use self::layout::Layout;
@@ -288,7 +288,8 @@ impl StreamsGroup {
             })
         };
         let is_behind = (0..current.epoch).contains(&committer.epoch);
-        if committer.epoch == current.epoch || is_behind && offsets.iter().all(is_own) {
+        let are_own = || offsets.iter().all(is_own) || Regression::StaleTaskCommitAccepted.is_planted();
+        if committer.epoch == current.epoch || is_behind && are_own() {
             Ok(())
         } else {
             Err(Error::StaleMemberEpoch)

@@ -1,5 +1,7 @@
 //! One member's next step towards its target.
 
+use semel_model::Regression;
+
 use super::{Current, StreamsGroup, Task, Tasks};
 use crate::{consumer::MemberState, ids::MemberId};
 
@@ -42,6 +44,9 @@ impl StreamsGroup {
         let process = |id| self.members.get(id).map(|member| &member.process_id);
         self.currents.iter().filter(|(other, _)| *other != id).all(|(other, has)| {
             let (runs, keeps) = (has.has(task, true), has.has(task, false));
+            let is_overlooked =
+                Regression::TaskAssignedBeforeRevoked.is_planted() && has.revoking.has(task, true);
+            let runs = runs && !(is_overlooked && process(other) != process(id));
             !(runs && as_active || (runs || keeps) && process(other) == process(id))
         })
     }

@@ -42,13 +42,37 @@ impl Asking {
         (self.question, self.out) = (None, None);
     }
 
-    pub(super) fn tend(&mut self, world: &mut World) {
+    /// Forgets the question and closes the connection.
+    pub(super) fn hang_up(&mut self, world: &mut World) {
+        self.give_up();
+        if let Some(stream) = self.stream.take() {
+            world.close(self.me, stream);
+        }
+    }
+
+    /// In place of [`tend`](Self::tend), for a client that builds each attempt anew: whether one has just failed. The question
+    /// is forgotten then.
+    pub(super) fn has_failed(&mut self, world: &mut World) -> bool {
+        self.time_out(world);
+        let has_failed = !self.is_idle() && self.is_in_doubt;
+        if has_failed {
+            self.give_up();
+        }
+        self.tend(world);
+        has_failed
+    }
+
+    fn time_out(&mut self, world: &mut World) {
         if self.out.is_some_and(|(_, deadline)| deadline <= world.now)
             && let Some(stream) = self.stream.take()
         {
             world.close(self.me, stream);
             (self.out, self.is_in_doubt) = (None, true);
         }
+    }
+
+    pub(super) fn tend(&mut self, world: &mut World) {
+        self.time_out(world);
         if self.out.is_some() || world.now < self.again_at {
             return;
         }

@@ -1,5 +1,6 @@
 //! Clients. Those of Semel's own kind are its client's cores ([`semel_client_core`]), carried as the client's shell carries them:
-//! [`Producer`] and [`Consumer`]. A [`Worker`] behaves as Kafka's clients do, in transactions by both of their protocols.
+//! [`Producer`] and [`Consumer`]. A [`Worker`] behaves as Kafka's clients do, in transactions by both of their protocols, and a
+//! [`StreamsInstance`] as Kafka Streams does.
 //!
 //! All know of the cluster what some broker tells them, and try again until it works.
 
@@ -14,6 +15,7 @@ mod member;
 mod producer;
 mod reading;
 mod sharer;
+mod streams;
 mod updater;
 mod view;
 mod worker;
@@ -22,8 +24,17 @@ use std::{sync::Arc, time::Duration};
 
 use semel_model::{LeaderEpoch, TopicId, TopicPartition};
 
-use self::{consumer::Consumer, producer::Producer, sharer::Sharer, updater::Updater, worker::Worker};
-pub(crate) use self::{consumer::Habit, producer::MESSAGE_BYTES, sharer::share_question, worker::Duty};
+use self::{
+    consumer::Consumer, producer::Producer, sharer::Sharer, streams::StreamsInstance, updater::Updater,
+    worker::Worker,
+};
+pub(crate) use self::{
+    consumer::Habit,
+    producer::MESSAGE_BYTES,
+    sharer::share_question,
+    streams::{STREAMS_GROUP, SUBTOPOLOGIES, StreamsConfig, show_tasks},
+    worker::Duty,
+};
 use crate::{
     message::Message,
     world::{NodeId, StreamId, Timer, World},
@@ -49,6 +60,8 @@ pub(crate) enum Task {
     Update,
     /// Reads the source in the share group.
     Share,
+    /// Runs tasks of the streams group.
+    Streams(StreamsConfig),
 }
 
 /// A client's process, or the place of one.
@@ -69,6 +82,7 @@ enum Running {
     Worker(Box<Worker>),
     Updater(Box<Updater>),
     Sharer(Box<Sharer>),
+    Streams(StreamsInstance),
 }
 
 impl Client {
@@ -96,6 +110,7 @@ impl Client {
             Task::Work(duty, name) => Running::Worker(Box::new(Worker::new(self.me, *duty, name))),
             Task::Update => Running::Updater(Box::new(Updater::new(self.me, self.is_closing))),
             Task::Share => Running::Sharer(Box::new(Sharer::new(self.me, &self.partitions, world))),
+            Task::Streams(config) => Running::Streams(StreamsInstance::new(self.me, *config, world)),
         });
         world.timer(self.me, Duration::from_millis(1), Timer::Client);
     }
@@ -111,7 +126,8 @@ impl Client {
         match &mut self.running {
             Some(Running::Producer(producer)) => producer.is_closing = true,
             Some(Running::Updater(updater)) => updater.is_closing = true,
-            Some(Running::Consumer(_) | Running::Worker(_) | Running::Sharer(_)) | None => {}
+            Some(Running::Consumer(_) | Running::Worker(_) | Running::Sharer(_) | Running::Streams(_))
+            | None => {}
         }
     }
 
@@ -122,6 +138,7 @@ impl Client {
             Some(Running::Worker(worker)) => worker.turn(world),
             Some(Running::Updater(updater)) => updater.turn(world),
             Some(Running::Sharer(sharer)) => sharer.turn(world),
+            Some(Running::Streams(instance)) => instance.turn(self.is_closing, world),
             None => {}
         }
     }
@@ -136,6 +153,7 @@ impl Client {
             Some(Running::Worker(worker)) => worker.receive(message, world),
             Some(Running::Updater(updater)) => updater.receive(&message),
             Some(Running::Sharer(sharer)) => sharer.receive(message, world),
+            Some(Running::Streams(instance)) => instance.receive(message, world),
             None => {}
         }
     }
@@ -147,6 +165,7 @@ impl Client {
             Some(Running::Worker(worker)) => worker.broken(stream, world),
             Some(Running::Updater(updater)) => updater.broken(stream),
             Some(Running::Sharer(sharer)) => sharer.broken(stream, world),
+            Some(Running::Streams(instance)) => instance.broken(stream, world),
             None => {}
         }
     }
@@ -158,6 +177,7 @@ impl Client {
             Some(Running::Producer(_)) => Err("producers wait for receipts".to_owned()),
             Some(Running::Consumer(consumer)) => consumer.is_done(world),
             Some(Running::Sharer(sharer)) => sharer.is_done(world),
+            Some(Running::Streams(instance)) => instance.is_done(world),
             Some(Running::Worker(_) | Running::Updater(_)) => Ok(()),
             None => Err(format!("client {} is down", self.me)),
         }
@@ -169,6 +189,7 @@ impl Client {
             Some(Running::Producer(producer)) => Some(producer.describe()),
             Some(Running::Consumer(consumer)) => Some(consumer.describe()),
             Some(Running::Worker(worker)) => Some(worker.describe()),
+            Some(Running::Streams(instance)) => Some(instance.describe()),
             Some(Running::Updater(_) | Running::Sharer(_)) | None => None,
         }
     }

@@ -4,12 +4,13 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use semel_group::{
-    Config, Error, GroupRole, Reply, Request, consumer,
+    Config, Error, GroupRole, Reply, Request, StreamsConfig, consumer,
     offsets::{
         commit::Committer,
         joining::{Joining, Next},
         transaction::EndTransaction,
     },
+    streams,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{CoordinatorKind, Shard as ShardId, shard_of};
@@ -35,8 +36,14 @@ pub(super) fn config(world: &World) -> Config {
     consumer.members.session_timeout = world.settings.member_timeout;
     consumer.members.heartbeat_interval = semel_model::Millis(1000);
     let initial_rebalance_delay = semel_model::Millis(500);
+    let streams = StreamsConfig {
+        members: semel_group::Membership { kind: "streams", ..consumer.members },
+        standby_replicas: world.settings.standby_replicas,
+        initial_delay: initial_rebalance_delay,
+    };
     Config {
         consumer,
+        streams,
         min_session_timeout: semel_model::Millis(1000),
         initial_rebalance_delay,
         ..Config::default()
@@ -84,6 +91,9 @@ impl Serve for GroupRole {
             Ask::Group(mut request) => {
                 if let Request::Fetch(fetch) = &mut request {
                     fetch.require_stable &= !world.has(Flaw::UnstableOffsetsTold);
+                }
+                if let Request::Streams(streams::Request::Heartbeat(heartbeat)) = &request {
+                    world.truth.streams_heartbeat_arrived(heartbeat);
                 }
                 hosting.fronts.insert(front, Front { from, shard, way: Way::Plain });
                 ask(hosting, front, request, world);

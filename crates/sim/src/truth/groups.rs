@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_group::{Group, Record};
+use semel_group::{Group, MemberId, Record, streams::Task};
 use semel_model::{Offset, TopicPartition};
 use semel_record::{Batch, DecodeLimits};
 use semel_rsm::{Entry, Stored as _};
 
 use super::Truth;
-use crate::cluster::SINK;
+use crate::{client::STREAMS_GROUP, cluster::SINK};
 
 /// A member, as a client names it, and one of its epochs.
 type Member = (Arc<str>, i32);
@@ -43,16 +43,29 @@ impl Truth {
         }
     }
 
-    /// Looks at offsets that were committed outside of transactions. Beside each stands who committed it.
+    /// Looks at the streams group's records, and at offsets that were committed outside of transactions. Beside each stands who
+    /// committed it.
     pub(super) fn look_at_offsets(&mut self, id: TopicPartition, batch: &Batch) {
         let payload = batch.payload(&DecodeLimits::default());
+        let mut has_streams_changed = false;
         for view in payload.iter().flat_map(|payload| payload.views()).flatten() {
             let Some(key) = view.key.map(<[u8]>::to_vec) else { continue };
             let entry = Entry::Plain { key, value: view.value.map(<[u8]>::to_vec) };
-            let Ok(Some(Record::Offset { key, offset: Some(offset) })) = Group::decode(entry) else {
-                continue;
+            let (key, offset) = match Group::decode(entry) {
+                Ok(Some(Record::Offset { key, offset: Some(offset) })) => (key, offset),
+                Ok(Some(Record::Streams(_, change))) => {
+                    self.streams_changed(change);
+                    has_streams_changed = true;
+                    continue;
+                }
+                _ => continue,
             };
             let Some((member, epoch)) = committer(&offset.metadata) else { continue };
+            if *key.group_id == *STREAMS_GROUP {
+                let task = Task { subtopology: key.topic, partition: key.partition.get() };
+                self.streams_committed(task, &MemberId(member), epoch, offset.offset);
+                continue;
+            }
             let topic = if *key.topic == *SINK { self.topics.sink } else { self.topics.source };
             let of = TopicPartition { topic, partition: key.partition };
             let group = key.group_id.0.clone();
@@ -69,6 +82,9 @@ impl Truth {
                 return self.fail("11: nobody commits from an older generation", Some(id), seen);
             }
             self.passed(&group, of, offset.offset);
+        }
+        if has_streams_changed {
+            self.check_streams_tasks();
         }
     }
 

@@ -4,6 +4,7 @@
 mod clients;
 mod groups;
 mod shares;
+mod streams;
 mod table;
 mod transactions;
 
@@ -17,7 +18,10 @@ use semel_model::{
 use semel_partition::Lease;
 use semel_record::{Batch, BatchHeader};
 
-use self::{clients::Clients, groups::Groups, shares::Shared, table::Table, transactions::Transactions};
+use self::{
+    clients::Clients, groups::Groups, shares::Shared, streams::StreamsGroup, table::Table,
+    transactions::Transactions,
+};
 pub(crate) use self::{
     clients::{Reader, value_of},
     transactions::{AttemptId, Wrote},
@@ -44,6 +48,7 @@ pub(crate) struct Truth {
     pub(crate) topics: Topics,
     transactions: Transactions,
     groups: Groups,
+    streams: StreamsGroup,
     clients: Clients,
     table: Table,
     shares: BTreeMap<TopicPartition, Shared>,
