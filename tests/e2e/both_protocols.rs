@@ -32,7 +32,7 @@ fn a_topic_allows_the_same_record_by_both() -> Result<()> {
     semel(&node, "produce large", &fits)?.ok()?;
     ensure!(by_kafka(&mut kafka, &too_large)?.code == code::MESSAGE_TOO_LARGE);
     let refused = semel(&node, "produce large", &too_large)?.ok().err().map(|error| format!("{error:#}"));
-    ensure!(refused.as_ref().is_some_and(|why| why.contains("MESSAGE_TOO_LARGE")), "{refused:?}");
+    ensure!(refused.as_ref().is_some_and(|why| why.contains("18000000")), "{refused:?}");
 
     let read = semel(&node, "consume large --from beginning -e -q", b"")?.ok()?;
     ensure!(read.lines().map(str::len).eq([fits.len(); 2]));

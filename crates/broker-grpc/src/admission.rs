@@ -8,7 +8,6 @@
 //! ```
 
 use std::{
-    collections::VecDeque,
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -18,7 +17,9 @@ use std::{
 
 use bytes::Bytes;
 use http_body::{Body as _, Frame};
-use parking_lot::Mutex;
+use semel_broker_ops::Operations;
+use semel_proto::v1::log_service_server::LogServiceServer;
+use semel_service::grpc::MESSAGE_BYTES_MAX;
 use tokio::{
     sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
     time::Sleep,
@@ -30,6 +31,8 @@ use tonic::{
     server::NamedService,
 };
 
+use crate::{gate::Gate, log::LogApi, tickets::Tickets};
+
 /// How long a message may take to arrive once it is let in: it keeps its room from others.
 const ARRIVE_WITHIN: Duration = Duration::from_secs(30);
 /// Flag and length.
@@ -37,60 +40,58 @@ const PREFIX_BYTES: usize = 5;
 /// The calls whose messages are counted. All others are small.
 const COUNTED: [&str; 2] = ["/semel.v1.LogService/Produce", "/semel.v1.LogService/ProduceStream"];
 
-/// A service whose produce calls are let in message by message.
+/// What a message holds besides its batch.
+pub const ENVELOPE_BYTES: usize = 1 << 20;
+
+type Log = LogServiceServer<LogApi>;
+
+/// The log's service, whose produce calls are let in message by message.
 #[derive(Clone)]
-pub(crate) struct Admission<S> {
-    /// Serves the calls that are counted.
-    inner: S,
-    /// The same service with a lower limit, for the other calls.
-    uncounted: S,
-    room: Arc<Semaphore>,
-    message_bytes_max: usize,
+pub(crate) struct Admission {
+    pub(crate) inner: Log,
+    pub(crate) gate: Arc<Gate<Operations>>,
+    /// A permit for each byte.
+    pub(crate) room: Arc<Semaphore>,
+    /// All its permits.
+    pub(crate) room_bytes: usize,
+    /// Of every call, unless a topic needs more.
+    pub(crate) message_bytes_max: usize,
 }
 
-impl<S> Admission<S> {
-    /// `room` has a permit for each byte; messages over `message_bytes_max`, which `inner` refuses by their length,
-    /// are not counted. It must not be less.
-    pub(crate) fn new(inner: S, uncounted: S, room: Arc<Semaphore>, message_bytes_max: usize) -> Self {
-        Self { inner, uncounted, room, message_bytes_max }
+impl Admission {
+    /// A message of tiny records takes fifty times its size once decoded, so large ones are taken only where a topic asks for them.
+    fn produce_bytes_max(&self) -> usize {
+        let batch = self.gate.get().map_or(0, |ops| ops.records.batch_bytes_max());
+        match batch.saturating_add(ENVELOPE_BYTES) {
+            ..=MESSAGE_BYTES_MAX => self.message_bytes_max,
+            needed => needed.min(self.room_bytes).max(self.message_bytes_max),
+        }
     }
 }
 
-impl<S: NamedService> NamedService for Admission<S> {
-    const NAME: &'static str = S::NAME;
+impl NamedService for Admission {
+    const NAME: &'static str = <Log as NamedService>::NAME;
 }
 
-impl<S: Service<http::Request<Body>>> Service<http::Request<Body>> for Admission<S> {
-    type Response = S::Response;
-    type Error = S::Error;
-    type Future = S::Future;
+impl Service<http::Request<Body>> for Admission {
+    type Response = <Log as Service<http::Request<Body>>>::Response;
+    type Error = <Log as Service<http::Request<Body>>>::Error;
+    type Future = <Log as Service<http::Request<Body>>>::Future;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        ready!(self.uncounted.poll_ready(cx))?;
-        self.inner.poll_ready(cx)
+        Service::<http::Request<Body>>::poll_ready(&mut self.inner, cx)
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if !COUNTED.contains(&request.uri().path()) {
-            return self.uncounted.call(request);
+            return self.inner.call(request);
         }
-        let tickets = Tickets::default();
+        let (tickets, bytes_max) = (Tickets::default(), self.produce_bytes_max());
         request.extensions_mut().insert(tickets.clone());
-        let (room, message_bytes_max) = (self.room.clone(), self.message_bytes_max);
-        request = request.map(|body| Body::new(Admitted::new(body, room, message_bytes_max, tickets)));
-        self.inner.call(request)
-    }
-}
-
-/// The room that messages of one call take, in their order. Whoever takes a message takes its ticket, and drops it
-/// with the message.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Tickets(Arc<Mutex<VecDeque<OwnedSemaphorePermit>>>);
-
-impl Tickets {
-    /// Of the oldest message whose ticket was not taken yet.
-    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.lock().pop_front()
+        // A longer message takes no room: the service refuses it by its length.
+        let request =
+            request.map(|body| Body::new(Admitted::new(body, self.room.clone(), bytes_max, tickets)));
+        self.inner.clone().max_decoding_message_size(bytes_max).call(request)
     }
 }
 
@@ -181,7 +182,7 @@ impl http_body::Body for Admitted {
                         return Poll::Ready(Some(Err(Status::unavailable("the broker is stopping"))));
                     };
                     let prefix = *prefix;
-                    this.tickets.0.lock().push_back(ticket);
+                    this.tickets.push(ticket);
                     let [_, length @ ..] = prefix;
                     this.state =
                         State::Message(usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX));

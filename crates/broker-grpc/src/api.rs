@@ -13,7 +13,7 @@ use semel_proto::{
         health_service_server::HealthServiceServer, log_service_server::LogServiceServer,
     },
 };
-use semel_service::grpc::{MESSAGE_BYTES_MAX, Server};
+use semel_service::grpc::Server;
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -30,20 +30,22 @@ const LARGE_BATCHES_MAX: usize = 4;
 pub struct GrpcApi {
     /// The operations, while the broker serves.
     pub gate: Arc<Gate<Operations>>,
-    produce_message_bytes_max: usize,
+    message_bytes_max: usize,
+    produce_bytes_max: usize,
     /// A permit for each byte of the produce requests in memory.
     produce_memory: Arc<Semaphore>,
     large_batches: Arc<Semaphore>,
 }
 
 impl GrpcApi {
-    /// With the limits, in bytes, of one produce request and of all that are in memory.
+    /// With the limits, in bytes, of one message and of all produce requests that are in memory.
     #[must_use]
-    pub fn new(produce_message_bytes_max: usize, produce_bytes_max: usize) -> Self {
-        let memory = produce_bytes_max.max(produce_message_bytes_max).min(Semaphore::MAX_PERMITS);
+    pub fn new(message_bytes_max: usize, produce_bytes_max: usize) -> Self {
+        let memory = produce_bytes_max.max(message_bytes_max).min(Semaphore::MAX_PERMITS);
         Self {
             gate: Arc::default(),
-            produce_message_bytes_max,
+            produce_bytes_max: memory,
+            message_bytes_max,
             produce_memory: Arc::new(Semaphore::new(memory)),
             large_batches: Arc::new(Semaphore::new(LARGE_BATCHES_MAX)),
         }
@@ -52,18 +54,21 @@ impl GrpcApi {
     /// Adds the services to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        let (gate, bytes_max) = (|| self.gate.clone(), self.produce_message_bytes_max);
-        let log = |bytes_max| {
-            LogServiceServer::new(LogApi { gate: gate(), large_batches: self.large_batches.clone() })
-                .max_decoding_message_size(bytes_max)
-                .max_encoding_message_size(usize::MAX)
+        let (gate, bytes_max) = (|| self.gate.clone(), self.message_bytes_max);
+        let log = LogServiceServer::new(LogApi { gate: gate(), large_batches: self.large_batches.clone() })
+            .max_decoding_message_size(bytes_max)
+            .max_encoding_message_size(usize::MAX);
+        let admission = Admission {
+            inner: log,
+            gate: gate(),
+            room: self.produce_memory.clone(),
+            message_bytes_max: bytes_max,
+            room_bytes: self.produce_bytes_max,
         };
-        // Only what is counted may be large.
-        let (produce, others) = (log(bytes_max), log(bytes_max.min(MESSAGE_BYTES_MAX)));
         server
             .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
             .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
-            .add_service(Admission::new(produce, others, self.produce_memory.clone(), bytes_max))
+            .add_service(admission)
             .add_service(
                 ShardLogServiceServer::new(ShardLogApi { gate: gate() })
                     .max_decoding_message_size(SHARD_APPEND_BYTES_MAX),

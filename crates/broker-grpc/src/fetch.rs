@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use semel_broker_ops::{
-    Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, QuotaKind, Quotas,
+    Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin, QuotaKind, Quotas,
     RequestContext, ServedBy, TopicRef, Visible, VisibleRecords, storage_failure,
 };
 use semel_kafka_wire::ErrorCode;
@@ -70,12 +70,11 @@ impl Reading {
         request: v1::FetchRequest,
     ) -> Result<Self, Failure> {
         let ops = gate.get()?;
-        // Coordinators load their shards by this call, and no client's quota may hold them up.
-        let context = if CoordinatorKind::of_topic(&request.topic).is_some() {
-            RequestContext::broker()
-        } else {
-            context
-        };
+        let mut context = context.clone();
+        if CoordinatorKind::of_topic(&request.topic).is_some() {
+            // Coordinators load their shards by this call, and no client's quota may hold them up. The principal stays.
+            context.origin = Origin::Broker;
+        }
         let max_bytes = match request.max_bytes {
             ..=0 => FETCH_BYTES,
             asked => asked.unsigned_abs().min(FETCH_BYTES_MAX),
@@ -87,9 +86,9 @@ impl Reading {
             max_bytes,
             min_bytes: 1,
         };
-        let (mut fetch, offset) = (ops.records.fetch(context, options), Offset(request.offset));
+        let (mut fetch, offset) = (ops.records.fetch(&context, options), Offset(request.offset));
         fetch.add(
-            context,
+            &context,
             TopicRef::Name(&request.topic),
             request.partition,
             FetchPosition { offset, max_bytes, leader_epoch: None },
@@ -97,7 +96,7 @@ impl Reading {
         fetch.check()?;
         Ok(Self {
             fetch,
-            context: context.clone(),
+            context,
             quotas: ops.quotas.clone(),
             offset,
             end: request.end_offset.map_or(Offset(i64::MAX), Offset),
@@ -145,6 +144,11 @@ impl Reading {
             let (message, rest) = match decoding.take() {
                 Some(decoding) => self.piece(decoding).await?,
                 None => {
+                    tokio::select! {
+                        biased;
+                        () = self.quotas.throttle(&self.context, QuotaKind::Fetch) => {}
+                        () = to.closed() => return Ok(()),
+                    }
                     let changed = self.fetch.subscribe();
                     match self.read().await? {
                         Found::Batches(message) => (message, None),
@@ -184,6 +188,7 @@ impl Reading {
         tokio::pin!(waited);
         let mut is_over = self.stop_at_end || self.offset >= self.end;
         loop {
+            self.quotas.throttle(&self.context, QuotaKind::Fetch).await;
             let permit = room.clone().acquire_owned().await;
             let permit =
                 permit.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
@@ -220,11 +225,7 @@ impl Reading {
             slice.read()
         };
         let bytes = bytes.map_err(|error| storage_failure(&error))?;
-        // A reader that is over its quota waits for its records.
-        let throttle = self.quotas.charge(&self.context, QuotaKind::Fetch, bytes.len() as u64);
-        if !throttle.is_zero() {
-            tokio::time::sleep(throttle).await;
-        }
+        self.quotas.charge(&self.context, QuotaKind::Fetch, bytes.len() as u64);
         let last = semel_record::BatchHeaders::new(&bytes).filter_map(Result::ok).last();
         template.next_offset = last.map_or(self.offset, |(_, header)| header.next_offset()).get();
         if self.decoded {

@@ -15,6 +15,8 @@ mod health;
 mod log;
 mod produce;
 mod shard_log;
+mod tickets;
 
+pub use admission::ENVELOPE_BYTES;
 pub use api::GrpcApi;
 pub use gate::Gate;

@@ -15,12 +15,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     admin::WITHIN,
-    admission::Tickets,
     context::{context, split},
     fetch::{Reading, isolation},
     fetch_many::Fetches,
     gate::Gate,
     produce::{produce, produce_stream},
+    tickets::Tickets,
 };
 
 type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

@@ -1,4 +1,4 @@
-//! Produce and ProduceStream. A client that is over its quota waits: for its response, or on a stream until its next request is read.
+//! Produce and ProduceStream. The requests of a client that is over its quota wait before they are appended.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,8 +15,8 @@ use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use tonic::{Status, Streaming};
 
 use crate::{
-    admission::Tickets,
     gate::{Gate, InFlight},
+    tickets::Tickets,
 };
 
 /// The acknowledgement's time limit where the caller gave none.
@@ -30,8 +30,7 @@ struct Pending {
     /// The batch's share of memory, until it is in the log.
     memory: Option<OwnedSemaphorePermit>,
     timeout: Duration,
-    /// For its client's quota.
-    throttle: Duration,
+
     _in_flight: InFlight,
 }
 
@@ -41,13 +40,8 @@ pub(crate) async fn produce(
     request: v1::ProduceRequest,
     memory: Option<OwnedSemaphorePermit>,
 ) -> Result<v1::ProduceResponse, Failure> {
-    let pending = append(gate, context, request, memory)?;
-    let throttle = pending.throttle;
-    let response = pending.done().await;
-    if !throttle.is_zero() {
-        gate.closed().run_until_cancelled(tokio::time::sleep(throttle)).await;
-    }
-    response
+    throttle(gate, context).await;
+    append(gate, context, request, memory)?.done().await
 }
 
 pub(crate) fn produce_stream(
@@ -57,22 +51,20 @@ pub(crate) fn produce_stream(
     tickets: Tickets,
 ) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>> + use<> {
     // Each item is appended when it is read, and waits for its acknowledgement beside the ones before it.
-    let state = (gate.clone(), context, requests, tickets, Duration::ZERO);
-    let appends =
-        futures::stream::unfold(state, |(gate, context, mut requests, tickets, throttle)| async move {
-            if !throttle.is_zero() {
-                tokio::time::sleep(throttle).await;
-            }
-            let item = requests.next().await?.map(|v1::ProduceStreamRequest { number, request }| {
-                let memory = tickets.take();
-                let request = request.ok_or_else(|| {
-                    Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request")
-                });
-                (number, request.and_then(|request| append(&gate, &context, request, memory)))
+    let state = (gate.clone(), context, requests, tickets);
+    let appends = futures::stream::unfold(state, |(gate, context, mut requests, tickets)| async move {
+        // Before the next request takes memory.
+        throttle(&gate, &context).await;
+        let item = requests.next().await?.map(|v1::ProduceStreamRequest { number, request }| {
+            let memory = tickets.take();
+            let request = request.ok_or_else(|| {
+                Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request")
             });
-            let throttle = if let Ok((_, Ok(pending))) = &item { pending.throttle } else { Duration::ZERO };
-            Some((item, (gate, context, requests, tickets, throttle)))
+            (number, request.and_then(|request| append(&gate, &context, request, memory)))
         });
+
+        Some((item, (gate, context, requests, tickets)))
+    });
     // What was appended is still answered when the broker stops.
     let answers = gate.until_closed(appends).map(|item| async move {
         let (number, pending) = item?;
@@ -84,6 +76,12 @@ pub(crate) fn produce_stream(
     });
     // Keeps the order of the answers, and stops reading at the bound.
     answers.buffered(STREAM_IN_FLIGHT)
+}
+
+async fn throttle(gate: &Gate<Operations>, context: &RequestContext) {
+    // The append says why there is no broker.
+    let Ok(quotas) = gate.get().map(|ops| ops.quotas.clone()) else { return };
+    quotas.throttle(context, QuotaKind::Produce).await;
 }
 
 /// Appends at once; the order of calls is the order in the log.
@@ -103,25 +101,19 @@ fn append(
         .map_or(PRODUCE_TIMEOUT, Duration::from_millis);
     let transaction = (!request.transactional_id.is_empty())
         .then(|| Claim { transactional_id: request.transactional_id.clone(), protocol: Protocol::Add });
-    let (topic, mut throttle) = (std::mem::take(&mut request.topic), Duration::ZERO);
+    let topic = std::mem::take(&mut request.topic);
     let (append, _in_flight) = gate.write(|ops| {
         ops.records.produce(context, acks, transaction).append(
             TopicRef::Name(&topic),
             request.partition,
             |now| {
                 let batch = build_batch(request, now)?;
-                throttle = ops.quotas.charge(context, QuotaKind::Produce, batch.len() as u64);
+                ops.quotas.charge(context, QuotaKind::Produce, batch.len() as u64);
                 Ok(batch)
             },
         )
     })?;
-    Ok(Pending {
-        memory: memory.filter(|_| append.awaits_coordinator()),
-        append,
-        timeout,
-        throttle,
-        _in_flight,
-    })
+    Ok(Pending { memory: memory.filter(|_| append.awaits_coordinator()), append, timeout, _in_flight })
 }
 
 impl Pending {

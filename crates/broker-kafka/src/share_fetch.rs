@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use semel_broker_ops::{
-    Cluster, Failure, ShareBounds, ShareFetch, ShareRequest, ShareResult, Shares, Taken, TopicRef,
+    Cluster, Failure, SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult, Shares,
+    Taken, TopicRef,
 };
 use semel_kafka_gateway::{Answer, Reply};
 use semel_kafka_wire::{
@@ -128,6 +129,8 @@ fn share_request(request: &ShareFetchRequest, reads: bool) -> ShareRequest {
             topic.partitions.iter().map(|one| (place(topic.topic_id, one.partition_index), one))
         })
     };
+    // One more is enough to be refused.
+    let named = || named().take(SHARE_PARTITIONS_MAX + 1);
     let forgotten = request
         .forgotten_topics_data
         .iter()

@@ -46,5 +46,5 @@ pub use semel_broker_replicas::{
 };
 pub use shares::{
     Shares, Taken,
-    fetch::{ShareBounds, ShareFetch, ShareRequest, ShareResult},
+    fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},
 };

@@ -38,6 +38,15 @@ impl Quotas {
         Self { membership, clock, usage: Mutex::default() }
     }
 
+    /// Waits while a client is over its quota. For a protocol that can't mute a connection this comes before a request is worked on, so
+    /// that a caller who gives up meanwhile has neither written nor been charged.
+    pub async fn throttle(&self, context: &RequestContext, kind: QuotaKind) {
+        let owed = self.charge(context, kind, 0);
+        if !owed.is_zero() {
+            tokio::time::sleep(owed).await;
+        }
+    }
+
     /// Counts a request's bytes; how long its client is to be throttled.
     pub fn charge(&self, context: &RequestContext, kind: QuotaKind, bytes: u64) -> Duration {
         if context.origin == Origin::Broker {

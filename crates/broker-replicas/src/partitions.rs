@@ -18,7 +18,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -91,6 +91,7 @@ pub struct Partitions {
     stepped_out: Mutex<BTreeMap<TopicPartition, Duration>>,
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
+    batch_bytes_max: AtomicUsize,
 }
 
 /// The replication of the partitions that this broker follows.
@@ -188,6 +189,7 @@ impl Partitions {
             doomed: Mutex::default(),
             stepped_out: Mutex::default(),
             damaged: AtomicUsize::new(0),
+            batch_bytes_max: AtomicUsize::new(0),
         })
     }
 
@@ -232,6 +234,11 @@ impl Partitions {
                 format!("broker {} is no replica of {}-{index}", self.me, topic.name),
             ),
         }
+    }
+
+    /// The greatest `max.message.bytes` that a topic here has had since the start.
+    pub fn batch_bytes_max(&self) -> usize {
+        self.batch_bytes_max.load(Ordering::Relaxed)
     }
 
     /// Every open partition.

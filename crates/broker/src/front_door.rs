@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_grpc::{Gate, GrpcApi};
+use semel_broker_grpc::{ENVELOPE_BYTES, Gate, GrpcApi};
 use semel_broker_ops::Operations;
 use semel_broker_replication::{Leader, Replication, Uncopied};
 use semel_metadata::{
@@ -16,15 +16,14 @@ use semel_service::grpc::Server;
 
 use crate::config::Config;
 
-/// What a message holds besides its batch.
-const ENVELOPE_BYTES: usize = 1 << 20;
 /// The largest message of a follower: where it is with each of its partitions, a few dozen bytes for one.
 const REPLICATION_BYTES_MAX: usize = 64 << 20;
 
 /// What the gRPC services hold in memory at the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The largest produce request, in bytes, inclusive. Default 100 MiB, as for the Kafka listener.
+    /// The largest message taken, in bytes, inclusive. Default 16 MiB. Once a topic on the broker allows batches beyond that default,
+    /// produce requests may be as large as it needs, up to `socket.request.max.bytes` and `produce_bytes_max`.
     pub message_bytes_max: usize,
     /// All produce requests that are being received or appended, in bytes. Not less than `message_bytes_max`.
     /// Default 128 MiB.
@@ -33,7 +32,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { message_bytes_max: 100 << 20, produce_bytes_max: 128 << 20 }
+        Self { message_bytes_max: 16 << 20, produce_bytes_max: 128 << 20 }
     }
 }
 
@@ -44,9 +43,9 @@ impl Limits {
         let default = Self::default();
         let settings = resolve_broker(&ClusterImage::new(), config.id, &config.settings);
         let batch = settings.size(MESSAGE_MAX_BYTES).saturating_add(ENVELOPE_BYTES);
-        let message_bytes_max =
-            default.message_bytes_max.max(batch).max(settings.size(SOCKET_REQUEST_MAX_BYTES));
-        Self { message_bytes_max, produce_bytes_max: default.produce_bytes_max.max(message_bytes_max) }
+        let message_bytes_max = default.message_bytes_max.max(batch);
+        let largest = message_bytes_max.max(settings.size(SOCKET_REQUEST_MAX_BYTES));
+        Self { message_bytes_max, produce_bytes_max: default.produce_bytes_max.max(largest) }
     }
 }
 
@@ -115,13 +114,9 @@ mod tests {
     }
 
     #[test]
-    fn a_produce_request_may_be_as_large_as_by_the_kafka_listener() {
+    fn there_is_memory_for_any_request_that_the_kafka_listener_takes() {
         let mut config = crate::config::tests::config();
-        let kafkas = |config: &Config| {
-            resolve_broker(&ClusterImage::new(), config.id, &config.settings).size(SOCKET_REQUEST_MAX_BYTES)
-        };
-        assert_eq!(Limits::of(&config).message_bytes_max, kafkas(&config));
         config.settings.insert("socket.request.max.bytes".into(), (300 << 20).to_string());
-        assert_eq!(Limits::of(&config).message_bytes_max, kafkas(&config));
+        assert_eq!(Limits::of(&config), Limits { produce_bytes_max: 300 << 20, ..Limits::default() });
     }
 }

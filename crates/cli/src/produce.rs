@@ -15,7 +15,9 @@ use std::{
 use bytes::Bytes;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use semel_client::{Acks, Appended, Codec, Header, NewRecord, ProducerConfig, ProducerRecord, Receipt};
+use semel_client::{
+    Acks, Appended, Codec, Header, NewRecord, ProducerConfig, ProducerRecord, Receipt, Resource,
+};
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::Instant};
@@ -172,7 +174,16 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     let cluster = global.connect().await?;
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
+    // A topic may allow larger records than a producer takes by default. If it can't be asked, the default is right for nearly all.
+    let settings =
+        cluster.admin().describe_configs(&Resource::Topic(args.topic.clone())).await.unwrap_or_default();
+    let allowed =
+        settings.iter().find(|one| one.name == "max.message.bytes").and_then(|one| one.value.parse().ok());
+    let default = ProducerConfig::default();
+    let record_bytes_max = default.request_bytes_max.max(allowed.unwrap_or(0));
     let config = ProducerConfig {
+        request_bytes_max: record_bytes_max,
+        buffer_bytes: default.buffer_bytes.max(record_bytes_max),
         acks: match args.acks {
             AcksArg::All => Acks::All,
             AcksArg::Leader => Acks::Leader,
@@ -182,7 +193,7 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
         batch_bytes: args.batch_bytes as usize,
         linger: Duration::from_millis(args.linger_ms),
         delivery_timeout: global.timeout(),
-        ..ProducerConfig::default()
+        ..default
     };
     let producer = cluster.producer(config).await?;
     let sources = Sources::open(&args, io)?;

@@ -561,7 +561,6 @@ fn differs(field: &Field) -> String {
     }
 }
 
-/// The enums over all APIs, and the version table.
 /// Whether a struct of a response has an error code, at any depth.
 fn has_error(schema: &Schema, one: &Struct) -> bool {
     one.fields.iter().any(|field| field.base == Base::Error || holds_errors(schema, field))
@@ -586,6 +585,7 @@ fn first_errors(out: &mut String, apis: &[&Schema]) {
     line!(out, "        }}\n    }}\n}}\n");
 }
 
+/// The enums over all APIs, and the version table.
 fn tables(out: &mut String, schemas: &[Schema]) {
     let apis: Vec<&Schema> = schemas.iter().filter(|s| s.key.is_some()).collect();
     for schema in schemas {

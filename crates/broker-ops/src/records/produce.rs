@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use semel_broker_replicas::{Acks, Append, Appended, Asked, Claim, Failure, Watermarks, appended};
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{Offset, ProducerId, Timestamp};
 use semel_record::ProducerSnapshotEntry;
 use tokio::time::Instant;
@@ -57,6 +58,14 @@ impl Records {
             now: self.clock.now(),
             unverified: Vec::new(),
         }
+    }
+
+    /// The largest batch that any topic here has allowed since the start, within `socket.request.max.bytes`.
+    #[must_use]
+    pub fn batch_bytes_max(&self) -> usize {
+        self.partitions
+            .batch_bytes_max()
+            .min(self.membership.settings.now().all.size(SOCKET_REQUEST_MAX_BYTES))
     }
 
     /// A new id for an idempotent producer without a transactional id.

@@ -15,7 +15,7 @@ use super::{Shared, Shares, Taken, limits};
 use crate::{context::RequestContext, coordinators::GroupProtocol};
 
 /// Partitions that one request may name.
-const NAMED_MAX: usize = 100_000;
+pub const SHARE_PARTITIONS_MAX: usize = 100_000;
 
 /// A member's request in its share session.
 pub struct ShareRequest {
@@ -137,7 +137,9 @@ impl ShareRequest {
     fn validate(&self) -> Result<(), &'static str> {
         if self.member.group.is_empty() || self.member.id.is_empty() {
             Err("a group id and a member id are needed")
-        } else if self.reads.as_ref().map_or(self.acknowledged.len(), |(added, _)| added.len()) > NAMED_MAX {
+        } else if self.reads.as_ref().map_or(self.acknowledged.len(), |(added, _)| added.len())
+            > SHARE_PARTITIONS_MAX
+        {
             Err("the request names too many partitions")
         } else if self.session_epoch == Sessions::OPEN
             && self.reads.is_some()

@@ -22,7 +22,10 @@ const RECOVERY_THREADS: usize = 4;
 
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
-        Arc::new(TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs)))
+        let settings =
+            TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs));
+        self.batch_bytes_max.fetch_max(settings.log.max_message_bytes as usize, Ordering::Relaxed);
+        Arc::new(settings)
     }
 
     pub(super) fn host_all(&self, ids: &[TopicPartition], image: &ClusterImage) {

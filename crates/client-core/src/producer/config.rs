@@ -31,7 +31,7 @@ pub struct Config {
     /// Bytes of records that are not decided yet. Default 64 MiB (`buffer.memory`).
     pub buffer_bytes: usize,
     /// The largest record, and the largest batch, before compression. Brokers take messages of 16 MiB, or of a little more than
-    /// their `message.max.bytes` if that is larger, and end the connection over a longer one. Default 15 MiB
+    /// a topic's `max.message.bytes` if that is larger, and end the connection over a longer one. Default 15 MiB
     /// (`max.request.size`).
     pub request_bytes_max: usize,
     /// Batches in flight per partition, 1 to 5: brokers recognise the last five of a producer. Default 5.

@@ -49,7 +49,7 @@ pub struct ProducerConfig {
     /// Bytes of records that may wait for their acknowledgement; then sending waits. Default 64 MiB (`buffer.memory`).
     pub buffer_bytes: usize,
     /// The largest record, before compression. Default 15 MiB, which every broker reads; whether it takes that much, the topic's
-    /// `max.message.bytes` says. Where `message.max.bytes` in the brokers' files is more than 15 MiB, this may be as much
+    /// `max.message.bytes` says. Where that is more than 15 MiB, this may be as much
     /// (`max.request.size`).
     pub request_bytes_max: usize,
     /// How long sending may wait for room in the buffer. Default 60 s (`max.block.ms`).
