@@ -82,6 +82,8 @@ impl DiskFile for RealFile {
         self.0.set_len(len)
     }
 
+    // Elsewhere `fallocate` also changes the length, so the hint is not taken.
+    #[cfg(target_os = "linux")]
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
         Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?)
     }
@@ -90,6 +92,7 @@ impl DiskFile for RealFile {
         Ok(self.0.metadata()?.len())
     }
 
+    // On macOS the standard library makes both syncs `F_FULLFSYNC`; `fsync` there leaves the bytes in the drive's cache.
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
+    os::fd::BorrowedFd,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -19,6 +20,8 @@ use crate::backend::FileRange;
 
 /// The most pieces in one `writev`.
 const SLICES_MAX: usize = 32;
+/// Whether the system has Linux's `sendfile`. Without it file ranges are read and written, as under TLS.
+const HAS_SENDFILE: bool = cfg!(target_os = "linux");
 /// The most bytes in one `sendfile`: measured best, and it leaves the thread to others in between.
 const SENDFILE_BYTES: u64 = 1 << 20;
 /// The size of a read where there is no `sendfile`, in bytes.
@@ -136,7 +139,9 @@ impl<R: FileRange> Outbound<R> {
                 Some(Piece::File { range, position, remaining }) => {
                     if *remaining == 0 {
                         self.pieces.pop_front();
-                    } else if let Some(stream) = stream.plain().filter(|_| range.as_fd().is_some()) {
+                    } else if let Some(stream) =
+                        stream.plain().filter(|_| HAS_SENDFILE && range.as_fd().is_some())
+                    {
                         let count = ready!(poll_sendfile(stream, cx, range, *position, *remaining))?;
                         *position += count as u64;
                         *remaining -= count as u64;
@@ -219,9 +224,7 @@ fn poll_sendfile(
     loop {
         ready!(stream.poll_write_ready(cx))?;
         let result = stream.try_io(Interest::WRITABLE, || {
-            let mut from = position;
-            let count = remaining.min(SENDFILE_BYTES) as usize;
-            Ok(rustix::fs::sendfile(stream, file, Some(&mut from), count)?)
+            sendfile(stream, file, position, remaining.min(SENDFILE_BYTES) as usize)
         });
         match result {
             Ok(0) => return Poll::Ready(Err(short_file())),
@@ -231,6 +234,16 @@ fn poll_sendfile(
             Err(error) => return Poll::Ready(Err(error)),
         }
     }
+}
+
+#[cfg(target_os = "linux")]
+fn sendfile(stream: &TcpStream, file: BorrowedFd<'_>, mut position: u64, count: usize) -> io::Result<usize> {
+    Ok(rustix::fs::sendfile(stream, file, Some(&mut position), count)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn sendfile(_: &TcpStream, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<usize> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn short_file() -> io::Error {

@@ -42,7 +42,9 @@ pub fn build(threads: Option<NonZeroUsize>, name: &str) -> io::Result<Runtime> {
 /// Where the system refuses, what holds already is the answer.
 pub fn raise_open_files() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
+    // macOS reports no maximum, and refuses more than its OPEN_MAX.
+    let most = limit.maximum.or(limit.current.map(|current| current.max(10_240)));
+    let raised = Rlimit { current: most, ..limit };
     let in_force =
         if raised == limit || setrlimit(Resource::Nofile, raised).is_ok() { raised } else { limit };
     in_force.current.unwrap_or(u64::MAX)
