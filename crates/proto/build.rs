@@ -2,23 +2,29 @@
 
 use std::{error::Error, path::PathBuf};
 
+const PUBLIC: &[&str] = &[
+    "semel/v1/error.proto",
+    "semel/v1/log.proto",
+    "semel/v1/admin.proto",
+    "semel/v1/cluster.proto",
+    "semel/v1/transactions.proto",
+    "semel/v1/groups.proto",
+    "semel/v1/health.proto",
+];
+
+const INTERNAL: &[&str] = &[
+    "semel/internal/v1/probe.proto",
+    "semel/internal/v1/metadata.proto",
+    "semel/internal/v1/controller.proto",
+    "semel/internal/v1/raft.proto",
+    "semel/internal/v1/coordinator.proto",
+    "semel/internal/v1/replication.proto",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
-    let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
-    let files = [
-        "semel/v1/error.proto",
-        "semel/v1/log.proto",
-        "semel/v1/admin.proto",
-        "semel/v1/cluster.proto",
-        "semel/v1/transactions.proto",
-        "semel/v1/groups.proto",
-        "semel/v1/health.proto",
-        "semel/internal/v1/probe.proto",
-        "semel/internal/v1/metadata.proto",
-        "semel/internal/v1/controller.proto",
-        "semel/internal/v1/raft.proto",
-        "semel/internal/v1/coordinator.proto",
-        "semel/internal/v1/replication.proto",
-    ];
+    // A link to the repository's `proto/`, which `cargo package` replaces by the files.
+    let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("proto");
+    let files = if cfg!(feature = "internal") { [PUBLIC, INTERNAL].concat() } else { PUBLIC.to_vec() };
     println!("cargo::rerun-if-changed={}", root.display());
     let descriptors = protox::compile(files, [&root])?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);

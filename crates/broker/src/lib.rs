@@ -34,6 +34,7 @@ mod node;
 mod ops;
 mod partition;
 mod partitions;
+pub mod process;
 mod producer_budget;
 mod producer_ids;
 mod relocations;

@@ -21,8 +21,10 @@ mod event_loop;
 mod inbox;
 mod metrics;
 mod peers;
+pub mod process;
 mod recover;
 mod rpc;
+mod settings;
 mod store;
 mod watchers;
 

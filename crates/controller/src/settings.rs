@@ -4,7 +4,6 @@ use std::{collections::BTreeMap, net::SocketAddr, num::NonZeroUsize, path::PathB
 
 use anyhow::{Context as _, bail};
 use clap::Parser;
-use semel_controller::Config;
 use semel_model::ControllerId;
 use semel_service::{
     config::{self, Key, Kind, Origin, Report, Sources, Topology, host_of},
@@ -12,6 +11,8 @@ use semel_service::{
     telemetry::TelemetryConfig,
 };
 use serde::Deserialize;
+
+use crate::Config;
 
 /// The gRPC port of an address that names none.
 const PORT: u16 = 9191;

@@ -3,7 +3,7 @@
 use std::{future::Future, net::SocketAddr, path::PathBuf, process::ExitCode};
 
 use anyhow::Context as _;
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use semel_metadata::config::Role;
 use semel_service::{
     config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
@@ -52,10 +52,22 @@ struct Arguments {
     check_config: bool,
 }
 
+/// The command line of a coordinator's program.
+#[must_use]
+pub fn command<C: Coordinator>() -> clap::Command {
+    let about = if C::ROLE == Role::TransactionCoordinator {
+        "A transaction coordinator of a Semel cluster: fences producers, commits and aborts transactions"
+    } else {
+        "A group coordinator of a Semel cluster: keeps the members and committed offsets of groups"
+    };
+    Arguments::command().name(C::NAME).version(env!("CARGO_PKG_VERSION")).about(about)
+}
+
 /// Runs a coordinator until it is told to stop; all of a role's `main`.
 #[must_use]
 pub fn main<C: Coordinator>() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments =
+        Arguments::from_arg_matches(&command::<C>().get_matches()).unwrap_or_else(|error| error.exit());
     match run::<C>(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

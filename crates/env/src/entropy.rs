@@ -37,14 +37,10 @@ impl<E: Entropy + ?Sized> Entropy for std::sync::Arc<E> {
 pub struct RealEntropy;
 
 impl Entropy for RealEntropy {
-    fn fill(&self, mut bytes: &mut [u8]) {
-        while !bytes.is_empty() {
-            match rustix::rand::getrandom(&mut *bytes, rustix::rand::GetRandomFlags::empty()) {
-                Ok(filled) => bytes = &mut bytes[filled..],
-                Err(rustix::io::Errno::INTR) => {}
-                // Nothing that needs a secret may run on without one, and no caller could do better.
-                Err(cause) => panic!("the operating system gives no random bytes: {cause}"),
-            }
+    fn fill(&self, bytes: &mut [u8]) {
+        // Nothing that needs a secret may run on without one, and no caller could do better.
+        if let Err(cause) = getrandom::fill(bytes) {
+            panic!("the operating system gives no random bytes: {cause}");
         }
     }
 }

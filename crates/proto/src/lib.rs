@@ -1,15 +1,19 @@
 //! The gRPC interfaces of Semel: code generated from `proto/`, and the only conversions between it and the
 //! domain's types.
 //!
-//! [`v1`] is public: log, admin, cluster. [`internal`] is between Semel's own nodes. This crate must never decide
-//! anything: a conversion either succeeds or names what is malformed.
+//! [`v1`] is public: log, admin, cluster. `internal` is between Semel's own nodes; it and its conversions come with the default
+//! feature `internal`. This crate must never decide anything: a conversion either succeeds or names what is malformed.
 //!
 //! Start with `proto/semel/v1/log.proto`; [`error`] carries Kafka's error names through a gRPC status.
 
 pub mod error;
+#[cfg(feature = "internal")]
 pub mod files;
+#[cfg(feature = "internal")]
 pub mod metadata;
+#[cfg(feature = "internal")]
 pub mod pieces;
+#[cfg(feature = "internal")]
 pub mod version;
 
 #[allow(
@@ -25,6 +29,7 @@ mod generated {
         pub mod v1 {
             tonic::include_proto!("semel.v1");
         }
+        #[cfg(feature = "internal")]
         pub mod internal {
             pub mod v1 {
                 tonic::include_proto!("semel.internal.v1");
@@ -36,6 +41,7 @@ mod generated {
 pub use generated::semel::v1;
 
 /// Between Semel's own nodes: may change with each release.
+#[cfg(feature = "internal")]
 pub mod internal {
     pub use super::generated::semel::internal::v1;
 }

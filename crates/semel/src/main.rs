@@ -1,10 +1,11 @@
 //! The `semel` binary: the command line over gRPC, and `semel dev`, every role in one process.
 
 mod dev;
+mod man;
 
 use std::{io::Write as _, process::ExitCode};
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -30,6 +31,8 @@ enum Command {
     Import(semel_import::Arguments),
     #[command(flatten)]
     Client(semel_cli::Command),
+    /// Write the man pages of Semel's programs into a directory
+    Man(man::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -44,6 +47,9 @@ fn main() -> ExitCode {
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
         Command::Import(arguments) => import(&arguments, &global, &options),
+        Command::Man(arguments) => {
+            man::write(&arguments, semel_cli::refine(Cli::command())).map(|()| ExitCode::SUCCESS)
+        }
     };
     ran.unwrap_or_else(|error| {
         eprintln!("semel: {error:#}");

@@ -1,14 +1,15 @@
-//! `semel-broker`: one broker, from a configuration file.
+//! A broker as a process of its own, from a configuration file.
 
 use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context as _;
-use clap::Parser;
-use semel_broker::{Broker, File, FrontDoor, Limits, StartError, Surroundings};
+use clap::{CommandFactory as _, Parser};
 use semel_service::{
     config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
 };
 use tokio_util::sync::CancellationToken;
+
+use crate::{Broker, File, FrontDoor, Limits, StartError, Surroundings};
 
 /// A Semel broker: holds partitions, serves Kafka and gRPC clients.
 #[derive(Parser)]
@@ -22,7 +23,15 @@ struct Arguments {
     check_config: bool,
 }
 
-fn main() -> ExitCode {
+/// The command line of `semel-broker`.
+#[must_use]
+pub fn command() -> clap::Command {
+    Arguments::command()
+}
+
+/// Runs a broker until it is told to stop; all of `semel-broker`'s `main`.
+#[must_use]
+pub fn main() -> ExitCode {
     let arguments = Arguments::parse();
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,

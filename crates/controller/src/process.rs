@@ -1,6 +1,4 @@
-//! `semel-controller`: one controller as a process of its own.
-
-mod settings;
+//! A controller as a process of its own.
 
 use std::{
     io::Write as _,
@@ -10,13 +8,22 @@ use std::{
 };
 
 use anyhow::Context as _;
-use clap::Parser as _;
-use semel_controller::{Controller, Environment, Stopped};
+use clap::{CommandFactory as _, Parser as _};
 use semel_service::{
     config::Report, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
 };
 
-fn main() -> ExitCode {
+use crate::{Controller, Environment, Stopped, settings};
+
+/// The command line of `semel-controller`.
+#[must_use]
+pub fn command() -> clap::Command {
+    settings::Flags::command()
+}
+
+/// Runs a controller until it is told to stop; all of `semel-controller`'s `main`.
+#[must_use]
+pub fn main() -> ExitCode {
     match run() {
         Ok(code) => code,
         Err(error) => {
@@ -55,7 +62,7 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     let listen = settings.grpc_listen();
     let bound = listen.to_socket_addrs().ok().and_then(|mut all| all.next());
     let config = settings.controller(bound.with_context(|| format!("cannot resolve {listen}"))?)?;
-    let image = semel_controller::recover(&config, accepts_loss).context("cannot recover")?;
+    let image = crate::recover(&config, accepts_loss).context("cannot recover")?;
     println!(
         "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\
          Check these numbers: a copy that was cut short ends early, and that cannot be seen in it.\n\
