@@ -1,6 +1,6 @@
 # Semel's images, one target each. scripts/images prepares the context and builds them with buildah or podman; with Docker:
 #   scripts/images --context-only && docker build --target semel-broker -t semel-broker target/images
-# Nothing but the program, the shared libraries it names, and its bill of materials: no shell, no package, no root.
+# Nothing but the program, the shared libraries it names, its bill of materials and licences: no shell, no package, no root.
 
 FROM scratch AS base
 # An empty folder of the user's own, so that a new volume is one too.
@@ -32,3 +32,11 @@ ENTRYPOINT ["/usr/bin/semel-group-coordinator"]
 FROM base AS semel
 COPY semel/ /
 ENTRYPOINT ["/usr/bin/semel"]
+
+# A whole node, for clients on the container's host. Arguments are flags of `semel dev`, and win over these variables.
+FROM base AS semel-dev
+COPY semel-dev/ /
+ENV SEMEL_KAFKA__LISTEN=0.0.0.0:9092 SEMEL_KAFKA__ADVERTISED=localhost:9092 SEMEL_GRPC__LISTEN=0.0.0.0:9190 SEMEL_HTTP__LISTEN=0.0.0.0:9290
+VOLUME /var/lib/semel
+EXPOSE 9092 9190 9290
+ENTRYPOINT ["/usr/bin/semel", "dev", "--config", "/etc/semel/dev.toml"]

@@ -1,9 +1,13 @@
 """What is done on a cluster: the short run of scripts/test, and the long one that breaks things."""
 import contextlib
 import json
+import pathlib
 import random
 import re
+import tempfile
 import time
+
+from packagelib import chart as packaged_chart
 
 from . import chart, secrets
 from .cluster import Cluster
@@ -43,7 +47,9 @@ def dry_run(found):
 def install(found, *settings):
     """Seconds until `helm install` says that everything serves."""
     begin = time.monotonic()
-    found.helm("install", "semel", chart.CHART, "--wait", "--timeout=10m", *found.image_settings(), *settings)
+    with tempfile.TemporaryDirectory() as folder:
+        package = packaged_chart.build(pathlib.Path(folder))
+        found.helm("install", "semel", package, "--wait", "--timeout=10m", *found.image_settings(), *settings)
     return time.monotonic() - begin
 
 

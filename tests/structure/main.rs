@@ -2,6 +2,8 @@
 //!
 //! The map's text is `crates/ARCHITECTURE.md`; a new arrow changes both, on its own, with its reason.
 
+mod packages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 

@@ -1,0 +1,56 @@
+"""The files of an installation, and their archive."""
+import gzip
+import platform
+import shutil
+import tarfile
+from pathlib import Path
+
+from . import licences
+from .linked import bill_of_materials
+from .tools import PROGRAMS, ROOT, VERSION, run, source_time
+
+COMPLETIONS = {
+    "bash": "share/bash-completion/completions/semel",
+    "zsh": "share/zsh/site-functions/_semel",
+    "fish": "share/fish/vendor_completions.d/semel.fish",
+}
+
+
+def place(path: Path) -> Path:
+    """The path, once its directory exists."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    return path
+
+
+def stage(programs: Path, prefix: Path) -> None:
+    """Lays out everything as it lies below /usr or /usr/local."""
+    for program in PROGRAMS:
+        run("strip", "--strip-debug", "-o", place(prefix / "bin" / program), programs / program)
+        place(prefix / f"share/sbom/{program}.cdx.json").write_text(bill_of_materials(program))
+    run(programs / "semel", "man", prefix / "share/man/man1")
+    for shell, path in COMPLETIONS.items():
+        place(prefix / path).write_text(run(programs / "semel", "completion", shell, "--output=text"))
+    documents = prefix / "share/doc/semel"
+    licences.write(PROGRAMS, documents)
+    for name in "README.md", "CHANGELOG.md":
+        shutil.copyfile(ROOT / name, documents / name)
+    shutil.copytree(ROOT / "docs", documents / "docs")
+    for example in (ROOT / "deploy").glob("*.toml"):
+        shutil.copyfile(example, place(documents / "examples" / example.name))
+    for unit in (ROOT / "deploy/systemd").glob("*.service"):
+        shutil.copyfile(unit, place(prefix / "lib/systemd/system" / unit.name))
+    shutil.copyfile(ROOT / "deploy/systemd/sysusers.conf", place(prefix / "lib/sysusers.d/semel.conf"))
+    for entry in prefix.rglob("*"):
+        entry.chmod(0o755 if entry.is_dir() or entry.parent == prefix / "bin" else 0o644)
+
+
+def build(prefix: Path, output: Path, compresses: bool) -> Path:
+    def normalise(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+        entry.uid, entry.gid, entry.uname, entry.gname, entry.mtime = 0, 0, "root", "root", source_time()
+        return entry
+
+    name = f"semel-{VERSION}-{platform.machine()}-linux"
+    path = output / f"{name}.tar.gz"
+    with gzip.GzipFile(path, "wb", 9 if compresses else 0, mtime=0) as file, tarfile.open(fileobj=file, mode="w") as archive:
+        archive.add(prefix, name, filter=normalise)
+    return path
