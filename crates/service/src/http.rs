@@ -20,10 +20,11 @@ pub const CONNECTIONS_MAX: usize = 256;
 /// How long open requests may take after the stop.
 pub const GRACE: Duration = Duration::from_secs(2);
 
-/// `/metrics`, `/livez`, `/readyz` and `/startupz`, to be merged with a role's own routes.
+/// `/metrics`, `/metrics/catalog`, `/livez`, `/readyz` and `/startupz`, to be merged with a role's own routes.
 pub fn router(registry: Registry, health: Health) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
+        .route("/metrics/catalog", get(catalog))
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/startupz", get(startupz))
@@ -61,6 +62,10 @@ struct Sources {
     health: Health,
     /// One permit: scrapes queue here, and not each on a thread of its own.
     scrapes: Arc<Semaphore>,
+}
+
+async fn catalog(State(sources): State<Arc<Sources>>) -> String {
+    sources.registry.catalog()
 }
 
 async fn metrics(State(sources): State<Arc<Sources>>) -> impl IntoResponse {

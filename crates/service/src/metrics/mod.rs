@@ -15,7 +15,11 @@ pub use prometheus::{
     Counter, CounterVec, Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge,
     IntGaugeVec,
 };
-use prometheus::{HistogramOpts, Opts, TextEncoder, core::Collector};
+use prometheus::{
+    HistogramOpts, Opts, TextEncoder,
+    core::Collector,
+    proto::{MetricFamily, MetricType},
+};
 
 /// Buckets for latencies, in seconds: from 50 µs (a page-cache append) to 30 s (a long poll), about ×2.5 apart.
 pub const LATENCY_BUCKETS: &[f64] = &[
@@ -48,6 +52,8 @@ pub struct Registry {
 struct Shared {
     registry: prometheus::Registry,
     known: Mutex<BTreeMap<String, Metric>>,
+    /// The line of each metric in [`Registry::catalog`], by name.
+    catalog: Mutex<BTreeMap<String, String>>,
     before_scrape: Mutex<Vec<Box<dyn Fn() + Send + Sync>>>,
 }
 
@@ -95,6 +101,7 @@ impl Registry {
             shared: Arc::new(Shared {
                 registry: prometheus::Registry::new(),
                 known: Mutex::default(),
+                catalog: Mutex::default(),
                 before_scrape: Mutex::default(),
             }),
         };
@@ -139,9 +146,24 @@ impl Registry {
 
     /// Adds a collector of one's own; a name that is taken is logged and left out.
     pub fn register(&self, collector: Box<dyn Collector>) {
-        if let Err(error) = self.shared.registry.register(collector) {
-            tracing::error!(%error, "cannot register metric");
+        let lines = catalog_lines(&*collector);
+        match self.shared.registry.register(collector) {
+            Ok(()) => self.shared.catalog.lock().unwrap_or_else(PoisonError::into_inner).extend(lines),
+            Err(error) => tracing::error!(%error, "cannot register metric"),
         }
+    }
+
+    /// Every metric, also those that a scrape leaves out because they have no series yet. A line each: name, type, labels
+    /// (separated by commas) and help, separated by tabs.
+    #[must_use]
+    pub fn catalog(&self) -> String {
+        self.shared
+            .catalog
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .values()
+            .map(String::as_str)
+            .collect()
     }
 
     /// Everything, in Prometheus's text format. Blocks while another scrape gathers.
@@ -158,6 +180,24 @@ impl Registry {
             String::new()
         })
     }
+}
+
+fn catalog_lines(collector: &dyn Collector) -> Vec<(String, String)> {
+    // Only a family knows its type, and only a descriptor the labels of a family that is empty.
+    let families = collector.collect();
+    let lines = collector.desc().into_iter().map(|desc| {
+        let family = families.iter().find(|family| family.name() == desc.fq_name);
+        let kind = match family.map(MetricFamily::get_field_type) {
+            Some(MetricType::COUNTER) => "counter",
+            Some(MetricType::GAUGE) => "gauge",
+            Some(MetricType::HISTOGRAM) => "histogram",
+            Some(MetricType::SUMMARY) => "summary",
+            Some(MetricType::UNTYPED) | None => "untyped",
+        };
+        let line = format!("{}\t{kind}\t{}\t{}\n", desc.fq_name, desc.variable_labels.join(","), desc.help);
+        (desc.fq_name.clone(), line)
+    });
+    lines.collect()
 }
 
 impl Default for Registry {
@@ -194,6 +234,14 @@ mod tests {
         ] {
             assert!(text.contains(line), "{line} not in {text}");
         }
+    }
+
+    #[test]
+    fn the_catalog_has_a_metric_without_series() {
+        let registry = Registry::new();
+        let _errors = registry.counter_vec("errors_total", "Errors.", &["api", "error"]);
+        assert!(!registry.encode().contains("semel_errors_total"));
+        assert!(registry.catalog().contains("semel_errors_total\tcounter\tapi,error\tErrors.\n"));
     }
 
     #[test]
