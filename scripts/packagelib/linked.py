@@ -82,18 +82,22 @@ def linked(program: str) -> Graph:
     return found
 
 
+@functools.cache
+def checksums() -> dict[Crate, str | None]:
+    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
+    return {Crate(package["name"], package["version"]): package.get("checksum") for package in locked}
+
+
 def bill_of_materials(program: str) -> str:
     """CycloneDX 1.5, as JSON."""
-    locked = tomllib.loads((ROOT / "Cargo.lock").read_text())["package"]
-    checksums = {Crate(package["name"], package["version"]): package.get("checksum") for package in locked}
 
     def component(crate: Crate) -> dict[str, object]:
         made: dict[str, object] = {"type": "library", "bom-ref": crate.purl, "purl": crate.purl, "name": crate.name}
         made["version"] = crate.version
         if crate.licence:
             made["licenses"] = [{"expression": crate.licence}]
-        if checksums[crate]:
-            made["hashes"] = [{"alg": "SHA-256", "content": checksums[crate]}]
+        if checksum := checksums()[crate]:
+            made["hashes"] = [{"alg": "SHA-256", "content": checksum}]
         return made
 
     root, graph = Crate(program, VERSION), linked(program)
