@@ -47,7 +47,7 @@ overlay() {
   mount -t tmpfs run "$top/root/run"
   for path in "$ROOT" "$PWD"; do mkdir -p "$top/root$path" && mount --bind -o ro "$path" "$top/root$path"; done
   mkdir -p "$top/root/run/systemd/system"
-  mv "$top/root/usr/bin/systemctl" "$top/root/usr/bin/systemctl.real" || die "systemd's tools are missing: apt-get install systemd"
+  mv "$top/root/usr/bin/systemctl" "$top/root/usr/bin/systemctl.real"
   cp "$ROOT/tests/install/systemctl" "$top/root/usr/bin/systemctl"
   # Slim systems drop man pages and documents from every package; and no trial needs an index of all man pages.
   rm -f "$top"/root/etc/dpkg/dpkg.cfg.d/* "$top/root/var/lib/man-db/auto-update"
