@@ -41,7 +41,11 @@ impl Metrics {
                 "Appends to shards' logs, until they are replicated",
                 LATENCY_BUCKETS,
             ),
-            append_bytes: histogram("coordinator_append_bytes", "Sizes of these appends", SIZE_BUCKETS),
+            append_bytes: histogram(
+                "coordinator_append_bytes",
+                "Sizes of appends to shards' logs",
+                SIZE_BUCKETS,
+            ),
             appends_failed: counter(
                 "coordinator_appends_failed_total",
                 "Appends that were refused or whose outcome was not known at once",

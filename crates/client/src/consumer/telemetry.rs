@@ -65,7 +65,7 @@ mod on {
                 bytes: meter
                     .u64_counter("semel.client.consumed.bytes")
                     .with_unit("By")
-                    .with_description("Their keys and values")
+                    .with_description("Bytes of the keys and values that were handed out")
                     .build(),
                 lag: meter
                     .u64_gauge("semel.client.consumer.lag")

@@ -56,12 +56,12 @@ mod on {
                 bytes: meter
                     .u64_counter("semel.client.sent.bytes")
                     .with_unit("By")
-                    .with_description("The same in bytes before compression")
+                    .with_description("Bytes, before compression, that were acknowledged or failed")
                     .build(),
                 duration: meter
                     .f64_histogram("messaging.client.operation.duration")
                     .with_unit("s")
-                    .with_description("From a batch's first record to its verdict")
+                    .with_description("From a batch's first record to its acknowledgement or failure")
                     .build(),
             }
         }
