@@ -16,6 +16,7 @@ tests:
             exp_annotations:
               summary: No controller leads
               description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
+              runbook: docs/runbooks.md#semelnocontroller
       - eval_time: 5m
         alertname: SemelProcessDown
         exp_alerts:
@@ -23,6 +24,7 @@ tests:
             exp_annotations:
               summary: a has not answered Prometheus for 5 minutes
               description: 'It is down, or cut off. See its log.'
+              runbook: docs/runbooks.md#semelprocessdown
   - name: both brokers of a partition are gone; the followers among the controllers don't count
     interval: 1m
     input_series:
@@ -38,6 +40,7 @@ tests:
             exp_annotations:
               summary: '3 partitions can be neither written nor read: nobody leads them'
               description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
+              runbook: docs/runbooks.md#semelpartitionswithoutleader
       - {eval_time: 5m, alertname: SemelBrokerMissing}
       - eval_time: 6m
         alertname: SemelBrokerMissing
@@ -46,6 +49,7 @@ tests:
             exp_annotations:
               summary: 2 brokers have been missing for 5 minutes
               description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
+              runbook: docs/runbooks.md#semelbrokermissing
   - name: all brokers see that shards have no owner, which is one alert; a full disk is its broker's
     interval: 1m
     input_series:
@@ -62,6 +66,7 @@ tests:
             exp_annotations:
               summary: Groups or transactions have no coordinator that responds
               description: 'Start a coordinator of that kind. See which: semel cluster health.'
+              runbook: docs/runbooks.md#semelshardswithoutowner
       - eval_time: 1m
         alertname: SemelDiskFull
         exp_alerts:
@@ -69,3 +74,4 @@ tests:
             exp_annotations:
               summary: A disk of b is full and refuses appends
               description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
+              runbook: docs/runbooks.md#semeldiskfull

@@ -1245,6 +1245,7 @@ spec:
           annotations:
             summary: '{{ $value }} partitions refuse acks=all: too few replicas are in sync'
             description: 'Brokers are down or can not keep up. See which: semel cluster brokers; semel topic describe.'
+            runbook: docs/runbooks.md#semelpartitionsrefusewrites
         - alert: SemelPartitionsWithoutLeader
           expr: sum by (namespace) (semel_controller_partitions_without_leader) > 0
           for: 1m
@@ -1252,6 +1253,7 @@ spec:
           annotations:
             summary: '{{ $value }} partitions can be neither written nor read: nobody leads them'
             description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
+            runbook: docs/runbooks.md#semelpartitionswithoutleader
         - alert: SemelBrokerMissing
           expr: sum by (namespace) (semel_controller_brokers_absent) > 0
           for: 5m
@@ -1259,6 +1261,7 @@ spec:
           annotations:
             summary: '{{ $value }} brokers have been missing for 5 minutes'
             description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
+            runbook: docs/runbooks.md#semelbrokermissing
         - alert: SemelPartitionsUnderReplicated
           expr: sum by (namespace) (semel_partitions_under_replicated) > 0
           for: 15m
@@ -1266,6 +1269,7 @@ spec:
           annotations:
             summary: '{{ $value }} partitions have replicas that are out of sync for 15 minutes'
             description: 'One more failure may stop writes. See which brokers lag: semel cluster brokers.'
+            runbook: docs/runbooks.md#semelpartitionsunderreplicated
         - alert: SemelNoController
           expr: sum by (namespace) (semel_controller_is_leader) < 1 or absent(semel_controller_is_leader)
           for: 1m
@@ -1273,6 +1277,7 @@ spec:
           annotations:
             summary: No controller leads
             description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
+            runbook: docs/runbooks.md#semelnocontroller
         - alert: SemelProcessDown
           expr: up{job=~".*semel.*"} == 0
           for: 5m
@@ -1280,18 +1285,21 @@ spec:
           annotations:
             summary: '{{ $labels.instance }} has not answered Prometheus for 5 minutes'
             description: 'It is down, or cut off. See its log.'
+            runbook: docs/runbooks.md#semelprocessdown
         - alert: SemelLogDirectoryFailed
           expr: semel_log_directories_failed > 0
           labels: {severity: page}
           annotations:
             summary: 'A log directory of {{ $labels.instance }} has failed'
             description: 'Its replicas are offline until the disk is replaced and the broker restarted. See: semel cluster log-dirs.'
+            runbook: docs/runbooks.md#semellogdirectoryfailed
         - alert: SemelLogsSetAside
           expr: semel_logs_set_aside > 0
           labels: {severity: page}
           annotations:
             summary: '{{ $labels.instance }} has logs that the metadata does not know'
             description: 'The controllers may have lost topics. The logs are kept as *-stray in its log directories; its log names them.'
+            runbook: docs/runbooks.md#semellogssetaside
         - alert: SemelLogsDamaged
           expr: semel_logs_damaged > 0
           for: 10m
@@ -1299,12 +1307,14 @@ spec:
           annotations:
             summary: '{{ $labels.instance }} has damaged logs that were not refilled'
             description: 'Too few other replicas are in sync to copy them from. Its log names the partitions and offsets. Check its disk.'
+            runbook: docs/runbooks.md#semellogsdamaged
         - alert: SemelProducerStateFillsUp
           expr: semel_producer_state_entries / semel_producer_state_max_entries > 0.8
           labels: {severity: ticket}
           annotations:
             summary: '{{ $labels.instance }} will soon refuse new producers'
             description: 'Find the clients that make a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
+            runbook: docs/runbooks.md#semelproducerstatefillsup
         - alert: SemelDiskFillsUp
           expr: semel_log_directory_usable_bytes / semel_log_directory_total_bytes < 0.15
           for: 10m
@@ -1312,6 +1322,7 @@ spec:
           annotations:
             summary: '{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left'
             description: 'A full disk refuses writes and nothing else. Grow the volume, add brokers, or shorten retention.'
+            runbook: docs/runbooks.md#semeldiskfillsup
         - alert: SemelTransactionHangs
           expr: |
             max by (namespace, topic, partition) (semel_partition_high_watermark - semel_partition_last_stable_offset) > 0
@@ -1321,6 +1332,7 @@ spec:
           annotations:
             summary: 'Consumers with read_committed stand still at {{ $labels.topic }}-{{ $labels.partition }}'
             description: 'A transaction has been open for 20 minutes. See whose: semel txn list --open-for 1200; end it: semel txn abort.'
+            runbook: docs/runbooks.md#semeltransactionhangs
         - alert: SemelShardsNotServed
           expr: sum by (namespace, coordinator) (semel_coordinator_shards{phase="loading"}) > 0
           for: 2m
@@ -1328,13 +1340,15 @@ spec:
           annotations:
             summary: '{{ $labels.coordinator }} shards have been loading for 2 minutes'
             description: 'Their groups or transactions wait. See the coordinators'' logs, and whether __consumer_offsets and __transaction_state have leaders.'
+            runbook: docs/runbooks.md#semelshardsnotserved
         - alert: SemelClientsAreRefused
           expr: sum by (namespace) (rate(semel_kafka_connections_refused_total[5m])) > 1
           for: 5m
           labels: {severity: ticket}
           annotations:
             summary: 'Brokers refuse {{ $value | humanize }} connections a second'
-            description: 'One address has more connections than max.connections.per.ip, or a broker more than max.connections.'
+            description: 'One address has more connections than max.connections.per.ip. The brokers'' logs name it.'
+            runbook: docs/runbooks.md#semelclientsarerefused
         # Causes that only the brokers' health check sees; docs/health.md has the alert of each cause.
         - alert: SemelControllerImpaired
           expr: max by (namespace, cause) (semel_health_causes{cause=~"controller_unreachable|controller_refilling|controller_out_of_sync"}) > 0
@@ -1343,6 +1357,7 @@ spec:
           annotations:
             summary: '{{ $value }} controllers do not take part in the quorum: {{ $labels.cause }}'
             description: 'One more failure may cost the quorum. See which: semel cluster health.'
+            runbook: docs/runbooks.md#semelcontrollerimpaired
         - alert: SemelMetadataRefused
           expr: semel_health_causes{cause="metadata_refused"} > 0
           for: 1m
@@ -1350,12 +1365,14 @@ spec:
           annotations:
             summary: '{{ $labels.instance }} does not follow the controllers'
             description: 'Their metadata is older than its own, or unreadable for it. See why: semel cluster health.'
+            runbook: docs/runbooks.md#semelmetadatarefused
         - alert: SemelDiskFull
           expr: semel_health_causes{cause="disk_full"} > 0
           labels: {severity: page}
           annotations:
             summary: 'A disk of {{ $labels.instance }} is full and refuses appends'
             description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
+            runbook: docs/runbooks.md#semeldiskfull
         - alert: SemelDiskStalled
           expr: semel_health_causes{cause="disk_stalled"} > 0
           for: 1m
@@ -1363,6 +1380,7 @@ spec:
           annotations:
             summary: 'A write or sync of {{ $labels.instance }} does not return'
             description: 'Producers wait. Check the device; stop the broker to move its leaderships. See: semel cluster health.'
+            runbook: docs/runbooks.md#semeldiskstalled
         - alert: SemelDiskSlow
           expr: avg_over_time(semel_health_causes{cause="disk_slow"}[10m]) > 0.25
           for: 5m
@@ -1370,6 +1388,7 @@ spec:
           annotations:
             summary: 'Writes or syncs of {{ $labels.instance }} often take seconds'
             description: 'Check the device, its I/O limits, and what else uses it.'
+            runbook: docs/runbooks.md#semeldiskslow
         - alert: SemelShardsWithoutOwner
           expr: max by (namespace) (semel_health_causes{cause=~"shards_without_owner|coordinator_unreachable"}) > 0
           for: 1m
@@ -1377,12 +1396,14 @@ spec:
           annotations:
             summary: Groups or transactions have no coordinator that responds
             description: 'Start a coordinator of that kind. See which: semel cluster health.'
+            runbook: docs/runbooks.md#semelshardswithoutowner
         - alert: SemelTransactionOpenTooLong
           expr: sum by (namespace) (semel_health_causes{cause="transaction_open_too_long"}) > 0
           labels: {severity: ticket}
           annotations:
             summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
             description: 'See which: semel cluster health. End one: semel txn abort.'
+            runbook: docs/runbooks.md#semeltransactionopentoolong
         - alert: SemelCertificateNeedsRenewal
           expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
           for: 10m
@@ -1390,12 +1411,14 @@ spec:
           annotations:
             summary: 'Certificates expire within 7 days, or their files cannot be loaded: {{ $labels.cause }}'
             description: 'Replace the files; no restart is needed. See which: semel cluster health.'
+            runbook: docs/runbooks.md#semelcertificateneedsrenewal
         - alert: SemelCertificateExpired
           expr: semel_health_causes{cause="certificate_expired"} > 0
           labels: {severity: page}
           annotations:
             summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
             description: 'Replace the files; no restart is needed. Its log names them.'
+            runbook: docs/runbooks.md#semelcertificateexpired
 ---
 # Source: semel/templates/coordinators.yaml
 apiVersion: keda.sh/v1alpha1
