@@ -143,7 +143,7 @@ topics: []
 #   replicationFactor: 3
 #   config: {retention.ms: "604800000"}
 
-# With a Secret or an issuer, Kafka clients speak TLS and all gRPC is mutual TLS. Chosen at the installation; README.md says more.
+# With a Secret or an issuer, Kafka clients speak TLS and all gRPC is mutual TLS. Chosen at the installation; see docs/kubernetes.md.
 tls:
   # Of a Secret with tls.crt, tls.key and ca.crt. With an issuer: where that puts them, default RELEASE-tls.
   secretName: ""

@@ -1,0 +1,96 @@
+//! The manual's Markdown files, and the code in them.
+
+use std::fs;
+
+use anyhow::{Context as _, Result};
+use semel_tests::tools;
+
+pub(super) struct Page {
+    /// From the top of the work tree.
+    pub(super) path: String,
+    pub(super) text: String,
+}
+
+/// A fenced code block.
+pub(super) struct Block {
+    /// `docs/cli/profiles.sh`: page, the anchor of its heading, language. A section's second block in that language is `profiles-2.sh`.
+    pub(super) id: String,
+    pub(super) code: String,
+}
+
+/// Every page that is written for users.
+pub(super) fn all() -> Result<Vec<Page>> {
+    let mut paths =
+        ["README.md", "CHANGELOG.md", "crates/client/GUIDE.md", "deploy/README.md", "helm/semel/README.md"]
+            .map(String::from)
+            .to_vec();
+    for dir in ["docs", "docs/reference"] {
+        for entry in fs::read_dir(tools::root().join(dir))? {
+            paths.push(format!("{dir}/{}", entry?.file_name().display()));
+        }
+    }
+    paths.sort();
+    paths.iter().filter(|path| path.ends_with(".md")).map(|path| Page::read(path)).collect()
+}
+
+/// The code blocks of every page that is not generated.
+pub(super) fn blocks() -> Result<Vec<Block>> {
+    Ok(all()?.iter().filter(|page| !page.is_generated()).flat_map(Page::blocks).collect())
+}
+
+/// The code of the block with this id.
+pub(super) fn code(id: &str) -> Result<String> {
+    let block = blocks()?.into_iter().find(|block| block.id == id);
+    Ok(block.with_context(|| format!("the manual has no block {id}"))?.code)
+}
+
+/// The anchor that a forge gives a heading.
+pub(super) fn anchor(heading: &str) -> String {
+    let kept =
+        heading.trim_start_matches('#').trim().chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c));
+    kept.collect::<String>().to_lowercase().replace(' ', "-")
+}
+
+impl Page {
+    pub(super) fn read(path: &str) -> Result<Self> {
+        let text = fs::read_to_string(tools::root().join(path)).with_context(|| path.to_owned())?;
+        Ok(Self { path: path.to_owned(), text })
+    }
+
+    pub(super) fn is_generated(&self) -> bool {
+        self.path.starts_with("docs/reference/")
+    }
+
+    /// The text without its code blocks.
+    pub(super) fn prose(&self) -> String {
+        self.text.split("```").step_by(2).collect()
+    }
+
+    /// The inline code, each span on one line.
+    pub(super) fn spans(&self) -> Vec<String> {
+        let unwrapped = |span: &str| span.split_whitespace().collect::<Vec<_>>().join(" ");
+        self.prose().split('`').skip(1).step_by(2).map(unwrapped).collect()
+    }
+
+    pub(super) fn blocks(&self) -> Vec<Block> {
+        let mut blocks: Vec<Block> = Vec::new();
+        let (mut lines, mut section) = (self.text.lines(), String::new());
+        while let Some(line) = lines.next() {
+            if line.starts_with('#') {
+                section = format!("{}/{}", self.path.trim_end_matches(".md"), anchor(line));
+            }
+            let Some(language) = line.trim_start().strip_prefix("```") else { continue };
+            // A block in a list is indented.
+            let indent = &line[..line.len() - line.trim_start().len()];
+            let inner = lines.by_ref().take_while(|line| line.trim() != "```");
+            let code = inner.flat_map(|line| [line.strip_prefix(indent).unwrap_or(line), "\n"]).collect();
+            let (mut id, mut number) = (format!("{section}.{language}"), 1);
+            while blocks.iter().any(|block| block.id == id) {
+                number += 1;
+                id = format!("{section}-{number}.{language}");
+            }
+            blocks.push(Block { id, code });
+        }
+        blocks
+    }
+}

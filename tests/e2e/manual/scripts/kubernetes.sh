@@ -1,0 +1,10 @@
+# shellcheck shell=bash
+# There is no Kubernetes here: each `helm install` and `helm upgrade` is rendered, so the chart checks its values.
+ln -s "$SOURCE/helm" helm
+cp "$BLOCKS/docs/kubernetes/for-production.yaml" production.yaml
+helm() { "$SOURCE/.tools/bin/helm" template --kube-version 1.37.0 "${@:2}"; }
+grep -hE '^helm (install|upgrade) ' "$BLOCKS"/docs/kubernetes/*.sh >"$BLOCKS/helm"
+run helm
+for text in 'storage: 500Gi' 'kind: Certificate' 'kind: PrometheusRule' 'name: semel-toolbox' 'name: semel-settle' 'name: data-semel-broker-1'; do
+  grep -qF "$text" "$OUTPUT" || fail "the chart does not render $text"
+done

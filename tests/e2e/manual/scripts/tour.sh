@@ -1,0 +1,18 @@
+# shellcheck shell=bash
+# What `scripts/start` does after its build.
+serve node semel dev --data ./semel-data
+diff node.out "$BLOCKS/README/build-run-and-test.text"
+
+run README/a-tour.sh
+printed $'0/0 alice=10\n0/1 bob=20\n' $'10\n20\n'
+run README/a-tour-2.sh
+printed 'topic invoices created' 'dave=40' 'lag             0 records' healthy
+
+run docs/kafka/coming-from-kafka.sh
+printed 'Created topic orders' payments 'key: bob payload: 20'
+
+run docs/settings/settings.sh
+capture semel config get log.retention.ms
+printed 2592000000
+capture semel quota list
+printed billing

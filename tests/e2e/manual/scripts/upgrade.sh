@@ -1,0 +1,13 @@
+# shellcheck shell=bash
+released=$SOURCE/.tools/released/bin/semel
+serve node "$released" dev
+"$released" topic create orders
+echo alice:10 | "$released" produce orders -k :
+stop node
+
+serve node semel dev
+await holds orders alice:10
+run docs/upgrade/upgrading.sh
+printed healthy metadata.version
+capture semel cluster features
+grep -qE 'metadata.version +26' "$OUTPUT"

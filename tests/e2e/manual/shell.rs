@@ -1,0 +1,114 @@
+//! The manual's shell blocks, run as they are written by the scripts in `scripts/`. `prelude.sh` has the functions that these use.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_tests::programs::Programs;
+use semel_tests::tools;
+
+use super::pages;
+
+/// Declares a test for each script. `scripts/test` installs clients by the test's name.
+macro_rules! scripts {
+    ($($test:ident: $script:literal,)*) => {
+        const SCRIPTS: &[&str] = &[$($script),*];
+        $(
+            #[test]
+            fn $test() -> Result<()> {
+                run($script)
+            }
+        )*
+    };
+}
+
+scripts! {
+    the_kcat_tour_and_its_sequels_with_java_tools: "tour.sh",
+    long_the_readmes_bank: "bank.sh",
+    a_cluster_on_one_machine: "operations.sh",
+    kcat_logs_in_over_tls: "security.sh",
+    python_processes_exactly_once: "python.sh",
+    go_processes_exactly_once: "go.sh",
+    long_java_processes_exactly_once: "java.sh",
+    profiles_and_configuration_files: "configuration.sh",
+    python_blocks_a_consumer_and_a_disk_fills_up: "health.sh",
+    topics_and_metadata_are_recovered: "recovery.sh",
+    long_records_are_backed_up_and_restored: "backup.sh",
+    long_java_kafkas_directories_are_imported: "import.sh",
+    long_the_released_commit_is_upgraded: "upgrade.sh",
+    helm_renders_the_charts_examples: "kubernetes.sh",
+}
+
+/// Shell blocks that no script runs, by the start of their ids, with the reason.
+const NOT_RUN: &[(&str, &str)] = &[
+    ("README/build-run-and-test.", "builds, and runs these tests"),
+    ("deploy/README/", "builds images"),
+    ("docs/configuration/in-a-container.", "needs a container runtime"),
+    ("docs/contributing/references.", "builds, and runs these tests"),
+    ("docs/install/", "`scripts/test long install` runs them"),
+    ("docs/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
+    ("docs/testing/seeds-that-found-faults.", "builds the simulator, whose own tests run each regression"),
+];
+
+fn scripts_dir() -> PathBuf {
+    tools::root().join("tests/e2e/manual/scripts")
+}
+
+/// The namespaces leave the default ports free, and end every process with the shell.
+fn unshare() -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command
+}
+
+fn run(script: &str) -> Result<()> {
+    let limit = Duration::from_secs(560);
+    let mut probe = unshare();
+    probe.args(["ip", "link", "set", "lo", "up"]);
+    if let Err(refused) = tools::run(probe, None, limit).and_then(tools::Output::ok) {
+        ensure!(!tools::is_ci(), "CI needs a network namespace: {refused:#}");
+        println!("SKIPPED: this test needs a network namespace: {refused:#}");
+        return Ok(());
+    }
+    let scratch = tempfile::tempdir()?;
+    for block in pages::blocks()? {
+        let file = scratch.path().join("blocks").join(block.id);
+        fs::create_dir_all(file.parent().context("the page's folder")?)?;
+        fs::write(file, block.code)?;
+    }
+    let semel = Programs::default().path("semel")?.canonicalize()?;
+    let mut shell = unshare();
+    shell.args(["bash", "-c", r#". "$0/prelude.sh"; . "$0/$1""#]).arg(scripts_dir()).arg(script);
+    shell.env("SCRATCH", scratch.path()).env("SOURCE", tools::root());
+    shell.env("PROGRAMS", semel.parent().context("the programs' folder")?);
+    tools::run(shell, None, limit)?.ok().map(drop)
+}
+
+#[test]
+fn every_shell_block_is_run_or_has_a_reason() -> Result<()> {
+    let mut run = BTreeSet::new();
+    for script in SCRIPTS {
+        let text = fs::read_to_string(scripts_dir().join(script))?;
+        let calls = text.lines().map(str::trim).filter_map(|line| line.split_once(' '));
+        run.extend(
+            calls
+                .filter(|(function, _)| ["run", "run_failing", "run_serving"].contains(function))
+                .map(|(_, id)| id.to_owned()),
+        );
+    }
+    let is_shell =
+        |id: &String| [".sh", ".bash", ".shell", ".console", "."].iter().any(|end| id.ends_with(end));
+    let blocks = pages::blocks()?.into_iter().map(|block| block.id).filter(is_shell);
+    let left: Vec<_> = blocks
+        .filter(|id| !run.contains(id) && !NOT_RUN.iter().any(|(start, _)| id.starts_with(start)))
+        .collect();
+    ensure!(
+        left.is_empty(),
+        "run these in a script of {}, or give the reason in NOT_RUN: {left:#?}",
+        scripts_dir().display()
+    );
+    Ok(())
+}
