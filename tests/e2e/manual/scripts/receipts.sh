@@ -20,6 +20,7 @@ receipts() {
 
   # A second instance with the same ids fences the first.
   "$@" >second.log 2>&1 &
+  echo $! >second.pid
   await test ! -d "/proc/$first"
   grep -qi fenced first.log
   echo carol:30 | semel produce payments -k :
