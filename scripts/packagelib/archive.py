@@ -1,6 +1,7 @@
 """The files of an installation, and their archive."""
 import gzip
 import platform
+import re
 import shutil
 import tarfile
 from pathlib import Path
@@ -22,6 +23,11 @@ def place(path: Path) -> Path:
     return path
 
 
+def linked_pages() -> set[str]:
+    """The pages outside docs/ that the manual links to."""
+    return {name for page in (ROOT / "docs").glob("*.md") for name in re.findall(r"\]\(\.\./([^)#]+\.md)", page.read_text())}
+
+
 def stage(programs: Path, prefix: Path) -> None:
     """Lays out everything as it lies below /usr or /usr/local."""
     for program in PROGRAMS:
@@ -32,9 +38,10 @@ def stage(programs: Path, prefix: Path) -> None:
         place(prefix / path).write_text(run(programs / "semel", "completion", shell, "--output=text"))
     documents = prefix / "share/doc/semel"
     licences.write(PROGRAMS, documents)
-    for name in "README.md", "CHANGELOG.md":
-        shutil.copyfile(ROOT / name, documents / name)
-    shutil.copytree(ROOT / "docs", documents / "docs")
+    for name in "docs", "helm/semel/dashboards":
+        shutil.copytree(ROOT / name, documents / name)
+    for name in "README.md", "CHANGELOG.md", "helm/semel/alerts.yaml", *linked_pages():
+        shutil.copyfile(ROOT / name, place(documents / name))
     for example in (ROOT / "deploy").glob("*.toml"):
         shutil.copyfile(example, place(documents / "examples" / example.name))
     for unit in (ROOT / "deploy/systemd").glob("*.service"):
