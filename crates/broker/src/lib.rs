@@ -14,6 +14,7 @@ mod kafka_listener;
 mod layers;
 mod log_dirs;
 mod metadata_follower;
+pub mod process;
 mod readiness;
 mod rollout;
 mod startup;
