@@ -21,7 +21,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("rsm", &[]),
     ("metadata", &[]),
     ("control", &["metadata", "rsm", "sasl"]),
-    ("partition", &["metadata"]),
+    // It picks the error codes of its decisions, so that the broker and the simulator send the same ones.
+    ("partition", &["metadata", "kafka-wire"]),
     // What both kinds of coordinator have in common, decided without I/O.
     ("shard", &["metadata", "rsm", "kafka-wire"]),
     // Their records stand in Kafka's own schemas, which the codec generates.
@@ -33,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("env", &[]),
     ("log", &["env"]),
     // The one place where a core and storage meet: what the simulator runs is what the broker runs.
-    ("store", &["partition", "log", "env"]),
+    ("store", &["partition", "metadata", "kafka-wire", "log", "env"]),
     ("raft-store", &["control", "env"]),
     // Shells
     ("proto", &["metadata"]),
