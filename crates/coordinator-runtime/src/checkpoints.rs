@@ -19,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use semel_env::{Disk as _, RealDisk, RealLock};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicId};
+use semel_shard::location::Origin;
 
 /// Of this layout, and of the machines' records only as far as the log's own are versioned.
 const VERSION: u8 = 1;
@@ -42,13 +43,6 @@ struct Store {
     db: sled::Db,
     /// Given back after `db` is closed: whoever has it may delete the folder.
     _lock: RealLock,
-}
-
-/// Of which log a state is. A log may lose its end with its leader, so another leadership's is another log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) topic: TopicId,
-    pub(crate) leader_epoch: LeaderEpoch,
 }
 
 /// A state, and from where on the log must be read.

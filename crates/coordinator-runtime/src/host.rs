@@ -1,10 +1,6 @@
 //! The shards that a coordinator holds, and its place among the coordinators of its kind.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use semel_env::{Clock, Entropy};
@@ -14,7 +10,9 @@ use semel_service::{
     controllers::{ControllerClient, MetadataWatcher, Proofs},
     shutdown::ShutdownTracker,
 };
-use semel_shard::{CallError, Limits, Phase, Refusal, Reply, Request, Role, Shard, Unavailable};
+use semel_shard::{
+    CallError, Limits, Phase, Refusal, Reply, Request, Role, Shard, Unavailable, location::hosted_by,
+};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -284,12 +282,7 @@ impl<R: Role> Supervisor<R> {
         loop {
             let image = watcher.next().await;
             self.inner.nodes.retain(&image);
-            let me = Some(self.inner.id);
-            let concerned: BTreeSet<PartitionIndex> = image
-                .leases(R::KIND)
-                .filter(|lease| lease.owner == me || lease.successor == me)
-                .map(|lease| lease.shard.index)
-                .collect();
+            let concerned = hosted_by(&image, R::KIND, self.inner.id);
             self.inner.image.send_replace(image);
             let mut shards = self.inner.shards.write();
             shards.retain(|index, shard| {

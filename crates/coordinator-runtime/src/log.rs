@@ -14,13 +14,13 @@ use semel_proto::{
         list_offsets_request,
     },
 };
-use semel_shard::{Append, AppendError, Appended};
+use semel_shard::{
+    Append, AppendError, Appended,
+    location::{Origin, leader},
+};
 use tokio::sync::{mpsc, watch};
 
-use crate::{
-    checkpoints::{Checkpoints, Origin},
-    nodes::Nodes,
-};
+use crate::{checkpoints::Checkpoints, nodes::Nodes};
 
 /// How long the leader may take with an append before it is sent again.
 const APPENDED_WITHIN: Duration = Duration::from_secs(15);
@@ -211,10 +211,7 @@ impl ShardLog {
 
     /// Which log it is just now.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        let image = self.image.borrow();
-        let topic = image.topic_by_name(self.shard.kind.topic())?;
-        let leader_epoch = topic.partition(self.shard.index)?.leader_epoch;
-        Some(Origin { topic: topic.id, leader_epoch })
+        Origin::of(&self.image.borrow(), self.shard)
     }
 
     /// How old a checkpoint may be: the log forgets which keys were deleted when `delete.retention.ms` is over.
@@ -242,10 +239,4 @@ impl ShardLog {
         let what = format!("partition {} of {} has no leader", self.shard.index, self.shard.kind.topic());
         Error::new(ErrorCode::LeaderNotAvailable, what)
     }
-}
-
-/// Who leads the shard's partition and is there.
-fn leader(image: &ClusterImage, shard: Shard) -> Option<BrokerId> {
-    let partition = image.topic_by_name(shard.kind.topic())?.partition(shard.index)?;
-    partition.leader.filter(|leader| image.is_alive(*leader))
 }

@@ -8,12 +8,12 @@ use futures::{
 };
 use semel_env::Clock;
 use semel_metadata::ClusterImage;
-use semel_model::{CoordinatorEpoch, Offset};
+use semel_model::CoordinatorEpoch;
 use semel_service::controllers::Proofs;
 use semel_service::shutdown::{ShutdownTracker, Watcher};
 use semel_shard::{
     Action, Answer, Append, AppendError, Appended, Effect, Moment, Phase, Request, Role, Shard, Standing,
-    snapshot,
+    location::LastCheckpoint, snapshot,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -23,7 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    checkpoints::{Checkpoint, Origin},
+    checkpoints::Checkpoint,
     log::{Read, ShardLog},
     membership::{self, Standings},
     metrics::{Gauge, Metrics},
@@ -92,10 +92,9 @@ struct Errands<R: Role> {
     proof: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// When the lease came.
     load_began: Option<Duration>,
-    /// When the last checkpoint was written, and how far it goes.
-    checkpoint: (Duration, Offset),
-    /// Of which log the state is.
-    origin: Option<Origin>,
+    /// When a checkpoint was last considered.
+    checkpoint_at: Duration,
+    checkpoint: LastCheckpoint,
     standing: Standing,
     /// These are waited for at every turn. They are kept, as to begin and end a wait takes locks that all shards share.
     stop: Watcher,
@@ -123,8 +122,8 @@ impl<R: Role> Worker<R> {
             performs: JoinSet::new(),
             proof: None,
             load_began: None,
-            checkpoint: (now, Offset::ZERO),
-            origin: None,
+            checkpoint_at: now,
+            checkpoint: LastCheckpoint::NONE,
             standing: Standing::Silent,
             stop: Watcher::new(self.ended.clone()),
             images: stream::unfold(self.image.clone(), |mut image| async {
@@ -252,10 +251,8 @@ impl<R: Role> Worker<R> {
             }
             Event::Performed(call, requests) => self.shard.performed(at, call, requests),
             Event::Proven => {
-                // What the controllers said may be that the shard is another's.
                 let image = self.image.borrow_and_update().clone();
-                self.shard.cluster(at, &image);
-                self.shard.proven(at);
+                self.shard.read_index_applied(at, &image);
             }
             Event::TimePassed => {
                 let image = self.image.borrow().clone();
@@ -268,14 +265,14 @@ impl<R: Role> Worker<R> {
         let index = self.log.shard.index;
         let result = match read {
             Read::From { position, checkpoint, origin } => {
-                errands.origin = origin;
                 let restarted = self.shard.restarted(position, checkpoint);
                 if restarted.is_err()
                     && let Some(checkpoints) = self.log.checkpoints.clone()
                 {
                     tokio::task::spawn_blocking(move || checkpoints.remove(index));
                 }
-                errands.checkpoint = (at.monotonic, position);
+                (errands.checkpoint_at, errands.checkpoint) =
+                    (at.monotonic, LastCheckpoint::new(origin, position));
                 restarted
             }
             Read::Batches { batches, high_watermark } => {
@@ -392,8 +389,8 @@ impl<R: Role> Worker<R> {
                 }
             });
         }
-        if at.monotonic.saturating_sub(errands.checkpoint.0) >= CHECKPOINT_EVERY {
-            errands.checkpoint.0 = at.monotonic;
+        if at.monotonic.saturating_sub(errands.checkpoint_at) >= CHECKPOINT_EVERY {
+            errands.checkpoint_at = at.monotonic;
             self.keep(at, errands, CHECKPOINT_RECORDS);
         }
     }
@@ -401,13 +398,8 @@ impl<R: Role> Worker<R> {
     /// Writes a checkpoint if the log has gone on by `records` since the last one.
     fn keep(&self, at: Moment, errands: &mut Errands<R>, records: i64) {
         let Some(checkpoints) = self.log.checkpoints.clone() else { return };
-        let (Some((state, position)), Some(origin)) = (self.shard.committed(), errands.origin) else {
-            return;
-        };
-        if position.since(errands.checkpoint.1) < records || self.log.origin() != Some(origin) {
-            return;
-        }
-        errands.checkpoint = (at.monotonic, position);
+        let Some((state, position)) = self.shard.committed() else { return };
+        let Some(origin) = errands.checkpoint.advance(self.log.origin(), position, records) else { return };
         let index = self.log.shard.index;
         // A stop waits for it: the next life opens the same folder.
         let running = self.running.track("checkpoint");

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use semel_coordinator_runtime::Nodes;
+use semel_group::offsets::joining::verification_error;
 use semel_kafka_wire::{
     ApiRequest, ErrorCode, KString, decode_body, encode_body,
     messages::add_partitions_to_txn::{
@@ -97,11 +98,5 @@ fn answer_of(response: &AddPartitionsToTxnResponse) -> Agreed {
     let topics = response.results_by_transaction.iter().flat_map(|transaction| &transaction.topic_results);
     let partitions = topics.flat_map(|topic| &topic.results_by_partition);
     let codes = partitions.map(|partition| partition.partition_error_code).chain([response.error_code]);
-    match codes.into_iter().find(|code| !code.is_none()) {
-        None => Ok(()),
-        // The last transaction's markers are still being written: clients know that as a reason to wait.
-        Some(ErrorCode::ConcurrentTransactions) => Err(ErrorCode::CoordinatorLoadInProgress),
-        Some(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
-        Some(code) => Err(code),
-    }
+    codes.into_iter().find(|code| !code.is_none()).map(verification_error).map_or(Ok(()), Err)
 }

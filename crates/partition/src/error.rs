@@ -1,5 +1,6 @@
 //! Why a replica refuses.
 
+use semel_kafka_wire::ErrorCode;
 use semel_model::{
     BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, ProducerId,
     Sequence,
@@ -150,22 +151,28 @@ impl Error {
     /// Kafka's name of the error that a client gets.
     #[must_use]
     pub const fn kafka_name(&self) -> &'static str {
+        self.code().name()
+    }
+
+    /// The error code that a client gets.
+    #[must_use]
+    pub const fn code(&self) -> ErrorCode {
         match self {
-            Self::NotLeaderOrFollower | Self::NotAReplica { .. } => "NOT_LEADER_OR_FOLLOWER",
-            Self::FencedLeaderEpoch { .. } => "FENCED_LEADER_EPOCH",
-            Self::UnknownLeaderEpoch { .. } => "UNKNOWN_LEADER_EPOCH",
-            Self::StalePartitionEpoch { .. } => "INVALID_UPDATE_VERSION",
-            Self::KafkaStorageError => "KAFKA_STORAGE_ERROR",
-            Self::NotEnoughReplicas { .. } => "NOT_ENOUGH_REPLICAS",
-            Self::NotEnoughReplicasAfterAppend { .. } => "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
-            Self::OutOfOrderSequenceNumber { .. } => "OUT_OF_ORDER_SEQUENCE_NUMBER",
-            Self::InvalidProducerEpoch { .. } => "INVALID_PRODUCER_EPOCH",
-            Self::InvalidTxnState { .. } | Self::TransactionNotVerified { .. } => "INVALID_TXN_STATE",
-            Self::TransactionCoordinatorFenced { .. } => "TRANSACTION_COORDINATOR_FENCED",
-            Self::TooManyProducers { .. } => "THROTTLING_QUOTA_EXCEEDED",
-            Self::OffsetOutOfRange { .. } | Self::UnexpectedOffset { .. } => "OFFSET_OUT_OF_RANGE",
-            Self::OffsetNotAvailable => "OFFSET_NOT_AVAILABLE",
-            Self::StaleBrokerEpoch { .. } => "STALE_BROKER_EPOCH",
+            Self::NotLeaderOrFollower | Self::NotAReplica { .. } => ErrorCode::NotLeaderOrFollower,
+            Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
+            Self::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
+            Self::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
+            Self::KafkaStorageError => ErrorCode::KafkaStorageError,
+            Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            Self::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
+            Self::OutOfOrderSequenceNumber { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            Self::InvalidTxnState { .. } | Self::TransactionNotVerified { .. } => ErrorCode::InvalidTxnState,
+            Self::TransactionCoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
+            Self::TooManyProducers { .. } => ErrorCode::ThrottlingQuotaExceeded,
+            Self::OffsetOutOfRange { .. } | Self::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
+            Self::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
+            Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }
 }

@@ -7,11 +7,20 @@
 use std::collections::BTreeSet;
 
 use semel_metadata::{ClusterImage, Partition};
-use semel_model::{BrokerId, TopicPartition};
+use semel_model::{BrokerEpoch, BrokerId, TopicPartition};
 
 /// One broker's logs of whose failure the controllers don't know yet.
 #[derive(Clone, Debug, Default)]
 pub struct FailedLogs(BTreeSet<TopicPartition>);
+
+/// The difference between the replicas that a broker can't serve and those that the controllers list as offline.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OfflineReport {
+    /// To be marked offline.
+    pub offline: Vec<TopicPartition>,
+    /// To be marked online again.
+    pub returned: Vec<TopicPartition>,
+}
 
 impl FailedLogs {
     /// This log has failed.
@@ -37,6 +46,52 @@ impl FailedLogs {
         self.0.retain(|id| is_mine(*id) && !image.is_offline(*id, me));
         self.0.clone()
     }
+
+    /// Whether the replica on `me` takes the role that `image` gives it now.
+    ///
+    /// `is_damaged`: it was opened with damage and has had no role since. `is_current`: the broker has applied metadata that knows
+    /// this start of it.
+    #[must_use]
+    pub fn may_take_role(
+        &self,
+        id: TopicPartition,
+        me: BrokerId,
+        image: &ClusterImage,
+        is_damaged: bool,
+        is_current: bool,
+    ) -> bool {
+        let Some(state) = image.partition(id) else { return false };
+        // Older metadata may not know that it has become the last in sync. After a failure, the change that takes it out of the ISR
+        // gives it its role.
+        let damage_waits = || !is_current || (state.isr.contains(&me) && self.is_untold(id, me, image));
+        !(self.may_not_lead(id, me, state) || (is_damaged && damage_waits()))
+    }
+
+    /// What broker `me` has to tell the controllers of its offline replicas; `None` if nothing, or not by this image.
+    ///
+    /// `unavailable` are its replicas that could not be opened or are offline. `is_empty` says whether one is open and has never
+    /// had a record.
+    pub fn offline_report(
+        &mut self,
+        me: BrokerId,
+        broker_epoch: BrokerEpoch,
+        image: &ClusterImage,
+        mut unavailable: BTreeSet<TopicPartition>,
+        is_empty: impl Fn(TopicPartition) -> bool,
+    ) -> Option<OfflineReport> {
+        // An image from before this registration knows nothing of it.
+        image.broker(me).filter(|known| known.epoch == broker_epoch)?;
+        let listed: BTreeSet<TopicPartition> = image.offline_replicas_of(me).collect();
+        unavailable.extend(self.untold(me, image));
+        // Listed because a log directory is new, and rightly: nothing was found here, and others may have more.
+        let has_no_leader =
+            |id| image.partition(id).is_some_and(|state| state.leader.is_none() && state.replicas.len() > 1);
+        unavailable.extend(listed.iter().filter(|id| has_no_leader(**id) && is_empty(**id)));
+        (unavailable != listed).then(|| OfflineReport {
+            offline: unavailable.difference(&listed).copied().collect(),
+            returned: listed.difference(&unavailable).copied().collect(),
+        })
+    }
 }
 
 #[cfg(test)]
@@ -45,8 +100,65 @@ mod tests {
     use semel_model::{LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName};
 
     use super::*;
+    use crate::testing::{ID, ME, image, register};
 
-    const ME: BrokerId = BrokerId(1);
+    fn failed_logs(has_failed: bool) -> FailedLogs {
+        FailedLogs(has_failed.then_some(ID).into_iter().collect())
+    }
+
+    #[test]
+    fn a_damaged_replica_waits_for_current_metadata_and_to_leave_the_isr() {
+        for (has_failed, is_damaged, is_current, leader, isr, takes_role) in [
+            (false, false, false, 1, &[1, 2][..], true),
+            (true, false, true, 1, &[1, 2], false),
+            (true, false, true, 2, &[1, 2], true),
+            (false, true, false, 2, &[2], false),
+            (false, true, true, 2, &[1, 2], true),
+            (true, true, true, 2, &[1, 2], false),
+            (true, true, true, 2, &[2], true),
+        ] {
+            let decided = failed_logs(has_failed).may_take_role(
+                ID,
+                ME,
+                &image(Some(leader), isr, 0),
+                is_damaged,
+                is_current,
+            );
+            assert_eq!(decided, takes_role, "{has_failed} {is_damaged} {is_current} {leader} {isr:?}");
+        }
+    }
+
+    #[test]
+    fn the_report_is_the_difference_to_what_the_controllers_list() {
+        let offline = Some(OfflineReport { offline: vec![ID], returned: vec![] });
+        let returned = Some(OfflineReport { offline: vec![], returned: vec![ID] });
+        for (state, is_listed, leader, broker_epoch, expected) in [
+            ("serving", false, Some(1), 5, &None),
+            ("unavailable", false, Some(1), 5, &offline),
+            ("unavailable", false, Some(1), 6, &None),
+            ("unavailable", true, Some(2), 5, &None),
+            ("reopened", false, Some(1), 5, &offline),
+            ("reopened", true, Some(2), 5, &returned),
+            ("empty", true, None, 5, &None),
+            ("empty", true, Some(2), 5, &returned),
+        ] {
+            let mut image = image(leader, &[1, 2], 0);
+            register(&mut image, ME);
+            image.apply(
+                MetadataIndex(6),
+                &Record::ReplicaOffline { partition: ID, broker: ME, offline: is_listed },
+            );
+            let unavailable = (state == "unavailable").then_some(ID).into_iter().collect();
+            let report = failed_logs(state == "reopened").offline_report(
+                ME,
+                BrokerEpoch(broker_epoch),
+                &image,
+                unavailable,
+                |_| state == "empty",
+            );
+            assert_eq!(&report, expected, "{state} {is_listed} {leader:?} {broker_epoch}");
+        }
+    }
 
     #[test]
     fn a_failed_log_waits_for_the_controllers_whatever_the_epoch() {

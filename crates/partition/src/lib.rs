@@ -19,17 +19,26 @@
 //! Start with [`replica`] (the state), then [`append`] (check and apply), [`producers`] (idempotence and
 //! fencing), [`leader`] (in-sync replicas and the high watermark), [`flow`] (where a follower's log parts from its
 //! leader's), [`throttle`] (how fast replicas are filled), [`lease`] (coordinators' appends),
-//! [`verification`] (what waits until a coordinator has confirmed a transaction).
+//! [`verification`] (what waits until a coordinator has confirmed a transaction). A broker's decisions about its replicas are in
+//! [`assignment`] (which to host), [`role`], [`acks`], [`alter_partition`] (changes of the ISR), [`fetcher`] and [`feed`] (the two ends
+//! of a replication stream), [`FailedLogs`] (offline replicas) and [`invariants`].
 
+pub mod acks;
+pub mod alter_partition;
 pub mod append;
+pub mod assignment;
 pub mod config;
 pub mod error;
 mod failed;
+pub mod feed;
+pub mod fetcher;
 pub mod flow;
+pub mod invariants;
 pub mod leader;
 pub mod lease;
 pub mod producers;
 pub mod replica;
+pub mod role;
 pub mod throttle;
 mod transactions;
 pub mod verification;
@@ -40,6 +49,8 @@ mod late_tests;
 mod property_tests;
 #[cfg(test)]
 mod script_tests;
+#[cfg(test)]
+mod testing;
 
 pub use append::{
     Acks, AppendContext, Applied, CompletedTransaction, MarkerContext, MarkerVerdict,
@@ -47,8 +58,9 @@ pub use append::{
 };
 pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
-pub use failed::FailedLogs;
+pub use failed::{FailedLogs, OfflineReport};
 pub use flow::FlowStart;
+pub use invariants::BrokenInvariant;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
 pub use producers::BATCHES_REMEMBERED;

@@ -3,7 +3,9 @@
 use semel_model::{BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
-use crate::{Config, Error, leader::Leadership, producers::ProducerTable, transactions::Transactions};
+use crate::{
+    BrokenInvariant, Config, Error, leader::Leadership, producers::ProducerTable, transactions::Transactions,
+};
 
 /// What recovery found on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +85,8 @@ pub struct Replica {
     pub(crate) transactions: Transactions,
     /// See [`Replica::doubt_open_transactions`].
     pub(crate) doubted_before: Offset,
+    /// See [`Replica::mark_broken`].
+    pub(crate) broken: Option<BrokenInvariant>,
 }
 
 impl Replica {
@@ -112,6 +116,7 @@ impl Replica {
             producers: ProducerTable::default(),
             transactions: Transactions::default(),
             doubted_before: Offset::ZERO,
+            broken: None,
         };
         replica.reload(snapshot, now);
         replica
@@ -367,6 +372,12 @@ impl Replica {
         }
     }
 
+    /// The broker that hosts this replica.
+    #[must_use]
+    pub const fn broker(&self) -> BrokerId {
+        self.broker
+    }
+
     /// The settings in force.
     #[must_use]
     pub const fn config(&self) -> &Config {
@@ -375,11 +386,8 @@ impl Replica {
 
     /// Checks what must hold of a replica after every step; the `Err` names what does not.
     pub fn invariants(&self) -> Result<(), &'static str> {
+        self.check_offsets().map_err(|broken| broken.rule)?;
         let checks = [
-            (self.log_start_offset <= self.last_stable_offset(), "log start <= last stable offset"),
-            (self.last_stable_offset() <= self.high_watermark, "last stable offset <= high watermark"),
-            (self.high_watermark <= self.log_end_offset, "high watermark <= log end"),
-            (self.flushed_end <= self.log_end_offset, "flushed end <= log end"),
             (self.producers.windows_are_ordered(), "a producer's batches follow each other"),
             (self.open_transactions_agree(), "open transactions are the producers' open transactions"),
         ];

@@ -85,6 +85,11 @@ impl Outbox {
         }
     }
 
+    /// The log's end (exclusive), where the next append lands.
+    pub(crate) fn end(&self) -> Offset {
+        self.end
+    }
+
     /// Where the next decision lands if the log takes everything.
     pub(crate) fn position(&self) -> Offset {
         self.position

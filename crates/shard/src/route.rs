@@ -104,6 +104,29 @@ pub enum Ended {
     Unknown,
 }
 
+impl Ended {
+    /// How an attempt ended that a coordinator refused with `code`. `None`: it is not made again, and its outcome is unknown.
+    #[must_use]
+    pub const fn of(code: ErrorCode) -> Option<Self> {
+        match code {
+            ErrorCode::NotCoordinator => Some(Self::NotCoordinator),
+            ErrorCode::CoordinatorLoadInProgress => Some(Self::Loading),
+            // The shard was lost, or its log refused, with the change under way.
+            ErrorCode::CoordinatorNotAvailable => Some(Self::Unknown),
+            _ => None,
+        }
+    }
+}
+
+/// The error that a client gets for a coordinator's `code`. One that can't do its work is not available: clients know no other error.
+#[must_use]
+pub const fn client_error(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress | ErrorCode::InvalidRequest => code,
+        _ => ErrorCode::CoordinatorNotAvailable,
+    }
+}
+
 /// What to do now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
@@ -201,6 +224,19 @@ mod tests {
 
     fn owner(lease: i32) -> Owner {
         Owner { lease_epoch: CoordinatorEpoch(lease), address: format!("c{lease}:1").into() }
+    }
+
+    #[test]
+    fn only_a_shard_that_is_elsewhere_or_not_ready_is_asked_again() {
+        use crate::Unavailable as U;
+        for (why, ended, told) in [
+            (U::NotCoordinator, Some(Ended::NotCoordinator), ErrorCode::NotCoordinator),
+            (U::Busy, Some(Ended::Loading), ErrorCode::CoordinatorLoadInProgress),
+            (U::Rejected, Some(Ended::Unknown), ErrorCode::CoordinatorNotAvailable),
+            (U::TooLarge, None, ErrorCode::CoordinatorNotAvailable),
+        ] {
+            assert_eq!((Ended::of(why.code()), client_error(why.code())), (ended, told), "{why:?}");
+        }
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! either in the log, and answered, or certainly not, and sent on to the next owner.
 
 mod appends;
+mod invariants;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -20,6 +21,7 @@ use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId, ShardLease, 
 use semel_model::{CoordinatorEpoch, Offset, PartitionIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits as DriverLimits, Step, TimerOp};
 
+pub use self::invariants::BrokenInvariant;
 use crate::{
     codec,
     errands::Errands,
@@ -150,6 +152,11 @@ enum Stage {
     Over {
         lease: Arc<ShardLease>,
     },
+    /// An invariant was broken under this lease.
+    Offline {
+        lease: Arc<ShardLease>,
+        broken: BrokenInvariant,
+    },
 }
 
 /// An owner and its log.
@@ -176,7 +183,7 @@ pub enum Phase {
     Active,
     /// Is another's, and waits for the end of the last append.
     Draining,
-    /// A newer lease has begun.
+    /// Waits for another lease: a newer one has begun, or an invariant is broken.
     Over,
 }
 
@@ -264,7 +271,7 @@ impl<R: Role, T> Shard<R, T> {
             Stage::Loading { .. } => Phase::Loading,
             Stage::Active(_) => Phase::Active,
             Stage::Draining(_) => Phase::Draining,
-            Stage::Over { .. } => Phase::Over,
+            Stage::Over { .. } | Stage::Offline { .. } => Phase::Over,
         }
     }
 
@@ -293,7 +300,7 @@ impl<R: Role, T> Shard<R, T> {
         let at = match &self.stage {
             Stage::Following { .. } | Stage::Loading { .. } => self.position,
             Stage::Active(hold) | Stage::Draining(hold) => hold.certain,
-            Stage::Idle | Stage::Over { .. } => return None,
+            Stage::Idle | Stage::Over { .. } | Stage::Offline { .. } => return None,
         };
         (at > Offset::ZERO).then(|| (self.driver.committed_state().clone(), at))
     }
@@ -309,7 +316,9 @@ impl<R: Role, T> Shard<R, T> {
             Stage::Active(hold) => hold.lingers_until,
             Stage::Draining(_) => return Some(self.drained_by),
             Stage::Loading { soon, .. } => return *soon,
-            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } => return None,
+            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } | Stage::Offline { .. } => {
+                return None;
+            }
         };
         let sweep = (self.driver.parked() > 0).then_some(self.sweep_at);
         let timers = if self.has_room() { self.timers.next_at() } else { None };
@@ -328,6 +337,9 @@ impl<R: Role, T> Shard<R, T> {
             self.refuse_unproven();
         }
         let lease = image.lease(self.id);
+        if lease.is_some_and(|lease| self.is_offline_under(lease)) {
+            return;
+        }
         let mine = lease.filter(|lease| lease.owner == Some(self.me));
         if let Some(lease) = mine {
             self.own_lease(at, lease, image);
@@ -385,7 +397,11 @@ impl<R: Role, T> Shard<R, T> {
             Stage::Following { lease: known } | Stage::Loading { lease: known, .. } => {
                 known.producer_id == lease.producer_id
             }
-            Stage::Idle | Stage::Active(_) | Stage::Draining(_) | Stage::Over { .. } => false,
+            Stage::Idle
+            | Stage::Active(_)
+            | Stage::Draining(_)
+            | Stage::Over { .. }
+            | Stage::Offline { .. } => false,
         }
     }
 
@@ -398,7 +414,7 @@ impl<R: Role, T> Shard<R, T> {
         self.driver = Self::driver(&self.role, self.id.index, &self.limits);
         (self.position, self.log_end) = (Offset::ZERO, None);
         for batches in checkpoint {
-            if let Err(error) = self.replay(batches) {
+            if let Err(error) = self.replay(batches, |_| ()) {
                 self.driver = Self::driver(&self.role, self.id.index, &self.limits);
                 self.position = Offset::ZERO;
                 return Err(error);
@@ -413,8 +429,16 @@ impl<R: Role, T> Shard<R, T> {
     /// Errors: it can't be read, and so can't the shard. It is begun anew when the log is read again.
     pub fn read(&mut self, at: Moment, batches: Bytes) -> Result<(), codec::ReadError> {
         if matches!(self.stage, Stage::Following { .. } | Stage::Loading { .. }) {
-            self.position = self.replay(batches)?.unwrap_or(self.position);
-            self.activate_if_loaded(at);
+            let (mut position, mut checked) = (self.position, Ok(()));
+            self.replay(batches, |batch_end| {
+                checked = checked.and(invariants::check_after_read(position, batch_end));
+                position = batch_end;
+            })?;
+            self.position = position;
+            match checked {
+                Ok(()) => self.activate_if_loaded(at),
+                Err(broken) => self.go_offline(broken),
+            }
         }
         Ok(())
     }
@@ -425,9 +449,8 @@ impl<R: Role, T> Shard<R, T> {
         self.activate_if_loaded(at);
     }
 
-    /// Applies whole batches; returns where they end.
-    fn replay(&mut self, batches: Bytes) -> Result<Option<Offset>, codec::ReadError> {
-        let mut end = None;
+    /// Applies whole batches, and tells where each ends.
+    fn replay(&mut self, batches: Bytes, mut batch_end: impl FnMut(Offset)) -> Result<(), codec::ReadError> {
         let driver = &mut self.driver;
         codec::read::<R::Machine>(
             batches,
@@ -435,9 +458,8 @@ impl<R: Role, T> Shard<R, T> {
                 // Only ever called while the driver follows.
                 let _ = driver.replay([record]);
             },
-            |batch| end = Some(batch.header.next_offset()),
-        )?;
-        Ok(end)
+            |batch| batch_end(batch.header.next_offset()),
+        )
     }
 
     fn has_caught_up(&self) -> bool {
@@ -495,7 +517,11 @@ impl<R: Role, T> Shard<R, T> {
                 self.append(at);
             }
             Stage::Loading { .. } => self.refuse(caller, Unavailable::Loading),
-            Stage::Idle | Stage::Following { .. } | Stage::Draining(_) | Stage::Over { .. } => {
+            Stage::Idle
+            | Stage::Following { .. }
+            | Stage::Draining(_)
+            | Stage::Over { .. }
+            | Stage::Offline { .. } => {
                 self.refuse(caller, Unavailable::NotCoordinator);
             }
         }
@@ -692,6 +718,12 @@ impl<R: Role, T> Shard<R, T> {
         let proven = self.unproven.answers.drain(..asked);
         self.actions.extend(proven.map(|(caller, answer)| Action::Answer(caller, answer)));
         self.prove(at);
+    }
+
+    /// The read index that [`Action::Prove`] asked for is applied in `image`, which may say that the shard is another's.
+    pub fn read_index_applied(&mut self, at: Moment, image: &ClusterImage) {
+        self.cluster(at, image);
+        self.proven(at);
     }
 
     fn refuse_unproven(&mut self) {

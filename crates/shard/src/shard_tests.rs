@@ -271,6 +271,49 @@ fn name(text: &str) -> String {
 }
 
 #[test]
+fn a_broken_invariant_takes_the_shard_offline_until_its_next_lease() {
+    type Defect = fn(&mut Rig, &Log);
+    let defects: [(Defect, &str); 2] = [
+        (
+            |rig, log| {
+                rig.read(log);
+                rig.shard.read(rig.at, log.batches[1].1.clone()).unwrap();
+            },
+            "loaded offset < end of next batch does not hold for 2 and 2",
+        ),
+        (
+            |rig, log| {
+                rig.read(log);
+                rig.shard.appended(rig.at, Ok(Appended { end: Offset(1), begun_at: Offset(2) }));
+            },
+            "committed offset <= log end does not hold for 2 and 1",
+        ),
+    ];
+    for (defect, expected) in defects {
+        let (mut log, mut first, mut rig) = (Log::new(), Rig::new(A), Rig::new(B));
+        first.cluster(&cluster(A, 1, None));
+        first.settle(&mut log);
+        first.ask(0, Ask::Add(name("x"), 1));
+        first.settle(&mut log);
+
+        rig.cluster(&cluster(B, 2, None));
+        defect(&mut rig, &log);
+        rig.obey();
+        rig.cluster(&cluster(B, 2, Some(A)));
+        assert_eq!(rig.shard.broken_invariant().unwrap().to_string(), expected);
+        rig.ask(1, Ask::Add(name("x"), 1));
+        assert_eq!(rig.answers[&1], Err(Unavailable::NotCoordinator));
+        assert!(rig.reading.is_none() && rig.append.is_none() && rig.shard.committed().is_none());
+
+        rig.cluster(&cluster(B, 3, None));
+        rig.settle(&mut log);
+        rig.ask(2, Ask::Add(name("x"), 1));
+        rig.settle(&mut log);
+        assert_eq!((rig.answers[&2], rig.shard.broken_invariant()), (Ok(2), None));
+    }
+}
+
+#[test]
 fn answers_leave_when_the_log_has_them_and_appends_are_shared() {
     let (mut log, mut rig) = (Log::new(), Rig::new(A));
     rig.cluster(&cluster(A, 1, None));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use semel_control::Request;
-use semel_metadata::{self as metadata, Change, Session};
+use semel_metadata::{self as metadata, Change, ReadIndex, ReadIndexRequest, Session};
 use semel_model::MetadataIndex;
 
 use crate::{
@@ -24,6 +24,7 @@ pub(crate) struct Controllers {
     /// Who leads them, as far as is known.
     lead: NodeId,
     pub(crate) session: Session,
+    pub(crate) read_index: ReadIndex,
     watch: Option<(StreamId, NodeId)>,
     /// What is committed, and since when it is known that this node lacks it.
     committed: MetadataIndex,
@@ -41,6 +42,7 @@ impl Controllers {
             count,
             lead: NodeId(u8::try_from(world.random.below(u64::from(count))).unwrap_or(0)),
             session: Session::new(),
+            read_index: ReadIndex::default(),
             watch: None,
             committed: MetadataIndex::ZERO,
             behind_since: None,
@@ -113,8 +115,12 @@ impl Controllers {
     pub(crate) fn beat(&mut self, message: Message, interval: Duration, world: &mut World) {
         let stream = match self.life {
             Some(stream) => stream,
-            None => *self.life.insert(world.open(self.me, self.lead)),
+            None => {
+                self.read_index.stream_ended();
+                *self.life.insert(world.open(self.me, self.lead))
+            }
         };
+        self.read_index.heartbeat_sent();
         self.beat_at = world.now + interval;
         self.unanswered_since.get_or_insert(world.now);
         world.send(self.me, stream, message);
@@ -123,10 +129,16 @@ impl Controllers {
     /// A sign of life was answered.
     pub(crate) fn answered(&mut self, committed: MetadataIndex, now: Duration) {
         self.unanswered_since = None;
+        self.read_index.heartbeat_answered(committed);
         self.committed = self.committed.max(committed);
         if self.committed > self.session.subscribe_from() {
             self.behind_since.get_or_insert(now);
         }
+    }
+
+    /// Whether the read index of that request is known, and the metadata here has reached it.
+    pub(crate) fn has_applied(&self, request: ReadIndexRequest) -> bool {
+        self.read_index.index_for(request).is_some_and(|index| self.session.image().index() >= index)
     }
 
     /// A sign of life was refused: that stream is over.

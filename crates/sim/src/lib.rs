@@ -2,8 +2,8 @@
 //!
 //! Controllers ([`semel_control::Node`] with its Raft log), brokers ([`semel_store::Store`] on a disk that forgets what was not
 //! synced) and coordinators ([`semel_shard::Shard`] with the machines of transactions and groups) are the real ones. The
-//! shells around them, with their tasks, sockets and locks, are replaced by one queue of events in virtual time; `broker/` and
-//! `coordinator/` here have the same modules as those shells and must do what they do.
+//! shells around them, with their tasks, sockets and locks, are replaced by one queue of events in virtual time. `broker/` and
+//! `coordinator/` here deliver messages and time to the cores, as those shells do. A decision that both need belongs in a core.
 //!
 //! Semel's own clients are real ones too: the producer and the consumer of [`semel_client_core`], in groups by both protocols, with
 //! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do.

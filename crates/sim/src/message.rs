@@ -15,7 +15,7 @@ use semel_metadata::{self as metadata, ClusterImage};
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, MetadataIndex, Offset, ProducerId, TopicPartition,
 };
-use semel_partition::{Isolation, Lease};
+use semel_partition::{Isolation, Lease, feed::LeaderOffsets, fetcher::Report};
 use semel_shard::{Appended, Unavailable};
 use semel_share::{Acknowledgement, Acquired};
 use semel_store::{Claim, Ending, Refusal};
@@ -39,7 +39,7 @@ pub(crate) enum Message {
     Watch(MetadataIndex),
     Metadata(Box<metadata::Message>),
     /// A follower says where it is.
-    Positions(BrokerId, BrokerEpoch, Vec<Position>),
+    Positions(BrokerId, BrokerEpoch, Vec<(TopicPartition, Report)>),
     /// What a leader sends its follower.
     Parts(Vec<Part>),
     Produce(Produce),
@@ -76,20 +76,6 @@ pub(crate) enum Message {
     End,
 }
 
-/// `ReplicaPosition` of the broker's replication protocol.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Position {
-    pub(crate) partition: TopicPartition,
-    pub(crate) flow: u64,
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) log_end_offset: Offset,
-    pub(crate) flushed_end: Offset,
-    /// Set when a flow is to begin: who wrote the last batch.
-    pub(crate) last_epoch: Option<LeaderEpoch>,
-    /// The partition is no longer followed.
-    pub(crate) ended: bool,
-}
-
 /// `ReplicaPart` of the broker's replication protocol.
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
@@ -100,16 +86,11 @@ pub(crate) struct Part {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
-    Batches {
-        batches: Bytes,
-        high_watermark: Offset,
-        log_start_offset: Offset,
-        replicated_end: Offset,
-    },
+    Batches(Bytes, LeaderOffsets),
     Diverges(EpochEnd),
     StartOver(Offset),
     /// The flow ended or never began.
-    Failed,
+    Failed(ErrorCode),
 }
 
 /// One batch with acks=all.
@@ -134,13 +115,10 @@ pub(crate) enum Refused {
 }
 
 impl Refused {
-    /// Kafka's code, as the broker's shell has it.
-    pub(crate) fn code(self) -> ErrorCode {
+    pub(crate) const fn code(self) -> ErrorCode {
         match self {
             Self::Code(code) => code,
-            Self::Partition(error) => {
-                ErrorCode::from_name(error.kafka_name()).unwrap_or(ErrorCode::UnknownServerError)
-            }
+            Self::Partition(error) => error.code(),
         }
     }
 }
@@ -149,12 +127,7 @@ impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Partition(error) => Self::Partition(error),
-            Refusal::Read(_) | Refusal::Unreadable(_) => Self::Code(ErrorCode::KafkaStorageError),
-            Refusal::Batch(_) => Self::Code(ErrorCode::CorruptMessage),
-            Refusal::NotCoordinated(_) => Self::Code(ErrorCode::InvalidRecord),
-            Refusal::NotABeginning => Self::Code(ErrorCode::InvalidRequest),
-            Refusal::PlaceTaken(_) => Self::Code(ErrorCode::OffsetOutOfRange),
-            Refusal::TooManyWait => Self::Code(ErrorCode::NotEnoughReplicas),
+            refusal => Self::Code(refusal.code()),
         }
     }
 }
@@ -247,6 +220,21 @@ impl Question {
 
 /// A coordinator's answer, or why there is none.
 pub(crate) type Answer = Result<Told, Failure>;
+
+/// The error code of an [`Answer`] to a node's AddPartitionsToTxn, for one of its partitions.
+pub(crate) fn partition_error(answer: &Answer, topic: &str, index: semel_model::PartitionIndex) -> ErrorCode {
+    use semel_txn::verification::{ABORTABLE_FROM, partition_error};
+    match answer {
+        Ok(Told::Transaction(reply)) => {
+            partition_error(reply, topic, index, ABORTABLE_FROM).unwrap_or(ErrorCode::UnknownServerError)
+        }
+        Ok(Told::Group(_)) => ErrorCode::UnknownServerError,
+        Err(Failure::Transaction(error)) => error.code(),
+        Err(Failure::Group(error)) => error.code(),
+        Err(Failure::Unavailable(why)) => why.code(),
+        Err(Failure::Code(code)) => *code,
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) enum Told {

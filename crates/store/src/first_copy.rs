@@ -6,7 +6,8 @@
 
 use semel_env::Disk;
 use semel_log::CopyState;
-use semel_model::{Regression, Timestamp};
+use semel_metadata::Partition;
+use semel_model::{BrokerId, Regression, Timestamp};
 
 use crate::{FollowError, Store};
 
@@ -19,7 +20,24 @@ pub struct Standing {
     pub is_added: bool,
 }
 
+impl Standing {
+    /// Of the replica on `broker`.
+    #[must_use]
+    pub fn of(broker: BrokerId, state: &Partition) -> Self {
+        let is_eligible = state.isr.contains(&broker) || state.elr.contains(&broker);
+        Self { is_eligible, is_added: state.adding_replicas.contains(&broker) }
+    }
+}
+
 impl<D: Disk> Store<D> {
+    /// The argument of [`go_on_copying`](Self::go_on_copying), if that is due after the replica was given `state`.
+    #[must_use]
+    pub fn first_copy_due(&self, state: &Partition) -> Option<Standing> {
+        let standing = Standing::of(self.replica.broker(), state);
+        let has_taken_role = state.leader.is_some() && self.replica.leader_epoch() == state.leader_epoch;
+        (has_taken_role && self.is_first_copy(standing)).then_some(standing)
+    }
+
     /// Whether [`go_on_copying`](Self::go_on_copying) has something to do.
     #[must_use]
     pub fn is_first_copy(&self, standing: Standing) -> bool {

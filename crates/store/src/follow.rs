@@ -7,7 +7,9 @@ use semel_env::Disk;
 use semel_log::{AppendError, ReadError, RetentionError, Slice, StorageError, TruncateError};
 use semel_model::{EpochEnd, LeaderEpoch, Offset, Regression, Timestamp};
 use semel_partition::{
-    Applied, FlowStart,
+    Applied, Durability, FlowStart, RoleKind,
+    feed::LeaderOffsets,
+    fetcher::FollowerOffsets,
     flow::{compare, cut, refill_from},
 };
 use semel_record::{BatchError, BatchHeader, Batches, ControlRecord, DecodeLimits, EndTransactionMarker};
@@ -71,6 +73,33 @@ impl<D: Disk> Store<D> {
             LeaderEpoch::NONE
         };
         EpochEnd { leader_epoch, end_offset }
+    }
+
+    /// What this replica tells its leader; `None` unless it follows.
+    #[must_use]
+    pub fn follower_offsets(&self, durable_log_start: Offset) -> Option<FollowerOffsets> {
+        (self.replica.role() == RoleKind::Follower).then(|| FollowerOffsets {
+            leader_epoch: self.replica.leader_epoch(),
+            tip: self.tip(),
+            flushed_end: self.replica.flushed_end(),
+            durable_log_start,
+            counts_synced: self.replica.config().durability == Durability::Fsync,
+        })
+    }
+
+    /// A follower takes a message of the leader that it [follows](semel_partition::Replica::follows); `Some` if its high watermark
+    /// moved. After an error the log may hold some of the batches.
+    pub fn take_replicated(
+        &mut self,
+        batches: &Bytes,
+        leader: LeaderOffsets,
+        now: Timestamp,
+    ) -> Result<Option<Offset>, FollowError> {
+        self.replica.leader_replicated_end(leader.replicated_end);
+        self.replicate(batches, now)?;
+        let moved = self.leader_moved(leader.high_watermark, leader.log_start_offset)?;
+        self.enforce_invariants()?;
+        Ok(moved)
     }
 
     /// What a leader answers to a follower whose log has this tip.
@@ -137,6 +166,7 @@ impl<D: Disk> Store<D> {
     /// A follower appends batches as its leader sent them: whole ones, one behind the other. Its high watermark stays
     /// until [`leader_moved`](Self::leader_moved).
     pub fn replicate(&mut self, batches: &Bytes, now: Timestamp) -> Result<(), FollowError> {
+        self.enforce_invariants()?;
         if !batches.is_empty() {
             self.replica.check_replicated(&BatchHeader::parse(batches)?)?;
         }
@@ -182,6 +212,10 @@ impl<D: Disk> Store<D> {
                 marker.filter(|(offset, _)| *offset == batch.header.base_offset).map(|(_, marker)| marker);
             last = Some(replica.borrow_mut().apply(&batch.header, marker, now));
         });
+        if appended.is_err() && self.log.log_end_offset() != self.replica.log_end_offset() {
+            // The log jumped over a gap for a batch that it then could not write. That is no defect: it is opened again.
+            self.log.mark_failed();
+        }
         appended.map_err(WriteError::from)?;
         last.iter().try_for_each(|applied| self.note_aborted(applied))?;
         Ok(())

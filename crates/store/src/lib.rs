@@ -12,12 +12,22 @@
 //! - a follower's log is its leader's up to its end, or is cut until it is, before a batch is taken.
 //!
 //! Start with [`Store::open`], then [`Store::write`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
-//! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators).
+//! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators); [`read`] is a consumer's fetch. Reads and writes check
+//! the [`invariants`] of offsets, in production too.
 
+mod compaction;
 pub mod coordinated;
+mod delete_records;
+mod error_code;
+mod feed;
 pub mod first_copy;
 mod follow;
+pub mod invariants;
+mod lifecycle;
 pub mod produced;
+pub mod read;
+#[cfg(test)]
+mod testing;
 
 use semel_env::Disk;
 use semel_log::{
@@ -28,6 +38,9 @@ use semel_partition::{Applied, Config, RecoveredLog, Replica};
 use semel_record::{Batch, ControlRecord, EndTransactionMarker};
 
 pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
+pub use delete_records::DeleteRecordsError;
+pub use error_code::{append_error_code, batch_error_code, read_error_code};
+pub use feed::Fed;
 pub use first_copy::Standing;
 pub use follow::FollowError;
 pub use produced::{Claim, Protocol};
@@ -109,7 +122,7 @@ impl<D: Disk> Store<D> {
 
     /// Appends a batch that the replica has just checked, where and under the leadership that it said.
     ///
-    /// `marker` is what `batch` holds if it ends a transaction.
+    /// `marker` is what `batch` holds if it ends a transaction. A broken invariant is told as [`AppendError::LogFailed`].
     pub fn write(
         &mut self,
         batch: &Batch,
@@ -118,11 +131,13 @@ impl<D: Disk> Store<D> {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Written, WriteError> {
+        self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
         let Self { replica, log } = self;
         let producers = || replica.snapshot_producers();
         let appended = log.append(batch, base_offset, leader_epoch, now, &producers)?;
         let applied = replica.apply(&batch.header.stamped(base_offset, leader_epoch), marker, now);
         self.note_aborted(&applied)?;
+        self.enforce_invariants().map_err(|_| AppendError::LogFailed)?;
         Ok(Written { log_end_offset: appended.log_end_offset, high_watermark: applied.high_watermark })
     }
 
@@ -142,9 +157,20 @@ impl<D: Disk> Store<D> {
         })
     }
 
-    /// Takes note of a ticket that was synced; `Some` if the high watermark moved with it.
+    /// What to sync, if there is anything. After a sync that failed there is not: a later one may claim success for pages that
+    /// are gone.
+    #[must_use]
+    pub fn flush_ticket(&self) -> Option<FlushTicket<D>> {
+        (!self.log.has_failed() && self.log.needs_flush()).then(|| self.log.flush_ticket())
+    }
+
+    /// Takes note of a ticket that was synced, unless the log has failed meanwhile; `Some` if the high watermark moved with it.
     pub fn flushed(&mut self, ticket: &FlushTicket<D>) -> Option<Offset> {
+        if self.log.has_failed() {
+            return None;
+        }
         self.log.flushed(ticket);
-        self.replica.flushed(self.log.flushed_end())
+        let moved = self.replica.flushed(self.log.flushed_end());
+        self.enforce_invariants().ok().and(moved)
     }
 }

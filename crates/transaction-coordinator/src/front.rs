@@ -3,7 +3,6 @@
 use std::{future::Future, time::Duration};
 
 use semel_coordinator_runtime::{CallError, Unavailable};
-use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::{PartitionIndex, ProducerId};
 use semel_txn::{Error, Reply, Request};
@@ -98,20 +97,4 @@ impl<S: Shards> Front<S> {
 /// Errors: [`Unavailable::Loading`] if there is none yet: brokers make it before they ask, and this node hears of it soon.
 pub(crate) fn partitions_of(image: &ClusterImage, kind: CoordinatorKind) -> Result<i32, Unavailable> {
     image.topic_by_name(kind.topic()).map(Topic::partition_count).ok_or(Unavailable::Loading)
-}
-
-/// Kafka's code for each refusal.
-pub(crate) fn code_of(error: &Error) -> ErrorCode {
-    match error {
-        Error::InvalidRequest(_) => ErrorCode::InvalidRequest,
-        Error::InvalidTransactionTimeout { .. } => ErrorCode::InvalidTransactionTimeout,
-        Error::InvalidProducerIdMapping { .. } => ErrorCode::InvalidProducerIdMapping,
-        Error::ProducerFenced { .. } => ErrorCode::ProducerFenced,
-        Error::ConcurrentTransactions(_) => ErrorCode::ConcurrentTransactions,
-        Error::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
-        Error::TransactionalIdNotFound(_) => ErrorCode::TransactionalIdNotFound,
-        Error::TwoPhaseCommitDisabled(_) => ErrorCode::TransactionalIdAuthorizationFailed,
-        Error::KeepPreparedUnsupported => ErrorCode::UnsupportedVersion,
-        Error::ProducerIdNeeded => ErrorCode::CoordinatorLoadInProgress,
-    }
 }

@@ -12,7 +12,7 @@ use semel_txn::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::front::{Failure, Front, Shards, code_of, partitions_of};
+use crate::front::{Failure, Front, Shards, partitions_of};
 
 /// The timeout of a producer that names none.
 const DEFAULT_TIMEOUT: Millis = Millis::from_secs(60);
@@ -46,7 +46,7 @@ impl From<Failure> for Status {
 }
 
 fn refused(error: &semel_txn::Error) -> v1::Error {
-    let code = ErrorCode::try_from(i32::from(code_of(error).code())).unwrap_or(ErrorCode::UnknownServerError);
+    let code = ErrorCode::try_from(i32::from(error.code().code())).unwrap_or(ErrorCode::UnknownServerError);
     v1::Error::new(code, error.to_string())
 }
 

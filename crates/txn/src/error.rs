@@ -1,5 +1,6 @@
 //! Why the transaction coordinator refuses, under Kafka's names.
 
+use semel_kafka_wire::ErrorCode;
 use semel_model::Millis;
 
 use crate::transaction::{Producer, State, TransactionalId};
@@ -61,4 +62,23 @@ pub enum Error {
     /// The request needs a new producer id and brought none: bring one. Never leaves the coordinator.
     #[error("a new producer id is needed")]
     ProducerIdNeeded,
+}
+
+impl Error {
+    /// The error code of the response.
+    #[must_use]
+    pub const fn code(&self) -> ErrorCode {
+        match self {
+            Self::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            Self::InvalidTransactionTimeout { .. } => ErrorCode::InvalidTransactionTimeout,
+            Self::InvalidProducerIdMapping { .. } => ErrorCode::InvalidProducerIdMapping,
+            Self::ProducerFenced { .. } => ErrorCode::ProducerFenced,
+            Self::ConcurrentTransactions(_) => ErrorCode::ConcurrentTransactions,
+            Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
+            Self::TransactionalIdNotFound(_) => ErrorCode::TransactionalIdNotFound,
+            Self::TwoPhaseCommitDisabled(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Self::KeepPreparedUnsupported => ErrorCode::UnsupportedVersion,
+            Self::ProducerIdNeeded => ErrorCode::CoordinatorLoadInProgress,
+        }
+    }
 }

@@ -29,6 +29,7 @@ pub mod placing;
 pub mod record;
 mod role;
 pub mod transaction;
+pub mod verification;
 
 #[cfg(test)]
 mod driver_tests;

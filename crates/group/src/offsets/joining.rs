@@ -1,6 +1,8 @@
 //! The way of a TxnOffsetCommit: verified once for each transaction, by the transaction's coordinator, before its first
 //! offsets enter the group (KIP-890).
 
+use semel_kafka_wire::ErrorCode;
+
 use super::transaction::{TxnOffsetCommit, VerifyTransaction};
 use crate::{
     error::Error,
@@ -9,6 +11,17 @@ use crate::{
 
 /// How often a transaction's coordinator is asked for one offset commit, at the most.
 const VERIFICATIONS_MAX: u32 = 3;
+
+/// The error that a client gets when its transaction's coordinator refuses with `code`.
+#[must_use]
+pub const fn verification_error(code: ErrorCode) -> ErrorCode {
+    match code {
+        // The last transaction's markers are still being written: clients know this as a reason to wait.
+        ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
+        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
+        code => code,
+    }
+}
 
 /// One commit on its way. Whoever carries it does what [`Next`] says and tells how that ended.
 #[derive(Clone, Debug)]

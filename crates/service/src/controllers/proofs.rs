@@ -3,52 +3,48 @@
 //! The controllers answer a sign of life only when a majority has confirmed that nobody else leads, with how far the metadata is
 //! committed: who has read so far knows all leaders and leases of that moment. One answer serves all who wait.
 
-use std::collections::VecDeque;
-
+use semel_metadata::ReadIndex;
 use semel_model::MetadataIndex;
 use tokio::sync::watch;
 
 /// Where proofs are asked for.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Proofs {
-    /// The number of the last that was asked for.
-    wanted: watch::Sender<u64>,
-    given: watch::Sender<(u64, MetadataIndex)>,
-}
-
-impl Default for Proofs {
-    fn default() -> Self {
-        Self { wanted: watch::Sender::new(0), given: watch::Sender::new((0, MetadataIndex::ZERO)) }
-    }
+    /// Changes with each request.
+    wanted: watch::Sender<()>,
+    read_index: watch::Sender<ReadIndex>,
 }
 
 impl Proofs {
     /// How far the metadata was committed at some moment after this call. Doesn't end as long as no controller leads.
     pub async fn committed(&self) -> MetadataIndex {
-        let mut mine = 0;
-        self.wanted.send_modify(|wanted| {
-            *wanted += 1;
-            mine = *wanted;
-        });
-        // The sender lives in self.
-        let _ = self.given.subscribe().wait_for(|(given, _)| *given >= mine).await;
-        self.given.borrow().1
+        let mut request = Default::default();
+        modify_quietly(&self.read_index, |index| request = index.request());
+        self.wanted.send_replace(());
+        let mut read_index = self.read_index.subscribe();
+        loop {
+            if let Some(committed) = read_index.borrow_and_update().index_for(request) {
+                return committed;
+            }
+            // The sender lives in self.
+            let _ = read_index.changed().await;
+        }
     }
 
-    /// For whoever gives the node's signs of life.
+    /// For whoever gives the node's signs of life. It takes the place of an earlier one.
     #[must_use]
     pub fn prover(&self) -> Prover {
-        Prover { wanted: self.wanted.subscribe(), asked: VecDeque::new(), given: self.given.clone() }
+        let mut prover = Prover { wanted: self.wanted.subscribe(), read_index: self.read_index.clone() };
+        prover.lost();
+        prover
     }
 }
 
 /// Turns answers to signs of life into proofs.
 #[derive(Debug)]
 pub struct Prover {
-    wanted: watch::Receiver<u64>,
-    /// Up to which proof each unanswered sign of life asks.
-    asked: VecDeque<u64>,
-    given: watch::Sender<(u64, MetadataIndex)>,
+    wanted: watch::Receiver<()>,
+    read_index: watch::Sender<ReadIndex>,
 }
 
 impl Prover {
@@ -61,18 +57,26 @@ impl Prover {
 
     /// A sign of life leaves.
     pub fn sent(&mut self) {
-        self.asked.push_back(*self.wanted.borrow_and_update());
+        // In this order: a request that this heartbeat misses must call for the next one.
+        self.wanted.mark_unchanged();
+        modify_quietly(&self.read_index, ReadIndex::heartbeat_sent);
     }
 
     /// The oldest one was answered.
     pub fn answered(&mut self, committed: MetadataIndex) {
-        if let Some(proof) = self.asked.pop_front() {
-            self.given.send_replace((proof, committed));
-        }
+        self.read_index.send_modify(|index| index.heartbeat_answered(committed));
     }
 
     /// The stream has ended: its answers will not come. The next sign of life asks for all that is wanted.
     pub fn lost(&mut self) {
-        self.asked.clear();
+        modify_quietly(&self.read_index, ReadIndex::stream_ended);
     }
+}
+
+/// For a change that serves no request, so that nobody is woken.
+fn modify_quietly(read_index: &watch::Sender<ReadIndex>, change: impl FnOnce(&mut ReadIndex)) {
+    read_index.send_if_modified(|index| {
+        change(index);
+        false
+    });
 }

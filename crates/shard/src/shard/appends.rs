@@ -19,6 +19,9 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 impl<R: Role, T> Shard<R, T> {
     pub(super) fn append(&mut self, at: Moment) {
         let (Stage::Active(hold) | Stage::Draining(hold)) = &mut self.stage else { return };
+        if let Err(broken) = hold.check_before_append() {
+            return self.go_offline(broken);
+        }
         if !self.limits.linger.is_zero() && hold.outbox.is_ready() {
             let until = *hold.lingers_until.get_or_insert(at.monotonic + self.limits.linger);
             if at.monotonic < until && self.driver.in_flight() < self.limits.in_flight {
@@ -73,7 +76,7 @@ impl<R: Role, T> Shard<R, T> {
                 }
                 Err(error) => self.not_appended(at, &error),
             },
-            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } => {}
+            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } | Stage::Offline { .. } => {}
         }
     }
 

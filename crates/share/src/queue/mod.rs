@@ -152,6 +152,24 @@ impl Queue {
         queue
     }
 
+    /// A new leader's queue, from the stored progress. A group without a start begins at `first_offset`, which is stored before
+    /// anything is handed out.
+    ///
+    /// Errors: those of `first_offset`.
+    pub fn load<E>(
+        limits: Limits,
+        mut progress: Progress,
+        log_end_offset: Offset,
+        first_offset: impl FnOnce() -> Result<Offset, E>,
+    ) -> Result<Self, E> {
+        progress.cut_at(log_end_offset);
+        let mut queue = Self::new(limits, progress.start.map_or_else(first_offset, Ok)?, &progress.runs);
+        if progress.start.is_none() {
+            queue.doubt();
+        }
+        Ok(queue)
+    }
+
     /// The settings in force.
     #[must_use]
     pub const fn limits(&self) -> Limits {

@@ -289,3 +289,15 @@ proptest! {
         prop_assert_eq!(world.queue.start, end);
     }
 }
+
+#[test]
+fn a_loaded_queue_starts_within_the_log_and_stores_a_new_start_first() {
+    for (stored, next, unstored) in
+        [(Some(4), Some(4), None), (Some(12), Some(10), None), (None, None, Some(7))]
+    {
+        let progress = Progress::at(stored.map(Offset));
+        let mut queue = Queue::load(LIMITS, progress, Offset(10), || Ok::<_, ()>(Offset(7))).unwrap();
+        assert_eq!(queue.unstored().map(|(_, progress)| progress.start_offset()), unstored);
+        assert_eq!(queue.next_offset(Offset(0)), next.map(Offset));
+    }
+}

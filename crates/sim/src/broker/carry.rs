@@ -6,8 +6,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::{Shard, shard_of};
 use semel_model::{Regression, TopicPartition};
 use semel_shard::{
-    Unavailable,
-    route::{Ended, Next, Owner, Route, Rules},
+    route::{Ended, Next, Owner, Route, Rules, client_error},
     sent::Connections,
 };
 use semel_store::produced::Asked;
@@ -136,12 +135,11 @@ impl Running {
     pub(super) fn told(&mut self, call: u64, answer: Answer, world: &mut World) {
         let ended = match answer {
             _ if world.goes_wrong(world.settings.answers_lost) => Ended::Unknown,
-            Err(Failure::Unavailable(why)) => match why {
-                Unavailable::NotCoordinator => Ended::NotCoordinator,
-                Unavailable::Loading | Unavailable::Busy => Ended::Loading,
-                Unavailable::Unknown | Unavailable::Rejected => Ended::Unknown,
-                Unavailable::Superseded | Unavailable::TooLarge => {
-                    return self.give(call, Err(Failure::Code(why.code())), world);
+            Err(Failure::Unavailable(why)) => match Ended::of(why.code()) {
+                Some(ended) => ended,
+                None => {
+                    self.lose_track(call);
+                    return self.give(call, Err(Failure::Code(client_error(why.code()))), world);
                 }
             },
             answer => return self.give(call, answer, world),
@@ -155,13 +153,22 @@ impl Running {
         }
     }
 
-    /// An attempt came to nothing.
-    fn ended(&mut self, call: u64, ended: Ended, world: &mut World) {
-        let Some(carried) = self.carrying.calls.get_mut(&call) else { return };
-        let Some((owner, asked, _)) = carried.out.take() else { return };
-        if let (Ended::Unknown, Asker::Client(stream, _)) = (ended, &carried.asker) {
+    /// Nobody knows the outcome of that request.
+    fn lose_track(&mut self, call: u64) {
+        if let Some(Carried { asker: Asker::Client(stream, _), out: Some(_), .. }) =
+            self.carrying.calls.get(&call)
+        {
             self.carrying.connections.lost_track(stream.0);
         }
+    }
+
+    /// An attempt came to nothing.
+    fn ended(&mut self, call: u64, ended: Ended, world: &mut World) {
+        if ended == Ended::Unknown {
+            self.lose_track(call);
+        }
+        let Some(carried) = self.carrying.calls.get_mut(&call) else { return };
+        let Some((owner, asked, _)) = carried.out.take() else { return };
         let since = |at: Duration| at - carried.begun;
         match carried.route.failed(&owner, since(asked), since(world.now), ended) {
             Ok(()) => self.go_on(call, world),

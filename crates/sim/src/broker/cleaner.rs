@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use semel_env::sim::SimDisk;
-use semel_log::{CleanError, CleanRequest, CleanupPolicy, Config, RetentionError};
+use semel_log::{CleanError, CleanupPolicy, Config, RetentionError};
 use semel_model::{Millis, Offset, TopicPartition};
 use semel_record::Batches;
-use semel_store::Store;
+use semel_store::{DeleteRecordsError, Store};
 
 use super::Running;
 use crate::world::World;
@@ -28,19 +28,13 @@ impl Running {
         self.clean_at = world.now + BACKOFF;
         let id = world.truth.topics.table();
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
-        let Store { replica, log } = &mut hosted.store;
-        let request = CleanRequest {
-            now: world.wall(self.me),
-            last_stable_offset: replica.last_stable_offset(),
-            producers: replica.snapshot_producers(),
-            map_bytes_max: 64 << 10,
-            hash_seed: [world.random.next(), world.random.next()],
-            force: true,
-        };
-        let cleaned = log.plan_cleaning(request).map_err(CleanError::from).and_then(|plan| {
+        let store = &mut hosted.store;
+        let hash_seed = [world.random.next(), world.random.next()];
+        let plan = store.plan_compaction(world.wall(self.me), 64 << 10, hash_seed, true);
+        let cleaned = plan.map_err(CleanError::from).and_then(|plan| {
             let Some(mut plan) = plan else { return Ok(None) };
-            let expires_below = plan.keep_unreplicated(replica.replicated_end());
-            Ok(Some((expires_below, log.install_cleaned(plan.run(&mut || true)?)?)))
+            let expires_below = store.begin_compaction(&mut plan);
+            Ok(Some((expires_below, store.install_compacted(plan.run(&mut || true)?, expires_below)?)))
         });
         if !matches!(cleaned, Ok(None)) {
             world.history.note(world.now, Some(self.me), Some(id), || format!("compacted: {cleaned:?}"));
@@ -69,17 +63,12 @@ impl Running {
     }
 
     pub(super) fn delete_records(&mut self, id: TopicPartition, before: Offset, world: &mut World) {
-        if self.led(id, None).is_err() {
-            return;
-        }
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
-        let Store { replica, log } = &mut hosted.store;
-        let deleted = log.delete_before(before, replica.high_watermark());
-        replica.log_start_moved(log.log_start_offset());
+        let deleted = hosted.store.delete_records(before);
         world
             .history
             .note(world.now, Some(self.me), Some(id), || format!("deleted before {before}: {deleted:?}"));
-        if let Err(RetentionError::Storage(cause)) = deleted {
+        if let Err(DeleteRecordsError::Log(RetentionError::Storage(cause))) = deleted {
             self.trouble(&cause);
         }
         self.moved(id, world);

@@ -11,6 +11,7 @@ use semel_control::{
 };
 use semel_metadata::{self as metadata, Change, DirectoryId};
 use semel_model::{BrokerEpoch, MetadataIndex};
+use semel_partition::assignment::{Step, steps};
 
 use super::Running;
 use crate::{
@@ -110,7 +111,10 @@ impl Running {
         self.isr_answered(number, answer, leader, world);
     }
 
-    fn beat(&mut self, world: &mut World) {
+    pub(super) fn beat(&mut self, world: &mut World) {
+        if !self.registration.is_registered {
+            return;
+        }
         let beat = Heartbeat {
             broker: self.id,
             epoch: self.registration.epoch,
@@ -130,6 +134,7 @@ impl Running {
     ) {
         self.controllers.answered(committed, world.now);
         self.registration.is_fenced = answer.fenced;
+        self.tend_readers(world);
         if answer.may_shutdown && self.stops_at.is_some() {
             self.stops_at = Some(world.now);
         }
@@ -149,26 +154,35 @@ impl Running {
     pub(super) fn metadata(&mut self, stream: StreamId, message: metadata::Message, world: &mut World) {
         let Some(changes) = self.controllers.hear(stream, message, world) else { return };
         let image = self.controllers.session.image().clone();
-        let mut leases_changed = false;
-        for change in changes {
-            match change {
-                Change::Partition(id) => match image.partition(id) {
-                    Some(state) if state.replicas.contains(&self.id) => {
-                        self.host(id, world);
-                        self.take_role(id, state, world);
-                    }
-                    _ => self.drop_partition(id, world),
-                },
-                // Who may join the in-sync replicas now may be idle, and says nothing more.
-                Change::Broker(_) => self.isr.consider_all(),
-                Change::Coordinator(_) | Change::CoordinatorLeft(_) | Change::ShardLease(_) => {
-                    leases_changed = true;
-                }
-                _ => {}
+        let hosted_from = |first| self.partitions.range(first..).map(|(id, _)| *id);
+        for step in steps(self.id, &changes, &image, hosted_from) {
+            match step {
+                Step::Drop(id) => self.drop_partition(id, world),
+                Step::Host(id) => self.host(id, world),
+                // No topic's settings change here.
+                Step::Reconfigure(_) => {}
+                Step::TakeRole(id) => self.take_role(id, &image, world),
+            }
+        }
+        self.given_up
+            .unopened
+            .retain(|id| image.partition(*id).is_some_and(|state| state.replicas.contains(&self.id)));
+        if !self.is_current
+            && image.broker(self.id).is_some_and(|known| known.epoch == self.registration.epoch)
+        {
+            self.is_current = true;
+            let damaged = self.partitions.iter().filter(|(_, hosted)| hosted.store.was_opened_damaged());
+            for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {
+                self.take_role(id, &image, world);
             }
         }
         world.images.insert(self.me, image);
-        if leases_changed {
+        self.isr.has_new_metadata = true;
+        self.tend_readers(world);
+        let moves_shards = |change: &Change| {
+            matches!(change, Change::Coordinator(_) | Change::CoordinatorLeft(_) | Change::ShardLease(_))
+        };
+        if changes.iter().any(moves_shards) {
             self.carry_on(world);
         }
         if self.registration.is_fenced && self.controllers.is_heard() {

@@ -1,6 +1,5 @@
 //! What coordinators write: shards under their leases, and markers that end transactions (the shell's `grpc::shard_log`).
 
-use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerId, TopicPartition};
 use semel_record::Batches;
 use semel_shard::Appended;
@@ -29,7 +28,7 @@ impl Running {
             Ok(appended) => {
                 if let Some(hosted) = self.partitions.get_mut(&id) {
                     let until = if world.has(Flaw::AnsweredEarly) { Offset::ZERO } else { appended.end };
-                    hosted.waiting.insert((until, call), (stream, Waiting::Appended(appended)));
+                    hosted.waiting.insert(until, (stream, call, Waiting::Appended(appended)));
                 }
             }
             Err(refused) => world.send(self.me, stream, Message::Appended(call, Err(refused))),
@@ -40,7 +39,9 @@ impl Running {
     fn append_batches(&mut self, append: Append, world: &mut World) -> Result<Appended, Refused> {
         let Append { partition: id, mut lease, mut place, batches, .. } = append;
         let now = world.wall(self.me);
-        let hosted = self.partitions.get_mut(&id).ok_or(Refused::Code(ErrorCode::NotLeaderOrFollower))?;
+        let Some(hosted) = self.partitions.get_mut(&id) else {
+            return Err(Refused::Partition(self.not_hosted(id)));
+        };
         let batches = Batches::new(batches)
             .map(|batch| Ok(Coordinated::new(batch.map_err(semel_store::Refusal::Batch)?)?));
         let batches = batches.collect::<Result<Vec<_>, Refused>>()?;
@@ -82,7 +83,7 @@ impl Running {
                     write(store, to, &mut trouble)
                 })
             }
-            None => Err(Refused::Code(ErrorCode::NotLeaderOrFollower)),
+            None => Err(Refused::Partition(self.not_hosted(id))),
         };
         world.history.note(world.now, Some(self.me), Some(id), || {
             let (producer, epoch, marker) = (ending.producer_id, ending.producer_epoch, ending.marker);
@@ -92,7 +93,7 @@ impl Running {
             Ok(()) => {
                 if let Some(hosted) = self.partitions.get_mut(&id) {
                     let until = hosted.store.replica.log_end_offset();
-                    hosted.waiting.insert((until, call), (stream, Waiting::Marked));
+                    hosted.waiting.insert(until, (stream, call, Waiting::Marked));
                 }
             }
             Err(refused) => world.send(self.me, stream, Message::Marked(call, Err(refused.code()))),

@@ -4,9 +4,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{Request, ops::give_up_replicas::GiveUpReplicas};
-use semel_metadata::ClusterImage;
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
-use semel_partition::{Error, FailedLogs};
+use semel_partition::{FailedLogs, OfflineReport, acks::WaitError};
 
 use super::{Running, partition};
 use crate::world::World;
@@ -53,71 +52,47 @@ impl Running {
         }
         let image = self.controllers.session.image().clone();
         for id in self.given_up.unopened.clone() {
-            let state = image.partition(id).filter(|state| state.replicas.contains(&self.id));
-            if let Some(state) = state {
-                self.host(id, world);
-                self.take_role(id, state, world);
-            } else {
-                self.given_up.unopened.remove(&id);
-            }
+            self.host(id, world);
+            self.take_role(id, &image, world);
         }
     }
 
     fn give_up(&mut self, id: TopicPartition, world: &mut World) {
-        let Some(hosted) = self.partitions.remove(&id) else { return };
-        let (log, replica) = (&hosted.store.log, &hosted.store.replica);
+        let Some(mut hosted) = self.partitions.remove(&id) else { return };
+        hosted.check_invariants(id, world);
+        let known = hosted.store.known_after_failure();
         world
             .history
             .note(world.now, Some(self.me), Some(id), || "log has failed and is opened again".to_owned());
         let name = hosted.name();
-        self.found.recovery_points.insert(name.clone(), log.flushed_end());
-        self.found.log_starts.insert(name.clone(), log.log_start_offset());
-        self.found.high_watermarks.insert(name, replica.high_watermark());
-        self.found.clean = false;
+        self.found.recovery_points.extend(known.recovery_point.map(|point| (name.clone(), point)));
+        self.found.log_starts.insert(name.clone(), known.log_start_offset);
+        self.found.high_watermarks.insert(name, hosted.store.replica.high_watermark());
+        self.found.clean = known.clean;
         self.given_up.failed.insert(id);
         self.given_up.unopened.insert(id);
         self.given_up.look_at = Duration::ZERO;
-        for ((_, call), (stream, waiting)) in hosted.waiting {
-            self.answers.send(self.me, stream, waiting.failed(call, Error::KafkaStorageError), world);
-        }
+        hosted.fail_waiting(WaitError::NoLongerLeader, &mut self.answers, self.me, world);
         self.wake_readers(id, world);
         self.follow(id, None, LeaderEpoch::NONE, world);
     }
 
-    /// What this broker has and can't serve.
-    fn unserved(&mut self, image: &ClusterImage) -> BTreeSet<TopicPartition> {
-        let mut unserved = self.given_up.unopened.clone();
-        unserved.extend(self.given_up.failed.untold(self.id, image));
-        // Held back because the log directory is new, and rightly: nothing was found here, and others may have more.
-        let is_empty = |id: &TopicPartition| {
+    fn keep_told(&mut self, world: &mut World) {
+        let (image, epoch) = (self.controllers.session.image(), self.registration.epoch);
+        let is_empty = |id| {
             self.partitions
-                .get(id)
+                .get(&id)
                 .is_some_and(|hosted| hosted.store.replica.log_end_offset() == Offset::ZERO)
         };
-        let has_no_leader = |id: &TopicPartition| {
-            image.partition(*id).is_some_and(|state| state.leader.is_none() && state.replicas.len() > 1)
-        };
-        unserved.extend(image.offline_replicas_of(self.id).filter(|id| has_no_leader(id) && is_empty(id)));
-        unserved
-    }
-
-    fn keep_told(&mut self, world: &mut World) {
-        let image = self.controllers.session.image().clone();
-        // An image from before this life knows nothing of it.
-        if image.broker(self.id).is_none_or(|known| known.epoch != self.registration.epoch) {
-            return;
-        }
-        let told: BTreeSet<TopicPartition> = image.offline_replicas_of(self.id).collect();
-        let unserved = self.unserved(&image);
-        if unserved == told {
-            return;
-        }
-        let request = GiveUpReplicas {
-            broker: self.id,
-            epoch: self.registration.epoch,
-            partitions: unserved.difference(&told).copied().collect(),
-            returned: told.difference(&unserved).copied().collect(),
-        };
+        let report = self.given_up.failed.offline_report(
+            self.id,
+            epoch,
+            image,
+            self.given_up.unopened.clone(),
+            is_empty,
+        );
+        let Some(OfflineReport { offline, returned }) = report else { return };
+        let request = GiveUpReplicas { broker: self.id, epoch, partitions: offline, returned };
         world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));
         // One attempt; the next round makes another if it is needed.
         self.controllers.ask(Request::GiveUpReplicas(request), world);

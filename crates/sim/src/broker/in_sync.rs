@@ -1,117 +1,103 @@
-//! Changes of the in-sync replicas (the shell's `replication::isr`): one question to the controller at a time.
+//! Sends AlterPartition requests, one at a time (the shell's `replication::isr`).
 
 use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{Error, Reply, Request, ops::alter_partition};
-use semel_metadata::{Broker, ClusterImage};
-use semel_model::{BrokerEpoch, BrokerId, TopicPartition};
-use semel_partition::{IsrChange, LeaderState};
+use semel_kafka_wire::ErrorCode;
+use semel_model::TopicPartition;
+use semel_partition::{
+    IsrChange, LeaderState,
+    alter_partition::{AlterPartitionTracker, RETRY_BACKOFF, check_interval, is_retried, may_join},
+};
 
 use super::Running;
 use crate::{
     Flaw,
+    following::ANSWER_WITHIN,
     world::{NodeId, World},
 };
 
-/// How long an answer is waited for before another controller is asked.
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
-/// Before a change that was refused is looked at again.
-const REFUSED_PAUSE: Duration = Duration::from_millis(100);
+/// A change, with its partition and the [`life`](super::partition::Hosted::life) of the replica that wants it.
+type Change = (TopicPartition, u64, IsrChange);
 
-/// What is asked and what is to be.
+/// The request that is out, and the partitions to be checked next.
 #[derive(Default)]
-pub(super) struct IsrKeeper {
-    waiting: BTreeSet<TopicPartition>,
-    round_at: Duration,
-    changes: Vec<(TopicPartition, IsrChange)>,
-    /// The question that is out, and when it is asked again; no number if it has been answered by "not now".
-    asked: Option<(Option<u64>, Duration)>,
-    /// Refused for good, and when their partitions are told.
-    refused: Vec<(TopicPartition, IsrChange)>,
-    refused_at: Duration,
-}
-
-impl IsrKeeper {
-    pub(super) fn consider(&mut self, id: TopicPartition) {
-        self.waiting.insert(id);
-    }
-
-    pub(super) fn consider_all(&mut self) {
-        self.round_at = Duration::ZERO;
-    }
-}
-
-/// Whether the controller would let a broker join the in-sync replicas of `id`, in the life in which it was last heard of.
-pub(super) fn may_join(
-    image: &ClusterImage,
-    id: TopicPartition,
-    broker: BrokerId,
-    life: BrokerEpoch,
-) -> bool {
-    let is_eligible = |known: &Broker| known.is_alive() && !known.shutting_down && known.epoch == life;
-    !image.is_offline(id, broker) && image.broker(broker).is_some_and(is_eligible)
+pub(super) struct AlterPartitionManager {
+    tracker: AlterPartitionTracker<Change>,
+    pub(super) has_new_metadata: bool,
+    pub(super) to_check: BTreeSet<TopicPartition>,
+    check_all_at: Duration,
+    in_flight: Vec<Change>,
+    /// The number of the request that is out; `None` after an error.
+    call: Option<u64>,
+    rejected: Vec<Change>,
+    /// When what is in flight is sent again, or what was rejected is withdrawn.
+    busy_until: Duration,
 }
 
 impl Running {
     pub(super) fn tend_isr(&mut self, world: &mut World) {
-        if !self.isr.refused.is_empty() && world.now >= self.isr.refused_at {
-            for (id, change) in std::mem::take(&mut self.isr.refused) {
-                if let Some(hosted) = self.partitions.get_mut(&id) {
-                    hosted.store.replica.isr_refused(&change);
-                }
+        if world.now < self.isr.busy_until {
+            return;
+        }
+        if !self.isr.in_flight.is_empty() {
+            if self.isr.call.is_some() {
+                self.controllers.forget();
+            }
+            return self.send_isr_changes(world);
+        }
+        let image = self.controllers.session.image().clone();
+        let mut withdrawn = std::mem::take(&mut self.isr.rejected);
+        let lag_max = world.settings.lag_max;
+        if std::mem::take(&mut self.isr.has_new_metadata) {
+            let effects = self.isr.tracker.metadata_applied(&image);
+            self.isr.to_check.extend(effects.settled.iter().map(|(id, ..)| id));
+            withdrawn.extend(effects.settled);
+            if effects.check_all {
+                self.isr.to_check.extend(self.partitions.keys());
+            }
+        }
+        for (id, life, change) in withdrawn {
+            if let Some(hosted) = self.partitions.get_mut(&id).filter(|hosted| hosted.life == life) {
+                hosted.store.replica.isr_refused(&change);
                 self.moved(id, world);
             }
         }
-        if let Some((number, until)) = self.isr.asked {
-            if world.now >= until {
-                // Whether it was done is only known by an answer: compare-and-set makes it safe to ask again.
-                if number.is_some() {
-                    self.controllers.forget();
-                }
-                self.ask_isr(world);
-            }
-            return;
-        }
-        if !self.isr.refused.is_empty() {
-            return;
-        }
-        let lag_max = world.settings.lag_max;
-        if world.now >= self.isr.round_at {
-            self.isr.round_at = world.now + lag_max.duration() / 2;
-            self.isr.waiting.extend(self.partitions.keys());
+        if world.now >= self.isr.check_all_at {
+            self.isr.check_all_at = world.now + check_interval(lag_max);
+            self.isr.to_check.extend(self.partitions.keys());
         }
         let now = world.wall(self.me);
-        let image = self.controllers.session.image();
-        for id in std::mem::take(&mut self.isr.waiting) {
+        for id in std::mem::take(&mut self.isr.to_check) {
             let Some(hosted) = self.partitions.get_mut(&id) else { continue };
-            if let Some(change) = hosted
-                .store
-                .replica
-                .isr_change(now, lag_max, &|broker, life| may_join(image, id, broker, life))
+            let replica = &mut hosted.store.replica;
+            let Some(change) =
+                replica.isr_change(now, lag_max, &|broker, epoch| may_join(&image, id, broker, epoch))
+            else {
+                continue;
+            };
+            replica.isr_asked(&change);
+            if world.has(Flaw::IsrAssumed)
+                && let Some(state) = image.partition(id)
             {
-                hosted.store.replica.isr_asked(&change);
-                if world.has(Flaw::IsrAssumed)
-                    && let Some(state) = image.partition(id)
-                {
-                    let state = LeaderState {
-                        leader_epoch: change.leader_epoch,
-                        partition_epoch: change.partition_epoch.next(),
-                        isr: change.isr.keys().copied().collect(),
-                        replicas: state.replicas.iter().copied().collect(),
-                    };
-                    // Refused by a replica that has heard of another leadership meanwhile.
-                    let _ = hosted.store.replica.become_leader(state, now);
-                }
-                self.isr.changes.push((id, change));
+                let state = LeaderState {
+                    leader_epoch: change.leader_epoch,
+                    partition_epoch: change.partition_epoch.next(),
+                    isr: change.isr.keys().copied().collect(),
+                    replicas: state.replicas.iter().copied().collect(),
+                };
+                // Refused by a replica that has heard of another leadership meanwhile.
+                let _ = replica.become_leader(state, now);
             }
+            self.isr.in_flight.push((id, hosted.life, change));
         }
-        if !self.isr.changes.is_empty() {
-            self.ask_isr(world);
+        if !self.isr.in_flight.is_empty() {
+            self.send_isr_changes(world);
         }
     }
 
-    fn ask_isr(&mut self, world: &mut World) {
-        let partitions = self.isr.changes.iter().map(|(id, change)| alter_partition::IsrChange {
+    fn send_isr_changes(&mut self, world: &mut World) {
+        let partitions = self.isr.in_flight.iter().map(|(id, _, change)| alter_partition::IsrChange {
             partition: *id,
             leader_epoch: change.leader_epoch,
             partition_epoch: change.partition_epoch,
@@ -122,47 +108,51 @@ impl Running {
             epoch: self.registration.epoch,
             partitions: partitions.collect(),
         };
-        let number = self.controllers.ask(Request::AlterPartition(request), world);
-        self.isr.asked = Some((Some(number), world.now + ANSWER_WITHIN));
+        self.isr.call = Some(self.controllers.ask(Request::AlterPartition(request), world));
+        self.isr.busy_until = world.now + ANSWER_WITHIN;
     }
 
     pub(super) fn isr_answered(
         &mut self,
-        number: u64,
+        call: u64,
         answer: Result<Reply, Error>,
         leader: Option<NodeId>,
         world: &mut World,
     ) {
-        if self.isr.asked.is_none_or(|(asked, _)| asked != Some(number)) {
+        let isr = &mut self.isr;
+        if isr.call.take_if(|out| *out == call).is_none() {
             return;
         }
         match answer {
             Ok(Reply::AlteredPartitions(altered)) => {
-                self.isr.asked = None;
-                let changes = std::mem::take(&mut self.isr.changes);
-                for ((id, change), (_, result)) in changes.into_iter().zip(altered.results) {
+                let results = isr.in_flight.drain(..).zip(altered.results).map(|(change, (id, result))| {
                     world.history.note(world.now, Some(self.me), Some(id), || {
-                        format!("in-sync replicas {change:?}: {result:?}")
+                        format!("in-sync replicas {:?}: {result:?}", change.2)
                     });
-                    match result {
-                        // Changed since, perhaps by an earlier attempt of this very request: the metadata will tell.
-                        Ok(()) | Err(Error::InvalidUpdateVersion(_) | Error::FencedLeaderEpoch(_)) => {
-                            self.isr.consider(id);
-                        }
-                        Err(_) => self.isr.refused.push((id, change)),
-                    }
-                }
-                self.isr.refused_at = world.now + REFUSED_PAUSE;
+                    (change, result.as_ref().err().map_or(ErrorCode::None, code_of))
+                });
+                isr.rejected = isr.tracker.responded(altered.index, results);
+                isr.has_new_metadata = true;
             }
-            // Another life of this broker is registered: these leaderships are over, and the next image says so.
-            Err(Error::StaleBrokerEpoch(_)) => {
-                self.isr.asked = None;
-                self.isr.changes.clear();
-            }
-            Ok(_) | Err(_) => {
-                self.controllers.learn(leader);
-                self.isr.asked = Some((None, world.now + REFUSED_PAUSE));
-            }
+            Err(error) if !is_retried(code_of(&error)) => isr.in_flight.clear(),
+            Ok(_) | Err(_) => self.controllers.learn(leader),
         }
+        let is_done = isr.in_flight.is_empty() && isr.rejected.is_empty();
+        isr.busy_until = if is_done { world.now } else { world.now + RETRY_BACKOFF };
+    }
+}
+
+/// The errors of AlterPartition as they go over the wire.
+const fn code_of(error: &Error) -> ErrorCode {
+    match error {
+        Error::BrokerIdNotRegistered(_) => ErrorCode::BrokerIdNotRegistered,
+        Error::FencedLeaderEpoch(_) => ErrorCode::FencedLeaderEpoch,
+        Error::IneligibleReplica(_) => ErrorCode::IneligibleReplica,
+        Error::InvalidRequest(_) => ErrorCode::InvalidRequest,
+        Error::InvalidUpdateVersion(_) => ErrorCode::InvalidUpdateVersion,
+        Error::NotController(_) => ErrorCode::NotController,
+        Error::RequestTimedOut => ErrorCode::RequestTimedOut,
+        Error::StaleBrokerEpoch(_) => ErrorCode::StaleBrokerEpoch,
+        _ => ErrorCode::UnknownServerError,
     }
 }

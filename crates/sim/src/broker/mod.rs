@@ -1,5 +1,5 @@
-//! A broker: real replicas with real logs on a simulated disk, and around them what the broker's shell does with tasks and
-//! locks, done here by one thread: its names are those of the shell's modules.
+//! A broker: real replicas with real logs on a simulated disk. `semel-partition` and `semel-store` decide, as in the broker; here
+//! one thread brings them messages and time, where the broker has tasks and locks.
 
 mod answers;
 mod carry;
@@ -29,7 +29,7 @@ use semel_model::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
 pub(crate) use self::read::FETCH_BYTES;
 use self::{
     answers::Answers, carry::Carrying, controllers::Registration, feed::Feed, follow::Fetcher,
-    given_up::GivenUp, in_sync::IsrKeeper, partition::Hosted, read::Readers, shares::Shared,
+    given_up::GivenUp, in_sync::AlterPartitionManager, partition::Hosted, read::Readers, shares::Shared,
 };
 
 use crate::{
@@ -72,6 +72,8 @@ pub(crate) struct Running {
     ended_by: BrokerEpoch,
     controllers: Controllers,
     registration: Registration,
+    /// Whether it has applied metadata that knows this start of it.
+    is_current: bool,
     carrying: Carrying,
     answers: Answers,
     readers: Readers,
@@ -83,7 +85,7 @@ pub(crate) struct Running {
     feeds: BTreeMap<StreamId, Feed>,
     /// By leader.
     fetchers: BTreeMap<BrokerId, Fetcher>,
-    isr: IsrKeeper,
+    isr: AlterPartitionManager,
     checkpoint_at: Duration,
     given_up: GivenUp,
     /// It was asked to stop: until when it waits for the controller to move its leaderships away.
@@ -136,6 +138,7 @@ impl Broker {
             found,
             controllers: Controllers::new(self.me, world),
             registration: Registration::default(),
+            is_current: false,
             carrying: Carrying::default(),
             answers: Answers::default(),
             readers: Readers::default(),
@@ -144,7 +147,7 @@ impl Broker {
             partitions: BTreeMap::new(),
             feeds: BTreeMap::new(),
             fetchers: BTreeMap::new(),
-            isr: IsrKeeper::default(),
+            isr: AlterPartitionManager::default(),
             gone,
             checkpoint_at: world.now + CHECKPOINT,
             given_up: GivenUp::default(),
@@ -338,10 +341,7 @@ impl Running {
         let mut is_clean =
             self.found.clean || self.found.partitions.iter().all(|found| is_open(found.name.clone()));
         for hosted in self.partitions.values_mut() {
-            let closed = hosted.finish_flush(world).and_then(|()| {
-                let producers = hosted.store.replica.snapshot_producers();
-                hosted.store.log.close(&producers)
-            });
+            let closed = hosted.finish_flush(world).and_then(|()| hosted.store.close());
             is_clean &= closed.is_ok();
         }
         self.checkpoint();

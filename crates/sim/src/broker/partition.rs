@@ -1,25 +1,25 @@
 //! One replica and who waits for it (the shell's `partition`).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
 use semel_env::{Disk as _, sim::SimDisk};
 use semel_log::{FlushTicket, Known, PartitionLog, PartitionName};
-use semel_metadata::{self as metadata, ClusterImage};
+use semel_metadata::ClusterImage;
 use semel_model::{Offset, Regression, TopicPartition};
-use semel_partition::{Config, Durability, Error, FollowerState, LeaderState, RoleKind, Verifications};
+use semel_partition::{
+    Config, Durability, Error, RoleKind, Verifications,
+    acks::{PendingAcks, WaitError},
+};
 use semel_record::Batches;
 use semel_shard::Appended;
-use semel_store::{Standing, Store, produced::Work};
+use semel_store::{FollowError, Store, produced::Work};
 
-use super::{Running, cleaner};
+use super::{Running, answers::Answers, cleaner};
 use crate::{
     Flaw,
     cluster::TABLE,
     message::{Message, Refused},
-    world::{StreamId, Timer, World},
+    world::{NodeId, StreamId, Timer, World},
 };
 
 /// A replica that is open.
@@ -30,8 +30,8 @@ pub(super) struct Hosted {
     pub(super) store: Store<SimDisk>,
     /// Batches whose transaction has yet to be confirmed by its coordinator, with who sent them.
     pub(super) verifications: Verifications<Work<(StreamId, u64)>>,
-    /// Who is answered when it is replicated, by the high watermark that they wait for (exclusive).
-    pub(super) waiting: BTreeMap<(Offset, u64), (StreamId, Waiting)>,
+    /// The calls that are answered when their records are replicated.
+    pub(super) waiting: PendingAcks<(StreamId, u64, Waiting)>,
     /// A sync that is under way.
     flushing: Option<FlushTicket<SimDisk>>,
     /// Up to where the truth was compared with this log (exclusive).
@@ -58,8 +58,8 @@ impl Waiting {
         }
     }
 
-    pub(super) fn failed(self, call: u64, error: Error) -> Message {
-        let refused = Refused::Partition(error);
+    fn failed(self, call: u64, error: WaitError) -> Message {
+        let refused = Refused::Code(error.code());
         match self {
             Self::Produced(_) => Message::Produced(call, Err(refused)),
             Self::Appended(_) => Message::Appended(call, Err(refused)),
@@ -134,7 +134,7 @@ impl Running {
                     name,
                     store,
                     verifications: Verifications::default(),
-                    waiting: BTreeMap::new(),
+                    waiting: PendingAcks::default(),
                     flushing: None,
                     compared,
                 };
@@ -150,86 +150,66 @@ impl Running {
         }
     }
 
-    pub(super) fn take_role(&mut self, id: TopicPartition, state: &metadata::Partition, world: &mut World) {
+    /// The error for a partition that is not open here.
+    pub(super) fn not_hosted(&self, id: TopicPartition) -> Error {
+        if self.given_up.unopened.contains(&id) {
+            Error::KafkaStorageError
+        } else {
+            Error::NotLeaderOrFollower
+        }
+    }
+
+    pub(super) fn take_role(&mut self, id: TopicPartition, image: &ClusterImage, world: &mut World) {
         let now = world.wall(self.me);
-        if self.given_up.failed.may_not_lead(id, self.id, state) {
+        let (Some(hosted), Some(state)) = (self.partitions.get_mut(&id), image.partition(id)) else { return };
+        let Hosted { store, verifications, .. } = hosted;
+        if !self.given_up.failed.may_take_role(
+            id,
+            self.id,
+            image,
+            store.was_opened_damaged(),
+            self.is_current,
+        ) {
             return;
         }
-        let Some(hosted) = self.partitions.get_mut(&id) else { return };
-        let replica = &mut hosted.store.replica;
-        let (was, before) = (replica.role(), replica.leader_epoch());
-        let changed = if state.leader == Some(self.id) {
-            let leader = LeaderState {
-                leader_epoch: state.leader_epoch,
-                partition_epoch: state.partition_epoch,
-                isr: state.isr.iter().copied().collect(),
-                replicas: state.replicas.iter().copied().collect::<BTreeSet<_>>(),
-            };
-            replica.become_leader(leader, now).map(drop)
-        } else {
-            replica.become_follower(FollowerState {
-                leader_epoch: state.leader_epoch,
-                partition_epoch: state.partition_epoch,
-                leader: state.leader.unwrap_or(semel_model::BrokerId::NONE),
-            })
-        };
+        let damage = store.must_drop_damage(state).then(|| store.drop_damage(state.isr.len(), now));
+        let replica = &mut store.replica;
+        let before = replica.leader_epoch();
+        let change = replica.take_role(state, verifications, now);
         let (role, end) = (replica.role(), replica.log_end_offset());
         world.history.note(world.now, Some(self.me), Some(id), || {
-            format!("{role:?} by {state:?}, log end {end}, {changed:?}")
+            format!("{role:?} by {state:?}, log end {end}, {change:?}")
         });
         if role == RoleKind::Leader && before != replica.leader_epoch() {
             world.truth.leads(id, self.id, state.leader_epoch, end);
-            hosted.verifications.leadership_changed();
             if world.has(Flaw::ProducersForgotten) {
                 replica.reload(&[], now);
             }
         }
-        let failure = if was == RoleKind::Leader && role != RoleKind::Leader {
-            Some(Error::NotLeaderOrFollower)
-        } else {
-            let too_few = replica.check_in_sync().err().filter(|_| role == RoleKind::Leader);
-            // What waits is in the log.
-            too_few.map(|error| match error {
-                Error::NotEnoughReplicas { in_sync, needed } => {
-                    Error::NotEnoughReplicasAfterAppend { in_sync, needed }
-                }
-                error => error,
-            })
-        };
-        if let Some(error) = failure {
-            for ((_, call), (stream, waiting)) in std::mem::take(&mut hosted.waiting) {
-                self.answers.send(self.me, stream, waiting.failed(call, error), world);
+        let first_copy = store.first_copy_due(state).map(|standing| {
+            self.has_ended |= hosted.finish_flush(world).is_err();
+            hosted.store.go_on_copying(standing, now)
+        });
+        for dropped in [damage, first_copy].into_iter().flatten() {
+            world
+                .history
+                .note(world.now, Some(self.me), Some(id), || format!("records dropped: {dropped:?}"));
+            if let Some(cause) = dropped.as_ref().err().and_then(FollowError::storage) {
+                self.trouble(cause);
             }
         }
-        self.go_on_copying(id, state, world);
         self.moved(id, world);
+        if let (Some(error), Some(hosted)) = (change.pending_acks, self.partitions.get_mut(&id)) {
+            hosted.fail_waiting(error, &mut self.answers, self.me, world);
+        }
         self.follow(id, state.leader, state.leader_epoch, world);
-    }
-
-    fn go_on_copying(&mut self, id: TopicPartition, state: &metadata::Partition, world: &mut World) {
-        let is_eligible = state.isr.contains(&self.id) || state.elr.contains(&self.id);
-        let standing = Standing { is_eligible, is_added: state.adding_replicas.contains(&self.id) };
-        let Some(hosted) = self.partitions.get_mut(&id).filter(|_| state.leader.is_some()) else { return };
-        if hosted.store.replica.leader_epoch() != state.leader_epoch || !hosted.store.is_first_copy(standing)
-        {
-            return;
-        }
-        self.has_ended |= hosted.finish_flush(world).is_err();
-        let dropped = hosted.store.go_on_copying(standing, world.wall(self.me));
-        world.history.note(world.now, Some(self.me), Some(id), || format!("first copy dropped: {dropped:?}"));
-        if let Some(cause) = dropped.as_ref().err().and_then(semel_store::FollowError::storage) {
-            self.trouble(cause);
-        }
     }
 
     /// The partition has moved to other brokers: its log goes.
     pub(super) fn drop_partition(&mut self, id: TopicPartition, world: &mut World) {
-        self.given_up.unopened.remove(&id);
-        let Some(hosted) = self.partitions.remove(&id) else { return };
+        let Some(mut hosted) = self.partitions.remove(&id) else { return };
         world.history.note(world.now, Some(self.me), Some(id), || "is dropped".to_owned());
-        for ((_, call), (stream, waiting)) in hosted.waiting {
-            self.answers.send(self.me, stream, waiting.failed(call, Error::NotLeaderOrFollower), world);
-        }
+        hosted.fail_waiting(WaitError::NoLongerLeader, &mut self.answers, self.me, world);
         self.wake_readers(id, world);
         self.follow(id, None, semel_model::LeaderEpoch::NONE, world);
         let name = hosted.name;
@@ -250,25 +230,17 @@ impl Running {
     /// Looks at what a change of the partition brought, and tells whoever waits for it.
     pub(super) fn moved(&mut self, id: TopicPartition, world: &mut World) {
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
-        let replica = &hosted.store.replica;
-        if let Err(broken) = replica.invariants() {
-            world.truth.fail(
-                "3: log start ≤ LSO ≤ HW ≤ LEO",
-                Some(id),
-                format!("broker {}: {broken}", self.id),
-            );
-        }
-        let high_watermark = replica.high_watermark();
+        hosted.check_invariants(id, world);
         hosted.compare(id, self.id, world);
-        while let Some(first) = hosted.waiting.first_entry()
-            && first.key().0 <= high_watermark
+        while let Some((stream, call, waiting)) =
+            hosted.waiting.pop_acknowledged(hosted.store.replica.high_watermark())
         {
-            let ((_, call), (stream, waiting)) = first.remove_entry();
             self.answers.send(self.me, stream, waiting.done(call), world);
         }
-        let log = &hosted.store.log;
-        if hosted.flushing.is_none() && !log.has_failed() && log.needs_flush() {
-            hosted.flushing = Some(hosted.store.log.flush_ticket());
+        if hosted.flushing.is_none()
+            && let Some(ticket) = hosted.store.flush_ticket()
+        {
+            hosted.flushing = Some(ticket);
             let lag = world.machines[self.me.at()].disk_lag;
             let takes = world.random.between(world.settings.sync / 4, world.settings.sync + lag);
             world.timer(self.me, takes, Timer::Flushed(id));
@@ -305,6 +277,27 @@ fn config(image: &ClusterImage, topic: &str, world: &World) -> Config {
 impl Hosted {
     pub(super) fn name(&self) -> PartitionName {
         self.name.clone()
+    }
+
+    /// The checks of production, and those that cost too much there.
+    pub(super) fn check_invariants(&self, id: TopicPartition, world: &mut World) {
+        let checked = self.store.check_invariants().map_err(|broken| broken.to_string());
+        if let Err(broken) = checked.and_then(|()| self.store.replica.invariants().map_err(str::to_owned)) {
+            let seen = format!("broker {}: {broken}", self.store.replica.broker());
+            world.truth.fail("3: log start ≤ LSO ≤ HW ≤ LEO", Some(id), seen);
+        }
+    }
+
+    pub(super) fn fail_waiting(
+        &mut self,
+        error: WaitError,
+        answers: &mut Answers,
+        me: NodeId,
+        world: &mut World,
+    ) {
+        for (stream, call, waiting) in self.waiting.take_all() {
+            answers.send(me, stream, waiting.failed(call, error), world);
+        }
     }
 
     /// Compares what has become visible here with what is known to be committed.
@@ -346,16 +339,6 @@ impl Hosted {
         }
         self.store.flushed(&ticket);
         Ok(())
-    }
-
-    /// Up to where this log counts as kept: what a leader waits for.
-    pub(super) fn kept_end(&self) -> Offset {
-        match self.store.replica.config().durability {
-            semel_partition::Durability::Fsync => self.store.replica.flushed_end(),
-            semel_partition::Durability::Interval | semel_partition::Durability::Os => {
-                self.store.replica.log_end_offset()
-            }
-        }
     }
 }
 

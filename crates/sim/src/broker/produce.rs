@@ -13,7 +13,7 @@ use semel_store::{
     Protocol, Store, ToWrite, WriteError,
     produced::{Appended, Asked, Produced, Taken, Verified},
 };
-use semel_txn::{AddPartitions, Partition, Producer, Request, TransactionVersion, VerifyPartitions};
+use semel_txn::{Partition, Producer, verification};
 
 use super::{
     Running,
@@ -23,7 +23,7 @@ use super::{
 use crate::{
     Flaw,
     client::MESSAGE_BYTES,
-    message::{Answer, Ask, Failure, Message, Produce, Question, Refused, Told},
+    message::{Answer, Ask, Message, Produce, Question, Refused, partition_error},
     world::{StreamId, World},
 };
 
@@ -44,10 +44,7 @@ pub(super) fn write(
 ) -> Result<(), Refused> {
     let written = store.write(to.batch, to.marker, to.base_offset, to.leader_epoch, to.now);
     written.map(drop).map_err(|error| {
-        let code = match error {
-            WriteError::Append(AppendError::RecordListTooLarge { .. }) => ErrorCode::RecordListTooLarge,
-            _ => ErrorCode::KafkaStorageError,
-        };
+        let code = error.code();
         *trouble = Some(error);
         Refused::Code(code)
     })
@@ -67,7 +64,7 @@ impl Running {
         let Produce { call, partition: id, claim, batch, timeout } = produce;
         self.answers.expect(stream, call, world.now + timeout);
         let Some(hosted) = self.partitions.get_mut(&id) else {
-            let error = Refused::Partition(semel_partition::Error::NotLeaderOrFollower);
+            let error = Refused::Partition(self.not_hosted(id));
             return self.answers.send(self.me, stream, Message::Produced(call, Err(error)), world);
         };
         let batch = match validate_produced(batch, &LIMITS) {
@@ -116,7 +113,7 @@ impl Running {
     ) {
         let until = if world.has(Flaw::AnsweredEarly) { Offset::ZERO } else { appended.end_offset };
         if let Some(hosted) = self.partitions.get_mut(&id) {
-            hosted.waiting.insert((until, call), (stream, Waiting::Produced(appended.base_offset)));
+            hosted.waiting.insert(until, (stream, call, Waiting::Produced(appended.base_offset)));
         }
     }
 
@@ -128,17 +125,12 @@ impl Running {
         let partitions = BTreeSet::from([Partition { topic: topic.name.clone(), index: id.partition }]);
         let transactional_id = semel_txn::TransactionalId::from(&*asked.claim.transactional_id);
         let producer = Producer { id: asked.question.producer_id, epoch: asked.question.producer_epoch };
-        let request = if asked.claim.protocol == Protocol::Add {
-            Request::AddPartitions(AddPartitions {
-                id: transactional_id,
-                producer,
-                partitions,
-                version: TransactionVersion::V2,
-                sent: None,
-            })
-        } else {
-            Request::VerifyPartitions(VerifyPartitions { id: transactional_id, producer, partitions })
-        };
+        let request = verification::request(
+            transactional_id,
+            producer,
+            partitions,
+            asked.claim.protocol != Protocol::Add,
+        );
         let question =
             Question { key: (&*asked.claim.transactional_id).into(), ask: Ask::Transaction(request) };
         let life = self.partitions.get(&id).map_or(0, |hosted| hosted.life);
@@ -147,17 +139,17 @@ impl Running {
 
     /// Brings the coordinator's answer to the partition.
     pub(super) fn confirmed(&mut self, id: TopicPartition, asked: Asked, answer: Answer, world: &mut World) {
-        let answer = match answer {
-            Ok(Told::Transaction(semel_txn::Reply::Done)) => Ok(()),
-            Ok(Told::Transaction(semel_txn::Reply::Verified(touched))) if !touched.is_empty() => Ok(()),
-            Ok(_) => Err(ErrorCode::TransactionAbortable),
-            Err(failure) => Err(code_of(&failure)),
-        };
+        let Some(hosted) = self.partitions.get_mut(&id) else { return };
+        let code = partition_error(&answer, hosted.name().topic.as_str(), id.partition);
         world.history.note(world.now, Some(self.me), Some(id), || {
-            format!("producer {} confirmed: {answer:?}", asked.question.producer_id)
+            format!("producer {} verified: {code:?}", asked.question.producer_id)
         });
-        let answer = answer.map_err(|code| Refused::Code(told(code, asked.claim.protocol)));
-        let Some(Hosted { store, verifications, .. }) = self.partitions.get_mut(&id) else { return };
+        let answer = if code.is_none() {
+            Ok(())
+        } else {
+            Err(Refused::Code(asked.claim.protocol.verification_error(code)))
+        };
+        let Hosted { store, verifications, .. } = hosted;
         let mut trouble = None;
         let verified: Verified<_, Refused> =
             store.verified(verifications, &asked, answer, &mut |store, to| write(store, to, &mut trouble));
@@ -175,32 +167,5 @@ impl Running {
         }
         self.not_written(id, trouble, world);
         self.moved(id, world);
-    }
-}
-
-/// Kafka's code for what a transaction's coordinator refuses.
-fn code_of(failure: &Failure) -> ErrorCode {
-    use semel_txn::Error as E;
-    match failure {
-        Failure::Transaction(E::ProducerFenced { .. }) => ErrorCode::ProducerFenced,
-        Failure::Transaction(E::InvalidProducerIdMapping { .. }) => ErrorCode::InvalidProducerIdMapping,
-        Failure::Transaction(E::ConcurrentTransactions(_)) => ErrorCode::ConcurrentTransactions,
-        Failure::Transaction(_) | Failure::Group(_) => ErrorCode::InvalidTxnState,
-        Failure::Unavailable(why) => why.code(),
-        Failure::Code(code) => *code,
-    }
-}
-
-/// What the producer is told when its coordinator says `code`.
-const fn told(code: ErrorCode, protocol: Protocol) -> ErrorCode {
-    use ErrorCode as E;
-    match code {
-        E::ProducerFenced => E::InvalidProducerEpoch,
-        E::ConcurrentTransactions if matches!(protocol, Protocol::Add) => code,
-        E::ConcurrentTransactions
-        | E::CoordinatorNotAvailable
-        | E::CoordinatorLoadInProgress
-        | E::NotCoordinator => E::NotEnoughReplicas,
-        code => code,
     }
 }

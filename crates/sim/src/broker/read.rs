@@ -2,8 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use semel_model::{LeaderEpoch, TopicPartition};
+use semel_log::ReadError;
+use semel_metadata::ReadIndexRequest;
+use semel_model::TopicPartition;
 use semel_partition::{Error, Isolation, ServedBy};
+use semel_store::read::{FetchError, READ_INDEX_TIMEOUT, ReadSpec};
 
 use super::Running;
 use crate::{
@@ -12,12 +15,15 @@ use crate::{
     world::{StreamId, World},
 };
 
-/// Fetches that wait for something to read, each until its time is over.
+/// Fetches that wait for something to read, or for a read index, by their partition, stream and number.
 #[derive(Default)]
-pub(super) struct Readers(BTreeMap<TopicPartition, Waiting>);
+pub(super) struct Readers(BTreeMap<TopicPartition, BTreeMap<(StreamId, u64), DelayedFetch>>);
 
-/// Fetches of a partition by their stream and number, each with the time until which it waits.
-type Waiting = BTreeMap<(StreamId, u64), (Fetch, Duration)>;
+struct DelayedFetch {
+    fetch: Fetch,
+    until: Duration,
+    read_index: Option<ReadIndexRequest>,
+}
 
 impl Readers {
     /// Nobody waits for the answer any more: of one call, or of all that came through the stream.
@@ -27,98 +33,119 @@ impl Readers {
         }
         self.0.retain(|_, waiting| !waiting.is_empty());
     }
-
-    fn is_due(&self, now: Duration) -> Vec<TopicPartition> {
-        let due = self.0.iter().filter(|(_, waiting)| waiting.values().any(|(_, until)| *until <= now));
-        due.map(|(id, _)| *id).collect()
-    }
 }
 
 impl Running {
     /// A reader goes on.
     pub(super) fn fetch(&mut self, stream: StreamId, fetch: Fetch, world: &mut World) {
-        let answer = self.read(&fetch, world);
-        if !fetch.wait.is_zero() && answer.as_ref().is_ok_and(|found| found.batches.is_empty()) {
-            let waiting = self.readers.0.entry(fetch.partition).or_default();
-            waiting.insert((stream, fetch.call), (fetch, world.now + fetch.wait));
-        } else {
-            world.send(self.me, stream, Message::Fetched(fetch.call, answer));
-        }
+        self.try_fetch(
+            stream,
+            DelayedFetch { fetch, until: world.now + fetch.wait, read_index: None },
+            world,
+        );
     }
 
     /// Something may have changed for those who wait.
     pub(super) fn wake_readers(&mut self, id: TopicPartition, world: &mut World) {
-        let Some(mut waiting) = self.readers.0.remove(&id) else { return };
-        let (me, now) = (self.me, world.now);
-        waiting.retain(|(stream, call), (fetch, until)| {
-            let answer = self.read(fetch, world);
-            let waits_on = *until > now && answer.as_ref().is_ok_and(|found| found.batches.is_empty());
-            if !waits_on {
-                world.send(me, *stream, Message::Fetched(*call, answer));
-            }
-            waits_on
-        });
-        if !waiting.is_empty() {
-            self.readers.0.insert(id, waiting);
+        for ((stream, _), delayed) in self.readers.0.remove(&id).unwrap_or_default() {
+            self.try_fetch(stream, delayed, world);
         }
     }
 
     pub(super) fn tend_readers(&mut self, world: &mut World) {
-        for id in self.readers.is_due(world.now) {
+        let is_due = |delayed: &DelayedFetch| delayed.until <= world.now || delayed.read_index.is_some();
+        let due = self.readers.0.iter().filter(|(_, waiting)| waiting.values().any(is_due));
+        for id in due.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.wake_readers(id, world);
         }
     }
 
+    /// Answers a fetch, or has it wait.
+    fn try_fetch(&mut self, stream: StreamId, mut delayed: DelayedFetch, world: &mut World) {
+        let DelayedFetch { fetch, until, read_index } = delayed;
+        let is_proven = read_index.is_some_and(|request| self.controllers.has_applied(request));
+        let has_time = world.now < until;
+        if read_index.is_none() || is_proven || !has_time {
+            match self.read(&fetch, is_proven, world) {
+                Err(FetchError::NeedsReadIndex(_)) if read_index.is_none() => {
+                    delayed.read_index = Some(self.controllers.read_index.request());
+                    delayed.until = world.now + READ_INDEX_TIMEOUT;
+                    self.beat(world);
+                }
+                Ok(found) if found.batches.is_empty() && has_time && read_index.is_none() => {}
+                answer => {
+                    let answer = answer.map_err(|error| self.fetch_failed(&error));
+                    return world.send(self.me, stream, Message::Fetched(fetch.call, answer));
+                }
+            }
+        }
+        self.readers.0.entry(fetch.partition).or_default().insert((stream, fetch.call), delayed);
+    }
+
     /// Where a partition begins or ends for a reader.
     pub(super) fn find(&self, stream: StreamId, find: Find, world: &mut World) {
-        let answer = self.led(find.partition, None).map(|hosted| {
+        let answer = self.led(find.partition).and_then(|hosted| {
             let replica = &hosted.store.replica;
-            if find.is_end { replica.fetch_bound(find.isolation) } else { replica.log_start_offset() }
+            if find.is_end {
+                replica.latest_offset(find.isolation, None)
+            } else {
+                Ok(replica.log_start_offset())
+            }
         });
         world.send(self.me, stream, Message::Found(find.call, answer));
     }
 
-    pub(super) fn led(
-        &self,
-        id: TopicPartition,
-        leader_epoch: Option<LeaderEpoch>,
-    ) -> Result<&super::partition::Hosted, Error> {
-        let hosted = self.partitions.get(&id).ok_or(Error::NotLeaderOrFollower)?;
-        hosted.store.replica.validate_fetch_epoch(leader_epoch, ServedBy::Leader)?;
+    pub(super) fn led(&self, id: TopicPartition) -> Result<&super::partition::Hosted, Error> {
+        let hosted = self.partitions.get(&id).ok_or_else(|| self.not_hosted(id))?;
+        hosted.store.replica.validate_fetch_epoch(None, ServedBy::Leader)?;
         Ok(hosted)
     }
 
-    fn read(&self, fetch: &Fetch, world: &World) -> Result<Fetched, Error> {
-        let hosted = self.led(fetch.partition, fetch.leader_epoch)?;
-        let (replica, log) = (&hosted.store.replica, &hosted.store.log);
-        if replica.may_lie_with_a_successor(fetch.offset) {
-            // Readers here ask only for what was committed: the proof that the shell would wait for says that another leads.
-            return Err(Error::NotLeaderOrFollower);
+    fn read(&mut self, fetch: &Fetch, is_proven: bool, world: &World) -> Result<Fetched, FetchError> {
+        let &Fetch { partition: id, offset, max_bytes, isolation, leader_epoch, .. } = fetch;
+        let Some(hosted) = self.partitions.get_mut(&id) else { return Err(self.not_hosted(id).into()) };
+        let served_by = ServedBy::Leader;
+        let mut spec =
+            ReadSpec { offset, max_bytes, isolation, at_least_one: true, leader_epoch, served_by, is_proven };
+        if world.has(Flaw::UndecidedShown) {
+            spec.isolation = Isolation::ReadUncommitted;
         }
-        let isolation =
-            if world.has(Flaw::UndecidedShown) { Isolation::ReadUncommitted } else { fetch.isolation };
-        let bound = replica.fetch_bound(isolation);
-        let slice =
-            log.read(fetch.offset, fetch.max_bytes, bound, true).map_err(|_| Error::OffsetOutOfRange {
-                offset: fetch.offset,
-                log_start_offset: replica.log_start_offset(),
-                log_end_offset: replica.log_end_offset(),
-            })?;
-        let mut aborted = Vec::new();
-        if fetch.isolation == Isolation::ReadCommitted && !world.has(Flaw::AbortedShown) && !slice.is_empty()
+        let mut read = hosted.store.read(&spec)?;
+        if world.has(Flaw::UndecidedShown)
+            && isolation == Isolation::ReadCommitted
+            && let Some(slice) = &read.slice
         {
-            let found = log.aborted_transactions(fetch.offset, slice.next_offset, usize::MAX);
-            let found = found.map_err(|_| Error::KafkaStorageError)?;
-            aborted.extend(found.into_iter().map(|one| (one.producer_id, one.first_offset)));
+            read.aborted = hosted.store.log.aborted_transactions(offset, slice.next_offset, usize::MAX)?;
         }
+        if world.has(Flaw::AbortedShown) {
+            read.aborted.clear();
+        }
+        let batches = read.slice.as_ref().map(|slice| slice.read()).transpose();
         Ok(Fetched {
-            batches: slice.read().map_err(|_| Error::KafkaStorageError)?,
-            next_offset: slice.next_offset,
-            high_watermark: replica.high_watermark(),
-            end: replica.fetch_bound(fetch.isolation),
-            log_start_offset: replica.log_start_offset(),
-            aborted,
+            batches: batches.map_err(|_| Error::KafkaStorageError)?.unwrap_or_default(),
+            next_offset: read.slice.map_or(offset, |slice| slice.next_offset),
+            high_watermark: read.high_watermark,
+            end: hosted.store.replica.fetch_bound(isolation),
+            log_start_offset: read.log_start_offset,
+            aborted: read.aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect(),
         })
+    }
+
+    /// Notes what the disk said, and puts the error into the form that readers get here.
+    pub(super) fn fetch_failed(&mut self, error: &FetchError) -> Error {
+        match (error, error.read_error()) {
+            (FetchError::Refused(error), _) => *error,
+            (_, None) => Error::OffsetNotAvailable,
+            (_, Some(&ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset })) => {
+                Error::OffsetOutOfRange { offset, log_start_offset, log_end_offset }
+            }
+            (_, Some(error)) => {
+                if let ReadError::Storage(cause) = error {
+                    self.trouble(cause);
+                }
+                Error::KafkaStorageError
+            }
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The partitions that a broker leads, as queues of the share group (the shell's `shares` and its `keeper`).
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use semel_group::share::{
     self,
@@ -40,7 +40,7 @@ impl Running {
         member: &Arc<str>,
         world: &mut World,
     ) -> Vec<Acquired> {
-        let Ok(leader_epoch) = self.led(id, None).map(|hosted| hosted.store.replica.leader_epoch()) else {
+        let Ok(leader_epoch) = self.led(id).map(|hosted| hosted.store.replica.leader_epoch()) else {
             return Vec::new();
         };
         if self.queues.get(&id).is_none_or(|shared| shared.leader_epoch != leader_epoch) {
@@ -126,12 +126,10 @@ impl Running {
             (Ok(Told::Group(Share(share::Reply::Progress(taken)))), None, _, Some(hosted))
                 if taken.len() == 1 =>
             {
-                let Kept { state_epoch, mut progress, .. } = Kept::clone(&taken[0].1);
-                progress.cut_at(hosted.store.replica.log_end_offset());
-                let mut queue = Queue::new(LIMITS, progress.start.unwrap_or(Offset::ZERO), &progress.runs);
-                if progress.start.is_none() {
-                    queue.doubt();
-                }
+                let Kept { state_epoch, progress, .. } = Kept::clone(&taken[0].1);
+                let earliest = || Ok::<_, Infallible>(Offset::ZERO);
+                let Ok(queue) =
+                    Queue::load(LIMITS, progress, hosted.store.replica.log_end_offset(), earliest);
                 shared.queue = Some((queue, state_epoch));
             }
             (Ok(Told::Group(Done)), Some((queue, _)), Some(version), _) => {

@@ -7,7 +7,7 @@ use semel_group::{
     Config, Error, GroupRole, Reply, Request, consumer,
     offsets::{
         commit::Committer,
-        joining::{Joining, Next},
+        joining::{Joining, Next, verification_error},
         transaction::EndTransaction,
     },
 };
@@ -18,7 +18,7 @@ use semel_partition::TransactionVersion as MarkerVersion;
 use semel_record::Outcome;
 use semel_shard::{Answer, CallError, Unavailable};
 use semel_store::Ending;
-use semel_txn::{AddPartitions, Partition, Producer, TransactionVersion, VerifyPartitions};
+use semel_txn::{Partition, Producer, verification};
 
 use super::{Errand, From, Heard, Hosting, Serve, transactions::answer};
 use crate::{
@@ -153,30 +153,20 @@ impl Serve for GroupRole {
         let Heard::Answer(answer) = answer else { return };
         let is_it = |front: &Front| matches!(&front.way, Way::Joining(membership) if membership.out.is_some_and(|(out, _)| out == call));
         let found = hosting.fronts.iter_mut().find(|(_, front)| is_it(front));
-        let Some((number, Front { way: Way::Joining(membership), .. })) = found else { return };
+        let Some((number, Front { shard, way: Way::Joining(membership), .. })) = found else { return };
         let number = *number;
         membership.out = None;
-        let refused = match answer {
-            Ok(Told::Transaction(semel_txn::Reply::Verified(touched))) if touched.is_empty() => {
-                ErrorCode::TransactionAbortable
-            }
-            Ok(_) => {
-                membership.is_wanted = false;
-                let next = membership.joining.agreed();
-                return step(hosting, number, next, world);
-            }
-            // Looked for again.
-            Err(Failure::Unavailable(_)) => return,
-            Err(Failure::Transaction(error)) => match error {
-                semel_txn::Error::ConcurrentTransactions(_) => ErrorCode::CoordinatorLoadInProgress,
-                semel_txn::Error::ProducerFenced { .. } => ErrorCode::InvalidProducerEpoch,
-                semel_txn::Error::InvalidProducerIdMapping { .. } => ErrorCode::InvalidProducerIdMapping,
-                _ => ErrorCode::InvalidTxnState,
-            },
-            Err(Failure::Code(code)) => code,
-            Err(Failure::Group(error)) => error.code(),
-        };
-        finish(hosting, number, Err(Failure::Code(refused)), world);
+        // Looked for again.
+        if matches!(answer, Err(Failure::Unavailable(_))) {
+            return;
+        }
+        let code = message::partition_error(&answer, CoordinatorKind::Group.topic(), *shard);
+        if !code.is_none() {
+            return finish(hosting, number, Err(Failure::Code(verification_error(code))), world);
+        }
+        membership.is_wanted = false;
+        let next = membership.joining.agreed();
+        step(hosting, number, next, world);
     }
 
     fn forget(hosting: &mut Hosting<Self>, from: From) {
@@ -256,12 +246,7 @@ fn agree(hosting: &mut Hosting<GroupRole>, front: u64, world: &mut World) {
     let Ok(topic) = TopicName::new(CoordinatorKind::Group.topic()) else { return };
     let partitions = BTreeSet::from([Partition { topic, index: *shard }]);
     let (id, producer) = ((&*membership.key).into(), membership.producer);
-    let request = if membership.may_join {
-        let version = TransactionVersion::V2;
-        semel_txn::Request::AddPartitions(AddPartitions { id, producer, partitions, version, sent: None })
-    } else {
-        semel_txn::Request::VerifyPartitions(VerifyPartitions { id, producer, partitions })
-    };
+    let request = verification::request(id, producer, partitions, !membership.may_join);
     let question = Question { key: membership.key.clone(), ask: Ask::Transaction(request) };
     let (stream, call) = (hosting.stream(to, world), world.number());
     if let Some(Front { way: Way::Joining(membership), .. }) = hosting.fronts.get_mut(&front) {

@@ -4,11 +4,15 @@
 use std::time::Duration;
 
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{ClusterImage, Shard as ShardId};
-use semel_model::{BrokerId, LeaderEpoch, Offset, TopicId};
+use semel_metadata::Shard as ShardId;
+use semel_model::{BrokerId, Offset};
 use semel_partition::{Isolation, Lease};
 use semel_rsm::Stored as _;
-use semel_shard::{Append, AppendError, Appended, Phase, snapshot};
+use semel_shard::{
+    Append, AppendError, Appended, Phase,
+    location::{LastCheckpoint, Origin, leader},
+    snapshot,
+};
 
 use super::{CHECKPOINT_EVERY, Checkpoints, Hosting, Serve, Worker, partition_of};
 use crate::{
@@ -30,9 +34,6 @@ const READ_WITHIN: Duration = Duration::from_secs(5);
 const CHECKPOINT_RECORDS: i64 = 20;
 /// Bytes of one record batch in a checkpoint.
 const CHECKPOINT_BATCH_BYTES: usize = 4 << 10;
-
-/// Of which log a state is. A log may lose its end with its leader, so another leadership's is another log.
-pub(crate) type Origin = (TopicId, LeaderEpoch);
 
 /// What is read of a log.
 pub(super) struct Reading {
@@ -64,17 +65,6 @@ impl Appending {
         let until = now + append.pause;
         Self { append, leader: None, out: None, until }
     }
-}
-
-/// Who leads the shard's partition and is there.
-fn leader(image: &ClusterImage, shard: ShardId) -> Option<BrokerId> {
-    let partition = image.topic_by_name(shard.kind.topic())?.partition(shard.index)?;
-    partition.leader.filter(|leader| image.is_alive(*leader))
-}
-
-fn origin(image: &ClusterImage, shard: ShardId) -> Option<Origin> {
-    let topic = image.topic_by_name(shard.kind.topic())?;
-    Some((topic.id, topic.partition(shard.index)?.leader_epoch))
 }
 
 impl<R: Serve> Worker<R> {
@@ -114,12 +104,12 @@ impl<R: Serve> Hosting<R> {
             return false;
         };
         reading.has_begun = true;
-        worker.origin = origin(image, id);
-        let found = checkpoints.get(&id.index).filter(|(of, ..)| Some(*of) == worker.origin);
+        let origin = Origin::of(image, id);
+        let found = checkpoints.get(&id.index).filter(|(of, ..)| Some(*of) == origin);
         let (position, batches) =
             found.map_or((Offset::ZERO, Vec::new()), |(_, position, batches)| (*position, batches.clone()));
         reading.position = position;
-        worker.checkpoint = (world.now, position);
+        (worker.checkpoint_at, worker.checkpoint) = (world.now, LastCheckpoint::new(origin, position));
         world.history.note(world.now, Some(self.me), partition_of(image, id), || {
             format!("reads {:?} shard {} from {position}", id.kind, id.index)
         });
@@ -200,6 +190,8 @@ impl<R: Serve> Hosting<R> {
             }
             Err(semel_partition::Error::OffsetOutOfRange { log_start_offset, .. }) => {
                 *reading = Reading { has_begun: true, position: log_start_offset, ..Reading::new() };
+                let origin = Origin::of(self.controllers.session.image(), worker.id());
+                worker.checkpoint = LastCheckpoint::new(origin, log_start_offset);
                 // Without a checkpoint there is nothing to be refused.
                 let _ = worker.shard.restarted(log_start_offset, Vec::new());
             }
@@ -312,18 +304,13 @@ impl<R: Serve> Hosting<R> {
     pub(super) fn keep(&mut self, checkpoints: &mut Checkpoints, world: &mut World) {
         let (image, now) = (self.controllers.session.image(), world.wall(self.me));
         for worker in self.workers.values_mut() {
-            if world.now < worker.checkpoint.0 + CHECKPOINT_EVERY {
+            if world.now < worker.checkpoint_at + CHECKPOINT_EVERY {
                 continue;
             }
-            worker.checkpoint.0 = world.now;
-            let (Some((state, position)), Some(of)) = (worker.shard.committed(), worker.origin) else {
-                continue;
-            };
-            let is_new = position.since(worker.checkpoint.1) >= CHECKPOINT_RECORDS;
-            if !is_new || origin(image, worker.id()) != Some(of) {
-                continue;
-            }
-            worker.checkpoint.1 = position;
+            worker.checkpoint_at = world.now;
+            let Some((state, position)) = worker.shard.committed() else { continue };
+            let current = Origin::of(image, worker.id());
+            let Some(of) = worker.checkpoint.advance(current, position, CHECKPOINT_RECORDS) else { continue };
             match snapshot::<R::Machine>(&state.snapshot(), CHECKPOINT_BATCH_BYTES, now) {
                 Ok(batches) => drop(checkpoints.insert(worker.index, (of, position, batches))),
                 Err(error) => world.truth.fail("a checkpoint can be made", None, error.to_string()),

@@ -15,13 +15,16 @@ use bytes::Bytes;
 use semel_control::ops::coordinators::{CoordinatorAnswer, CoordinatorBeat, LeasedShard};
 use semel_group::GroupRole;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{self as metadata, CoordinatorId, CoordinatorKind, Shard as ShardId};
+use semel_metadata::{self as metadata, CoordinatorId, CoordinatorKind, ReadIndexRequest, Shard as ShardId};
 use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, TopicPartition};
-use semel_shard::{Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing};
+use semel_shard::{
+    Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing,
+    location::{LastCheckpoint, Origin, hosted_by},
+};
 use semel_store::Ending;
 use semel_txn::TransactionRole;
 
-use self::log::{Appending, Origin, Reading};
+use self::log::{Appending, Reading};
 use crate::{
     Flaw,
     following::Controllers,
@@ -100,6 +103,7 @@ pub(crate) struct From {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Errand {
     worker: u64,
+    tenure: u64,
     call: u64,
     lease_epoch: CoordinatorEpoch,
 }
@@ -126,10 +130,8 @@ pub(crate) struct Hosting<R: Serve> {
     own: R::Own,
     /// Streams to other nodes.
     streams: BTreeMap<NodeId, StreamId>,
-    /// What the last sign of life said of shards, and up to which proof each unanswered one asks.
+    /// What the last sign of life said of shards.
     said: Vec<LeasedShard>,
-    asked: VecDeque<u64>,
-    proofs: u64,
     /// It was asked to stop: until when it waits for others to take its shards.
     stops_at: Option<Duration>,
     has_ended: bool,
@@ -142,24 +144,17 @@ struct Worker<R: Serve> {
     inbox: VecDeque<(Request<R>, u64)>,
     reading: Option<Reading>,
     appending: Option<Appending>,
-    proof: Option<Proof>,
+    read_index: Option<ReadIndexRequest>,
+    /// Counts how often the shard was lost: the results of effects from before are dropped.
+    tenure: u64,
     /// When it will look by itself next.
     wakes_at: Option<Duration>,
     /// The shard is none of this coordinator's business any more.
     has_left: bool,
     /// What was owed when its log had been read.
     inherited: Option<BTreeSet<Effect<R>>>,
-    origin: Option<Origin>,
-    checkpoint: (Duration, Offset),
-}
-
-/// On the way to know that the shard is still held here.
-#[derive(Clone, Copy)]
-enum Proof {
-    /// By the answer to a sign of life with this number or a later one.
-    Asked(u64),
-    /// By the metadata up to here.
-    Given(MetadataIndex),
+    checkpoint_at: Duration,
+    checkpoint: LastCheckpoint,
 }
 
 impl Coordinator {
@@ -271,8 +266,6 @@ impl<R: Serve> Hosting<R> {
             own: R::Own::default(),
             streams: BTreeMap::new(),
             said: Vec::new(),
-            asked: VecDeque::new(),
-            proofs: 0,
             stops_at: None,
             has_ended: false,
         }
@@ -317,11 +310,6 @@ impl<R: Serve> Hosting<R> {
 
     fn beat(&mut self, warm: Vec<LeasedShard>, world: &mut World) {
         self.said.clone_from(&warm);
-        if !self.controllers.is_heard() {
-            // What went over an earlier stream will not be answered; this one asks for all that is wanted.
-            self.asked.clear();
-        }
-        self.asked.push_back(self.proofs);
         let beat = CoordinatorBeat {
             id: self.id,
             kind: R::KIND,
@@ -335,16 +323,7 @@ impl<R: Serve> Hosting<R> {
 
     fn beat_answered(&mut self, answer: CoordinatorAnswer, committed: MetadataIndex, world: &mut World) {
         self.controllers.answered(committed, world.now);
-        if let Some(proof) = self.asked.pop_front() {
-            for worker in self.workers.values_mut() {
-                if let Some(Proof::Asked(number)) = worker.proof
-                    && number <= proof
-                {
-                    worker.proof = Some(Proof::Given(committed));
-                }
-            }
-            self.prove(world);
-        }
+        self.prove(world);
         if answer.may_shutdown && self.stops_at.is_some() {
             self.leave_all(world);
         }
@@ -354,14 +333,10 @@ impl<R: Serve> Hosting<R> {
     fn prove(&mut self, world: &World) {
         let (at, image) = (self.moment(world), self.controllers.session.image().clone());
         for (number, worker) in &mut self.workers {
-            if let Some(Proof::Given(committed)) = worker.proof
-                && image.index() >= committed
-                && !worker.has_left
+            if !worker.has_left
+                && worker.read_index.take_if(|request| self.controllers.has_applied(*request)).is_some()
             {
-                worker.proof = None;
-                // What the controllers said may be that the shard is another's.
-                worker.shard.cluster(at, &image);
-                worker.shard.proven(at);
+                worker.shard.read_index_applied(at, &image);
                 self.woken.insert(*number);
             }
         }
@@ -372,12 +347,7 @@ impl<R: Serve> Hosting<R> {
             return;
         }
         let (at, image) = (self.moment(world), self.controllers.session.image().clone());
-        let me = Some(self.id);
-        let concerned: BTreeSet<PartitionIndex> = image
-            .leases(R::KIND)
-            .filter(|lease| lease.owner == me || lease.successor == me)
-            .map(|lease| lease.shard.index)
-            .collect();
+        let concerned = hosted_by(&image, R::KIND, self.id);
         let gone: Vec<u64> = self
             .by_shard
             .iter()
@@ -489,7 +459,9 @@ impl<R: Serve> Hosting<R> {
     /// Effects were performed.
     fn performed(&mut self, errand: Errand, requests: Vec<Request<R>>, world: &World) {
         let at = self.moment(world);
-        if let Some(worker) = self.workers.get_mut(&errand.worker) {
+        if let Some(worker) =
+            self.workers.get_mut(&errand.worker).filter(|worker| worker.tenure == errand.tenure)
+        {
             worker.shard.performed(at, errand.call, requests);
             self.woken.insert(errand.worker);
         }
@@ -544,11 +516,10 @@ impl<R: Serve> Hosting<R> {
             Action::Read => worker.reading = Some(Reading::new()),
             Action::StopReading => worker.reading = None,
             Action::Append(append) => worker.appending = Some(Appending::new(append, world.now)),
-            Action::ForgetAppend => worker.appending = None,
+            Action::ForgetAppend => (worker.appending, worker.tenure) = (None, worker.tenure + 1),
             Action::Answer(front, answer) => R::answered(self, front, answer, world),
             Action::Prove => {
-                self.proofs += 1;
-                worker.proof = Some(Proof::Asked(self.proofs));
+                worker.read_index = Some(self.controllers.read_index.request());
                 let warm = self.warm();
                 self.beat(warm, world);
             }
@@ -557,7 +528,8 @@ impl<R: Serve> Hosting<R> {
                     let inherited = worker.inherited.get_or_insert_with(|| effects.iter().cloned().collect());
                     effects.retain(|effect| !inherited.contains(effect));
                 }
-                R::perform(self, Errand { worker: number, call, lease_epoch }, effects, world);
+                let errand = Errand { worker: number, tenure: worker.tenure, call, lease_epoch };
+                R::perform(self, errand, effects, world);
             }
         }
     }
@@ -565,6 +537,10 @@ impl<R: Serve> Hosting<R> {
     /// Looks after a loop that has nothing to do now.
     fn rest(&mut self, number: u64, world: &mut World) {
         let Some(worker) = self.workers.get_mut(&number) else { return };
+        if let Some(broken) = worker.shard.broken_invariant() {
+            let seen = format!("{} {:?} shard {}: {broken}", self.me, R::KIND, worker.index);
+            world.truth.fail("2: a shard's offsets never go back", None, seen);
+        }
         let (in_flight, parked) = worker.shard.load();
         let limits = world.settings.limits(R::KIND);
         world.truth.bounded("decisions of a shard in flight", in_flight, limits.in_flight);
@@ -602,12 +578,13 @@ impl<R: Serve> Worker<R> {
             inbox: VecDeque::new(),
             reading: None,
             appending: None,
-            proof: None,
+            read_index: None,
+            tenure: 0,
             wakes_at: None,
             has_left: false,
             inherited: None,
-            origin: None,
-            checkpoint: (world.now, Offset::ZERO),
+            checkpoint_at: world.now,
+            checkpoint: LastCheckpoint::NONE,
         }
     }
 }

@@ -13,7 +13,7 @@ use semel_kafka_wire::{
     },
 };
 use semel_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
-use semel_txn::{AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, VerifyPartitions};
+use semel_txn::{AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, verification};
 
 use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
@@ -22,8 +22,6 @@ use crate::front::{Front, Shards};
 const FENCED_FROM: i16 = 2;
 /// The first version that brokers send.
 const FROM_BROKERS: i16 = 4;
-/// The first version whose senders know TRANSACTION_ABORTABLE (KIP-890).
-const ABORTABLE_FROM: i16 = 5;
 
 pub(super) async fn answer<S: Shards>(
     front: &Front<S>,
@@ -55,15 +53,13 @@ async fn one<S: Shards>(
     transaction: AddPartitionsToTxnTransaction,
 ) -> Result<AddPartitionsToTxnResult, Unavailable> {
     let outcome = outcome_of(front, asked, &transaction).await?;
-    let topic_results = transaction.topics.into_iter().map(|topic| results(topic, &outcome)).collect();
+    let topic_results =
+        transaction.topics.into_iter().map(|topic| results(topic, &outcome, asked.version)).collect();
     Ok(AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results })
 }
 
-/// One code for all partitions, or the partitions that the transaction has and a code for the others.
-enum Outcome {
-    All(ErrorCode),
-    Only(BTreeSet<Partition>, ErrorCode),
-}
+/// The shard's reply, or one error for all partitions.
+type Outcome = Result<Reply, ErrorCode>;
 
 async fn outcome_of<S: Shards>(
     front: &Front<S>,
@@ -73,7 +69,7 @@ async fn outcome_of<S: Shards>(
     let mut partitions = BTreeSet::new();
     for topic in &transaction.topics {
         let Ok(name) = TopicName::new(&topic.name) else {
-            return Ok(Outcome::All(ErrorCode::InvalidTopicException));
+            return Ok(Err(ErrorCode::InvalidTopicException));
         };
         partitions.extend(
             topic
@@ -87,36 +83,23 @@ async fn outcome_of<S: Shards>(
         id: ProducerId(transaction.producer_id),
         epoch: ProducerEpoch(transaction.producer_epoch),
     };
-    let from_client = asked.version < FROM_BROKERS;
-    let request = if transaction.verify_only {
-        Request::VerifyPartitions(VerifyPartitions { id, producer, partitions })
+    let request = if asked.version < FROM_BROKERS {
+        let version = TransactionVersion::V0;
+        Request::AddPartitions(AddPartitions { id, producer, partitions, version, sent: asked.sent })
     } else {
-        let version = if from_client { TransactionVersion::V0 } else { TransactionVersion::V2 };
-        let sent = asked.sent.filter(|_| from_client);
-        Request::AddPartitions(AddPartitions { id, producer, partitions, version, sent })
+        verification::request(id, producer, partitions, transaction.verify_only)
     };
     Ok(match front.ask(asked.shard, request).await {
-        Ok(Reply::Done) => Outcome::All(ErrorCode::None),
-        Ok(Reply::Verified(touched)) => {
-            let abortable = asked.version >= ABORTABLE_FROM;
-            let other = if abortable { ErrorCode::TransactionAbortable } else { ErrorCode::InvalidTxnState };
-            Outcome::Only(touched, other)
-        }
-        Ok(Reply::Unproven) => Outcome::All(ErrorCode::ConcurrentTransactions),
-        Ok(reply) => Outcome::All(unexpected(&reply)),
-        Err(failure) => Outcome::All(refusal(failure, asked.version, FENCED_FROM)?),
+        Ok(reply) => Ok(reply),
+        Err(failure) => Err(refusal(failure, asked.version, FENCED_FROM)?),
     })
 }
 
-fn results(topic: AddPartitionsToTxnTopic, outcome: &Outcome) -> AddPartitionsToTxnTopicResult {
+fn results(topic: AddPartitionsToTxnTopic, outcome: &Outcome, version: i16) -> AddPartitionsToTxnTopicResult {
     let code_of = |index: i32| match outcome {
-        Outcome::All(code) => *code,
-        Outcome::Only(touched, other) => {
-            let is_touched = touched
-                .iter()
-                .any(|partition| partition.index.0 == index && partition.topic.as_str() == &*topic.name);
-            if is_touched { ErrorCode::None } else { *other }
-        }
+        Ok(reply) => verification::partition_error(reply, &topic.name, PartitionIndex(index), version)
+            .unwrap_or_else(|| unexpected(reply)),
+        Err(code) => *code,
     };
     let results_by_partition = topic
         .partitions

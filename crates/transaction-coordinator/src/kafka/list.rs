@@ -12,7 +12,7 @@ use semel_model::{Millis, ProducerId};
 use semel_txn::{List, Reply, Request, State};
 
 use super::{Asked, unexpected};
-use crate::front::{Front, Shards, code_of};
+use crate::front::{Front, Shards};
 
 pub(super) async fn answer<S: Shards>(
     front: &Front<S>,
@@ -58,7 +58,7 @@ pub(super) async fn answer<S: Shards>(
                     }),
             ),
             Ok(reply) => return Ok(refused(unexpected(&reply))),
-            Err(CallError::Refused(error)) => return Ok(refused(code_of(&error))),
+            Err(CallError::Refused(error)) => return Ok(refused(error.code())),
             // It has just gone to somebody else, who lists it.
             Err(CallError::Unavailable(Unavailable::NotCoordinator)) => {}
             Err(CallError::Unavailable(why)) => return Err(why),

@@ -29,7 +29,7 @@ use semel_txn::Error;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::front::{Failure, Front, Shards, code_of};
+use crate::front::{Failure, Front, Shards};
 
 /// `TransactionCoordinatorService`: what brokers call.
 pub(crate) struct Calls<S> {
@@ -95,7 +95,7 @@ fn refusal(failure: Failure, version: i16, fenced_from: i16) -> Result<ErrorCode
         }
         Failure::Refused(error) => {
             tracing::debug!(%error, "refused");
-            Ok(code_of(&error))
+            Ok(error.code())
         }
     }
 }

@@ -1,0 +1,156 @@
+//! A leader's end of a replication stream: what a follower's position changes, and what the follower is sent next.
+
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, Timestamp};
+
+use crate::{Error, FollowerPosition, Replica};
+
+/// How long a change of the leader's offsets alone may wait for a batch to go with.
+pub const OFFSETS_LINGER: std::time::Duration = std::time::Duration::from_millis(5);
+
+/// The offsets that a leader tells its followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaderOffsets {
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Inclusive.
+    pub log_start_offset: Offset,
+    /// See [`Replica::replicated_end`]. Only compaction needs it: 0 for other topics.
+    pub replicated_end: Offset,
+}
+
+/// What a leader has sent of one partition since the follower's log was found to agree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Flow {
+    /// The follower's number for it. Positions with another are of a flow that is over.
+    pub number: u64,
+    /// The leadership under which it began.
+    pub leader_epoch: LeaderEpoch,
+    /// Where the next batch is read.
+    pub next_offset: Offset,
+    sent_offsets: Option<LeaderOffsets>,
+}
+
+/// When a follower is sent a message about a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// There is nothing new.
+    Never,
+    /// Only the leader's offsets are new: after [`OFFSETS_LINGER`], unless a batch comes first.
+    AfterLinger,
+    /// At once.
+    Now,
+}
+
+impl Flow {
+    /// Begins at the follower's log end.
+    #[must_use]
+    pub const fn new(number: u64, position: &FollowerPosition) -> Self {
+        Self {
+            number,
+            leader_epoch: position.leader_epoch,
+            next_offset: position.log_end_offset,
+            sent_offsets: None,
+        }
+    }
+
+    /// When to send what a read at [`next_offset`](Self::next_offset) has found. `may_linger` is false once it has lingered.
+    #[must_use]
+    pub fn delivery(&self, has_batches: bool, offsets: LeaderOffsets, may_linger: bool) -> Delivery {
+        match has_batches {
+            false if self.sent_offsets == Some(offsets) => Delivery::Never,
+            false if may_linger => Delivery::AfterLinger,
+            _ => Delivery::Now,
+        }
+    }
+
+    /// Notes a message with these offsets and the batches before `next_offset`.
+    pub const fn sent(&mut self, next_offset: Offset, offsets: LeaderOffsets) {
+        (self.next_offset, self.sent_offsets) = (next_offset, Some(offsets));
+    }
+}
+
+/// What a follower's position has changed at its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FollowerProgress {
+    /// The new high watermark, if it moved.
+    pub high_watermark: Option<Offset>,
+    /// Whether the ISR should change now.
+    pub wants_isr_change: bool,
+}
+
+impl Replica {
+    /// Notes a follower's position. Arguments and errors: as [`follower_fetched`](Self::follower_fetched) and
+    /// [`isr_change`](Self::isr_change).
+    pub fn follower_is_at(
+        &mut self,
+        follower: BrokerId,
+        position: FollowerPosition,
+        now: Timestamp,
+        lag_max: Millis,
+        may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
+    ) -> Result<FollowerProgress, Error> {
+        let high_watermark = self.follower_fetched(follower, position, now)?;
+        // This runs for each position, and one that is in sync and keeps up changes nothing.
+        let is_in_sync = self.isr().is_some_and(|isr| isr.contains(&follower));
+        let wants_isr_change = !is_in_sync && self.isr_change(now, lag_max, may_join).is_some();
+        Ok(FollowerProgress { high_watermark, wants_isr_change })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Verifications,
+        testing::{ID, image, replica},
+    };
+
+    const fn at(end: i64) -> FollowerPosition {
+        FollowerPosition {
+            broker_epoch: BrokerEpoch(5),
+            leader_epoch: LeaderEpoch(3),
+            log_end_offset: Offset(end),
+            flushed_end: Offset(end),
+        }
+    }
+
+    #[test]
+    fn offsets_alone_linger_and_are_sent_once() {
+        let offsets = |high_watermark| LeaderOffsets {
+            high_watermark: Offset(high_watermark),
+            log_start_offset: Offset(0),
+            replicated_end: Offset(0),
+        };
+        let mut flow = Flow::new(1, &at(4));
+        assert_eq!(flow.delivery(false, offsets(4), true), Delivery::AfterLinger);
+        flow.sent(Offset(6), offsets(4));
+        for (has_batches, high_watermark, may_linger, delivery) in [
+            (true, 4, true, Delivery::Now),
+            (false, 4, false, Delivery::Never),
+            (false, 6, true, Delivery::AfterLinger),
+            (false, 6, false, Delivery::Now),
+        ] {
+            assert_eq!(flow.delivery(has_batches, offsets(high_watermark), may_linger), delivery);
+        }
+    }
+
+    #[test]
+    fn only_an_eligible_follower_that_has_caught_up_calls_for_an_isr_change() {
+        for (isr, end, is_eligible, high_watermark, wants_isr_change) in [
+            (&[1, 2][..], 8, true, Some(Offset(8)), false),
+            (&[1], 8, true, None, false),
+            (&[1], 10, false, None, false),
+            (&[1], 10, true, None, true),
+        ] {
+            let mut replica = replica(1);
+            replica.take_role(
+                image(Some(1), isr, 3).partition(ID).unwrap(),
+                &mut Verifications::<()>::default(),
+                Timestamp(0),
+            );
+            let progress =
+                replica.follower_is_at(BrokerId(2), at(end), Timestamp(1), Millis(100), &|_, _| is_eligible);
+            assert_eq!(progress, Ok(FollowerProgress { high_watermark, wants_isr_change }));
+        }
+    }
+}

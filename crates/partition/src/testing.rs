@@ -1,0 +1,57 @@
+//! Fixtures of the table tests: one partition, whose replica on broker 1 is the one under test.
+
+use semel_metadata::{ClusterImage, IncarnationId, PartitionState, Record, RegisterBroker};
+use semel_model::{
+    BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, Timestamp, TopicId,
+    TopicName, TopicPartition,
+};
+
+use crate::{Config, RecoveredLog, Replica};
+
+pub(crate) const ME: BrokerId = BrokerId(1);
+pub(crate) const ID: TopicPartition =
+    TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
+
+/// An unassigned replica with the offsets 0 to 10, all flushed, and a high watermark of 5.
+pub(crate) fn replica(min_insync_replicas: usize) -> Replica {
+    let log = RecoveredLog {
+        log_start_offset: Offset(0),
+        log_end_offset: Offset(10),
+        high_watermark: Offset(5),
+        flushed_end: Offset(10),
+    };
+    Replica::recovered(ME, Config { min_insync_replicas, ..Config::default() }, log, &[], Timestamp(0))
+}
+
+/// The partition on brokers 1 and 2; `epoch` is its leader epoch and its partition epoch.
+pub(crate) fn image(leader: Option<i32>, isr: &[i32], epoch: i32) -> ClusterImage {
+    let mut image = ClusterImage::new();
+    let state = PartitionState {
+        partition: ID,
+        replicas: [ME, BrokerId(2)].into(),
+        isr: isr.iter().copied().map(BrokerId).collect(),
+        leader: leader.map(BrokerId),
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        adding_replicas: [].into(),
+        removing_replicas: [].into(),
+        elr: [].into(),
+    };
+    image.apply(MetadataIndex(1), &Record::TopicCreated { name: TopicName::new("t").unwrap(), id: ID.topic });
+    image.apply(MetadataIndex(2), &Record::PartitionState(state));
+    image
+}
+
+/// Registers a broker with broker epoch 5. It is fenced.
+pub(crate) fn register(image: &mut ClusterImage, broker: BrokerId) {
+    let registered = RegisterBroker {
+        broker,
+        incarnation: IncarnationId([1; 16]),
+        kafka_host: "localhost".into(),
+        kafka_port: 9092,
+        grpc_address: "localhost:9190".into(),
+        rack: None,
+        directories: [].into(),
+    };
+    image.apply(MetadataIndex(5), &Record::RegisterBroker(registered));
+}

@@ -1,0 +1,80 @@
+//! What a leader reads for its followers.
+
+use semel_env::Disk;
+use semel_log::Slice;
+use semel_model::{EpochEnd, LeaderEpoch, Offset};
+use semel_partition::{Error, FlowStart, ServedBy, feed::LeaderOffsets};
+
+use crate::{Store, invariants::check_after_read, read::FetchError};
+
+/// The result of a read for a follower.
+pub struct Fed<D: Disk> {
+    /// The batches that follow its offset, if any do.
+    pub slice: Option<Slice<D>>,
+    /// Sent with them.
+    pub offsets: LeaderOffsets,
+    /// Exclusive.
+    pub log_end_offset: Offset,
+}
+
+impl<D: Disk> Store<D> {
+    /// What the leader of `leader_epoch` answers to a follower that begins to follow from `tip`.
+    ///
+    /// Errors: those of a leader's epoch check.
+    pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Error> {
+        self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
+        Ok(self.compare(tip))
+    }
+
+    /// What follows `next` in the log of the leader of `leader_epoch`: one batch at least, if there is any.
+    pub fn feed(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        next: Offset,
+        max_bytes: u32,
+    ) -> Result<Fed<D>, FetchError> {
+        self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
+        self.enforce_invariants()?;
+        let log_end_offset = self.replica.log_end_offset();
+        let slice = self.read_for_follower(next, max_bytes)?;
+        self.enforce(check_after_read(&slice, next, log_end_offset))?;
+        Ok(Fed {
+            slice: (!slice.is_empty()).then_some(slice),
+            offsets: self.leader_offsets(),
+            log_end_offset,
+        })
+    }
+
+    /// The offsets that followers are told.
+    #[must_use]
+    pub fn leader_offsets(&self) -> LeaderOffsets {
+        let is_compacted = self.log.config().cleanup_policy.compact;
+        LeaderOffsets {
+            high_watermark: self.replica.high_watermark(),
+            log_start_offset: self.replica.log_start_offset(),
+            replicated_end: if is_compacted { self.replica.replicated_end() } else { Offset::ZERO },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_kafka_wire::ErrorCode;
+
+    use super::*;
+    use crate::testing::leader;
+
+    #[test]
+    fn a_follower_of_this_leadership_is_fed_beyond_the_high_watermark() {
+        for (epoch, next, expected) in [
+            (3, 1, Ok(Some(4))),
+            (3, 4, Ok(None)),
+            (3, 5, Err(ErrorCode::OffsetOutOfRange)),
+            (2, 1, Err(ErrorCode::FencedLeaderEpoch)),
+            (4, 1, Err(ErrorCode::UnknownLeaderEpoch)),
+        ] {
+            let fed = leader().feed(LeaderEpoch(epoch), Offset(next), 1 << 20).map_err(|error| error.code());
+            assert_eq!(fed.map(|fed| fed.slice.map(|slice| slice.next_offset.0)), expected, "{epoch} {next}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! A store before its first role, and at its end.
+
+use semel_env::Disk;
+use semel_log::{Known, StorageError};
+use semel_metadata::Partition;
+use semel_model::Offset;
+use semel_partition::RoleKind;
+
+use crate::{Standing, Store};
+
+impl<D: Disk> Store<D> {
+    /// Whether it was opened with damage, and has had no role since.
+    #[must_use]
+    pub fn was_opened_damaged(&self) -> bool {
+        self.replica.role() == RoleKind::Unassigned && !self.log.corrupt_ranges().is_empty()
+    }
+
+    /// Whether [`drop_damage`](Self::drop_damage) comes before the role that `state` gives: another replica leads, and this one
+    /// can't be elected as it is.
+    #[must_use]
+    pub fn must_drop_damage(&self, state: &Partition) -> bool {
+        self.was_opened_damaged()
+            && state.leader.is_some()
+            && !Standing::of(self.replica.broker(), state).is_eligible
+    }
+
+    /// What recovery may rely on if the log is opened again without having been closed.
+    #[must_use]
+    pub fn known_after_failure(&self) -> Known {
+        Known {
+            recovery_point: Some(self.log.flushed_end()),
+            log_start_offset: self.log.log_start_offset(),
+            clean: false,
+        }
+    }
+
+    /// Refuses everything from now on, and sends clients to another broker.
+    pub fn retire(&mut self) {
+        self.log.mark_failed();
+        self.replica.retire();
+    }
+
+    /// Ends the log in order and [retires](Self::retire): nothing may be appended behind what was synced and checkpointed.
+    /// `Some` if the high watermark moved with the last sync.
+    pub fn close(&mut self) -> Result<Option<Offset>, StorageError> {
+        let closed = self.log.close(&self.replica.snapshot_producers());
+        let moved = closed.map(|()| self.replica.flushed(self.log.flushed_end()));
+        self.retire();
+        moved
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_kafka_wire::ErrorCode;
+
+    use super::*;
+    use crate::testing::{leader, spec};
+
+    #[test]
+    fn closing_acknowledges_what_its_sync_commits_and_then_refuses() {
+        let mut store = leader();
+        assert_eq!(store.known_after_failure().recovery_point, Some(Offset(3)));
+        assert_eq!(store.close().unwrap(), Some(Offset(4)));
+        assert_eq!(
+            store.read(&spec(0)).err().map(|error| error.code()),
+            Some(ErrorCode::NotLeaderOrFollower)
+        );
+        assert!(store.flush_ticket().is_none());
+    }
+}

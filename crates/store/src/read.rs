@@ -1,0 +1,159 @@
+//! A consumer's fetch from one partition.
+
+use semel_env::Disk;
+use semel_kafka_wire::ErrorCode;
+use semel_log::{AbortedTransaction, ReadError, Slice};
+use semel_model::{LeaderEpoch, Offset};
+use semel_partition::{Error, Isolation, ServedBy};
+
+use crate::{Store, invariants::check_after_read, read_error_code};
+
+/// How long a fetch waits for the read index that confirms a leadership.
+pub const READ_INDEX_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Aborted transactions that one fetch may have to name; Kafka has no bound, and a reader must be told all or none.
+const ABORTED_MAX: usize = 100_000;
+
+/// The parameters of a fetch.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadSpec {
+    /// The fetch offset.
+    pub offset: Offset,
+    /// The limit for whole batches.
+    pub max_bytes: u32,
+    /// Up to where the reader sees.
+    pub isolation: Isolation,
+    /// A batch larger than `max_bytes` is given all the same, if it is the first.
+    pub at_least_one: bool,
+    /// The leadership that the reader believes in.
+    pub leader_epoch: Option<LeaderEpoch>,
+    /// A reader that knows of KIP-392 may be sent to a follower, or stay with one.
+    pub served_by: ServedBy,
+    /// The broker has applied a read index that it requested after the fetch came: see [`FetchError::NeedsReadIndex`].
+    pub is_proven: bool,
+}
+
+/// The result of a fetch.
+pub struct Read<D: Disk> {
+    /// `None` if there is nothing at the offset yet.
+    pub slice: Option<Slice<D>>,
+    /// Whether the reader could have been given more than `slice`: it ends with its segment, or at the limit.
+    pub more_follows: bool,
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Exclusive.
+    pub last_stable_offset: Offset,
+    /// Inclusive.
+    pub log_start_offset: Offset,
+    /// Under read_committed, the aborted transactions among the batches.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+/// Why a consumer or a follower gets no batches.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The replica does not serve this reader.
+    #[error(transparent)]
+    Refused(#[from] Error),
+    /// OFFSET_OUT_OF_RANGE would make the reader give up its position, and a deposed leader must not say that. The shell waits for
+    /// a read index, at most [`READ_INDEX_TIMEOUT`], and reads once more.
+    #[error("offset {0} is beyond this log, and another broker may lead by now")]
+    NeedsReadIndex(Offset),
+    /// The log can't be read there.
+    #[error(transparent)]
+    Log(#[from] ReadError),
+    /// The same, and the partition has other in-sync replicas.
+    #[error(transparent)]
+    ReplicatedLog(ReadError),
+}
+
+impl FetchError {
+    /// The error code that the reader gets.
+    #[must_use]
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            Self::Refused(error) => error.code(),
+            Self::NeedsReadIndex(_) => ErrorCode::OffsetNotAvailable,
+            Self::Log(error) => read_error_code(error),
+            Self::ReplicatedLog(error) => match read_error_code(error) {
+                // Another replica is about to serve it: clients retry after this error, and give up after CORRUPT_MESSAGE.
+                ErrorCode::CorruptMessage => ErrorCode::KafkaStorageError,
+                code => code,
+            },
+        }
+    }
+
+    /// The log's error, if it is the log that failed.
+    #[must_use]
+    pub const fn read_error(&self) -> Option<&ReadError> {
+        match self {
+            Self::Refused(_) | Self::NeedsReadIndex(_) => None,
+            Self::Log(error) | Self::ReplicatedLog(error) => Some(error),
+        }
+    }
+}
+
+impl<D: Disk> Store<D> {
+    /// Finds what a reader may see at an offset. Reads no records.
+    pub fn read(&mut self, spec: &ReadSpec) -> Result<Read<D>, FetchError> {
+        self.replica.validate_fetch_epoch(spec.leader_epoch, spec.served_by)?;
+        self.enforce_invariants()?;
+        if !spec.is_proven && self.replica.may_lie_with_a_successor(spec.offset) {
+            return Err(FetchError::NeedsReadIndex(spec.offset));
+        }
+        let bound = self.replica.fetch_bound(spec.isolation);
+        // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
+        let slice =
+            self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
+                let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
+                if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
+            })?;
+        self.enforce(check_after_read(&slice, spec.offset, bound))?;
+        let slice = (!slice.is_empty()).then_some(slice);
+        let aborted = match &slice {
+            Some(slice) if spec.isolation == Isolation::ReadCommitted => {
+                self.log.aborted_transactions(spec.offset, slice.next_offset, ABORTED_MAX)?
+            }
+            _ => Vec::new(),
+        };
+        Ok(Read {
+            more_follows: slice.as_ref().is_some_and(|slice| slice.next_offset < bound),
+            slice,
+            high_watermark: self.replica.high_watermark(),
+            last_stable_offset: self.replica.last_stable_offset(),
+            log_start_offset: self.replica.log_start_offset(),
+            aborted,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{leader, spec};
+
+    #[test]
+    fn an_offset_beyond_the_log_is_out_of_range_only_after_a_read_index() {
+        for (spec, expected) in [
+            (spec(0), Ok((Some(3), false))),
+            (ReadSpec { max_bytes: 1, ..spec(0) }, Ok((Some(1), true))),
+            (spec(3), Ok((None, false))),
+            (spec(4), Ok((None, false))),
+            (spec(5), Err(ErrorCode::OffsetNotAvailable)),
+            (ReadSpec { is_proven: true, ..spec(5) }, Err(ErrorCode::OffsetOutOfRange)),
+            (spec(-1), Err(ErrorCode::OffsetOutOfRange)),
+            (ReadSpec { leader_epoch: Some(LeaderEpoch(2)), ..spec(5) }, Err(ErrorCode::FencedLeaderEpoch)),
+        ] {
+            let read = leader().read(&spec).map_err(|error| error.code());
+            let read = read.map(|read| (read.slice.map(|slice| slice.next_offset.0), read.more_follows));
+            assert_eq!(read, expected, "{spec:?}");
+        }
+    }
+
+    #[test]
+    fn damage_is_final_only_where_no_other_replica_has_the_records() {
+        let damage = || ReadError::Corrupt { from: Offset(1), to: Offset(2) };
+        assert_eq!(FetchError::Log(damage()).code(), ErrorCode::CorruptMessage);
+        assert_eq!(FetchError::ReplicatedLog(damage()).code(), ErrorCode::KafkaStorageError);
+    }
+}

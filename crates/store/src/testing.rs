@@ -1,0 +1,61 @@
+//! Fixtures of the table tests: the replica on broker 1 of a partition on brokers 1 and 2.
+
+use semel_env::{Disk as _, sim::SimDisk};
+use semel_log::{Known, PartitionLog};
+use semel_metadata::Partition;
+use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionEpoch, Timestamp};
+use semel_partition::{Config, Isolation, ServedBy, Verifications};
+use semel_record::{Batch, BatchBuilder};
+
+use crate::{Store, read::ReadSpec};
+
+pub(crate) const NOW: Timestamp = Timestamp(1000);
+pub(crate) const EPOCH: LeaderEpoch = LeaderEpoch(3);
+
+pub(crate) fn state(leader: i32, leader_epoch: LeaderEpoch) -> Partition {
+    Partition {
+        replicas: [BrokerId(1), BrokerId(2)].into(),
+        isr: [BrokerId(leader)].into(),
+        leader: Some(BrokerId(leader)),
+        leader_epoch,
+        partition_epoch: PartitionEpoch(leader_epoch.0),
+        adding_replicas: [].into(),
+        removing_replicas: [].into(),
+        elr: [].into(),
+    }
+}
+
+pub(crate) fn batch() -> Batch {
+    let mut builder = BatchBuilder::new();
+    builder.push(NOW, None, Some(b"v"), &[]);
+    builder.build().unwrap()
+}
+
+/// The leader of [`EPOCH`], alone in sync, with four batches of one record and a high watermark of 3.
+pub(crate) fn leader() -> Store<SimDisk> {
+    let disk = SimDisk::new(1);
+    disk.create_dir_all("/t-0".as_ref()).unwrap();
+    let (log, _) =
+        PartitionLog::open(disk, "/t-0".into(), semel_log::Config::default(), Known::default(), NOW).unwrap();
+    let mut store = Store::open(BrokerId(1), Config::default(), log, Offset::ZERO, NOW).unwrap();
+    store.replica.take_role(&state(1, EPOCH), &mut Verifications::<()>::default(), NOW);
+    for offset in 0..4 {
+        if let Some(ticket) = store.flush_ticket() {
+            store.flushed(&ticket);
+        }
+        store.write(&batch(), None, Offset(offset), EPOCH, NOW).unwrap();
+    }
+    store
+}
+
+pub(crate) const fn spec(offset: i64) -> ReadSpec {
+    ReadSpec {
+        offset: Offset(offset),
+        max_bytes: 1 << 20,
+        isolation: Isolation::ReadUncommitted,
+        at_least_one: true,
+        leader_epoch: None,
+        served_by: ServedBy::Leader,
+        is_proven: false,
+    }
+}
