@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use semel_metadata::config::{StaticConfigs, broker::BROKER_SESSION_TIMEOUT_MS};
+use semel_metadata::read_index::READ_INDEX_TIMEOUT;
 use semel_model::BrokerId;
 use semel_service::controllers::{ControllerClient, Proofs};
 use tokio::{sync::watch, time::Instant};
@@ -17,8 +18,6 @@ use crate::{
 
 /// How long a stopping broker waits for the controller to move its leaderships away.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a read waits for the read index.
-const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This broker's identity in the cluster, and its view of it.
 pub struct Membership {

@@ -30,7 +30,7 @@ use semel_proto::{
 };
 use semel_service::grpc::forwarded;
 use semel_shard::{
-    route::{Ended, Next, Owner, PATIENCE, Route, Rules},
+    route::{Ended, Next, Owner, PATIENCE, Route, Rules, client_error},
     sent::Connections,
 };
 use tokio::time::Instant;
@@ -396,15 +396,9 @@ fn unavailable(kind: CoordinatorKind, why: &str) -> Failure {
     Failure::new(ErrorCode::CoordinatorNotAvailable, format!("{} is not available: {why}", kind.topic()))
 }
 
-/// A coordinator that can't do its work is one that is not available: clients know no other error here.
 fn refusal(error: v1::Error) -> Failure {
     let failure = Failure::from(error);
-    match failure.code {
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress | ErrorCode::InvalidRequest => {
-            failure
-        }
-        _ => Failure::new(ErrorCode::CoordinatorNotAvailable, failure.message),
-    }
+    Failure::new(client_error(failure.code), failure.message)
 }
 
 #[cfg(test)]

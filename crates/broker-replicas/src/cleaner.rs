@@ -15,7 +15,7 @@ use std::{
 };
 
 use semel_env::RealDisk;
-use semel_log::{CleanError, CleanPlan, CleanRequest};
+use semel_log::{CleanError, CleanPlan};
 use semel_metadata::config::broker::LOG_CLEANER_BACKOFF_MS;
 use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 
@@ -109,15 +109,13 @@ fn clean_one(
         if closed != Some(true) || partition.flush().is_err() {
             continue;
         }
-        let plan = partition.tend(|replica, log| {
-            log.plan_cleaning(CleanRequest {
-                now: partitions.clock.now(),
-                last_stable_offset: replica.last_stable_offset(),
-                producers: replica.snapshot_producers(),
-                map_bytes_max: MAP_BYTES_MAX,
-                hash_seed: [entropy.next_u64(), entropy.next_u64()],
-                force: false,
-            })
+        let plan = partition.with_store(|store| {
+            store.plan_compaction(
+                partitions.clock.now(),
+                MAP_BYTES_MAX,
+                [entropy.next_u64(), entropy.next_u64()],
+                false,
+            )
         });
         let Some(plan) = plan else { continue };
         match plan {
@@ -135,9 +133,10 @@ fn clean_one(
         }
     }
     let Some((partition, mut plan)) = best else { return false };
-    let Some(replicated_end) = partition.tend(|replica, _| replica.replicated_end()) else { return true };
-    let expires_below = plan.keep_unreplicated(replicated_end);
-    let mut cleaned = match plan.run(&mut || !stop.load(Ordering::Relaxed) && !partition.is_retired()) {
+    let Some(expires_below) = partition.with_store(|store| store.begin_compaction(&mut plan)) else {
+        return true;
+    };
+    let cleaned = match plan.run(&mut || !stop.load(Ordering::Relaxed) && !partition.is_retired()) {
         Ok(cleaned) => cleaned,
         Err(CleanError::Stopped) => return false,
         Err(_) if partition.is_retired() => return true,
@@ -155,13 +154,7 @@ fn clean_one(
             return true;
         }
     };
-    let installed = partition.tend(|replica, log| {
-        // A replica that began to copy meanwhile may have a value, and would not get its tombstone.
-        if replica.replicated_end() < expires_below {
-            cleaned.abandon();
-        }
-        log.install_cleaned(cleaned)
-    });
+    let installed = partition.with_store(|store| store.install_compacted(cleaned, expires_below));
     match installed {
         None => true,
         Some(Ok(stats)) => {

@@ -1,7 +1,6 @@
 //! One error for both front doors: Kafka's code and a text a person can act on.
 //!
-//! Each core's error becomes a Kafka code here, in one exhaustive match, so that the Kafka listener and gRPC never
-//! disagree about a name.
+//! The cores choose the code, so that the Kafka listener, gRPC and the simulator never disagree about it.
 
 use semel_kafka_wire::ErrorCode;
 use semel_model::causes::one_line;
@@ -64,80 +63,19 @@ impl From<Failure> for tonic::Status {
 
 impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Self {
-        Self::new(batch_code(&error), error.to_string())
-    }
-}
-
-fn batch_code(error: &BatchError) -> ErrorCode {
-    use semel_record::BatchErrorKind as Kind;
-    match error.kind() {
-        Kind::CorruptMessage => ErrorCode::CorruptMessage,
-        Kind::InvalidRecord => ErrorCode::InvalidRecord,
-        Kind::InvalidTimestamp => ErrorCode::InvalidTimestamp,
-        Kind::UnsupportedCompressionType => ErrorCode::UnsupportedCompressionType,
-        Kind::MessageTooLarge => ErrorCode::MessageTooLarge,
-        Kind::UnknownServerError => ErrorCode::UnknownServerError,
+        Self::new(semel_store::batch_error_code(&error), error.to_string())
     }
 }
 
 impl From<semel_store::Refusal> for Failure {
     fn from(refusal: semel_store::Refusal) -> Self {
-        use semel_store::Refusal as R;
         match refusal {
-            R::Partition(error) => partition_failure(&error),
-            R::Read(error) => read_failure(&error),
-            R::Batch(error) => error.into(),
-            R::Unreadable(_) => Self::new(ErrorCode::KafkaStorageError, one_line(&refusal)),
-            R::NotCoordinated(why) => Self::new(ErrorCode::InvalidRecord, why),
-            R::NotABeginning => Self::new(ErrorCode::InvalidRequest, refusal.to_string()),
-            R::PlaceTaken(_) => Self::new(ErrorCode::OffsetOutOfRange, refusal.to_string()),
-            R::TooManyWait => Self::new(ErrorCode::NotEnoughReplicas, refusal.to_string()),
+            semel_store::Refusal::Batch(error) => error.into(),
+            refusal => Self::new(refusal.code(), one_line(&refusal)),
         }
     }
 }
 
 pub(crate) fn partition_failure(error: &semel_partition::Error) -> Failure {
-    use semel_partition::Error as E;
-    let code = match error {
-        E::NotLeaderOrFollower | E::NotAReplica { .. } => ErrorCode::NotLeaderOrFollower,
-        E::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
-        E::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-        E::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
-        E::KafkaStorageError => ErrorCode::KafkaStorageError,
-        E::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
-        E::NotEnoughReplicasAfterAppend { .. } => ErrorCode::NotEnoughReplicasAfterAppend,
-        E::OutOfOrderSequenceNumber { .. } => ErrorCode::OutOfOrderSequenceNumber,
-        E::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
-        E::InvalidTxnState { .. } | E::TransactionNotVerified { .. } => ErrorCode::InvalidTxnState,
-        E::TransactionCoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
-        E::TooManyProducers { .. } => ErrorCode::ThrottlingQuotaExceeded,
-        E::OffsetOutOfRange { .. } | E::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
-        E::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
-        E::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
-    };
-    Failure::new(code, error.to_string())
-}
-
-pub(crate) fn append_failure(error: &semel_log::AppendError) -> Failure {
-    use semel_log::AppendError as E;
-    let code = match error {
-        E::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
-        E::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
-        E::Corrupt(_) => ErrorCode::CorruptMessage,
-        E::OffsetSpanTooLarge => ErrorCode::InvalidRecord,
-        // The replica gave the offset: that it doesn't fit is ours.
-        E::Discontiguous { .. } => ErrorCode::UnknownServerError,
-        E::LogFailed | E::Storage(_) => ErrorCode::KafkaStorageError,
-    };
-    Failure::new(code, one_line(error))
-}
-
-pub(crate) fn read_failure(error: &semel_log::ReadError) -> Failure {
-    use semel_log::ReadError as E;
-    let code = match error {
-        E::OffsetOutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-        E::Corrupt { .. } | E::Batch { .. } => ErrorCode::CorruptMessage,
-        E::Storage(_) => ErrorCode::KafkaStorageError,
-    };
-    Failure::new(code, one_line(error))
+    Failure::new(error.code(), error.to_string())
 }

@@ -7,11 +7,11 @@
 //! - an append is acknowledged only when the high watermark has passed it (acks=all), and under `semel.durability=fsync` that is only
 //!   after it is on stable storage;
 //! - no lock is held across an await or a sync, and nothing is copied or allocated per record;
-//! - a directory that fails takes its partitions offline, not the broker; a full disk refuses appends and nothing else.
+//! - a directory that fails takes its partitions offline, not the broker; a full disk refuses appends and nothing else;
+//! - a replica whose invariants are broken is offline until the broker restarts, and no other replica with it.
 //!
 //! Start with [`Partitions`], then [`Partition`].
 
-mod assignment;
 mod cleaner;
 mod directory;
 mod disk_monitor;
@@ -40,9 +40,8 @@ pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription};
 pub use partition::{
-    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, LeaderOffsets,
-    Partition, Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Whereabouts, Written,
-    appended, storage_failure,
+    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, Partition,
+    Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use relocations::Relocations;

@@ -13,12 +13,9 @@ mod offsets;
 mod relocated;
 mod replicated;
 
-use std::{
-    collections::BTreeSet,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use arc_swap::{ArcSwap, Guard};
@@ -27,30 +24,31 @@ use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
 use semel_model::{
-    BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, OffsetRange, ProducerId, Timestamp, TopicName,
-    TopicPartition, causes::one_line,
+    BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
+    causes::one_line,
 };
-use semel_partition::{FollowerState, LeaderState, Replica, RoleKind, Verifications};
+use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange};
 use semel_record::ProducerSnapshotEntry;
-use semel_store::{Store, produced::Work};
+use semel_store::{Store, produced::Work, read::FetchError, read_error_code};
 
 use self::append::Waiter;
 use crate::{
     directory::{Call, Directory},
-    failure::{Failure, partition_failure, read_failure},
+    failure::{Failure, partition_failure},
     flusher::{Flush, Turn},
     metrics::PartitionMetrics,
     news::Subscribers,
     topic_settings::TopicSettings,
-    waiters::{WaitError, Waiters},
+    waiters::Waiters,
 };
 
+pub use semel_log::AbortedTransaction as Aborted;
 pub use semel_partition::{Acks, Isolation, ServedBy};
+pub use semel_store::read::ReadSpec;
 
 pub use self::append::{Append, Appended, Asked, Claim, Protocol, appended};
 pub use self::coordinated::{Coordinated, Ending, Written};
 pub use self::offsets::{Found, Position};
-pub use self::replicated::{Fed, LeaderOffsets, Whereabouts};
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;
@@ -58,8 +56,11 @@ pub type Slice = semel_log::Slice<RealDisk>;
 /// A replica with its log on a real disk.
 pub(crate) type DiskStore = Store<RealDisk>;
 
-/// Aborted transactions that one fetch may have to name; Kafka has no bound, and a reader must be told all or none.
-const ABORTED_MAX: usize = 100_000;
+/// The result of a consumer's fetch.
+pub type Read = semel_store::read::Read<RealDisk>;
+
+/// The result of a read for a follower.
+pub type Fed = semel_store::Fed<RealDisk>;
 
 /// A partition's replica here, with its log.
 pub struct Partition {
@@ -81,6 +82,8 @@ pub struct Partition {
     last_fed: Mutex<Option<replicated::LastFed>>,
     /// Whether housekeeping was called for damage in this log.
     is_damage_told: AtomicBool,
+    /// Whether the replica is offline for a broken invariant; readable without the lock.
+    is_broken: AtomicBool,
     metrics: Arc<PartitionMetrics>,
     state: Mutex<State>,
 }
@@ -95,53 +98,6 @@ struct State {
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
     /// may be done to it by path.
     retired: bool,
-}
-
-/// What to read.
-#[derive(Clone, Copy, Debug)]
-pub struct ReadSpec {
-    /// Inclusive.
-    pub offset: Offset,
-    /// Of whole batches.
-    pub max_bytes: u32,
-    /// Whether it ends at the last stable offset or at the high watermark.
-    pub isolation: Isolation,
-    /// A batch larger than `max_bytes` is given all the same, if it is the first.
-    pub at_least_one: bool,
-    /// The leadership that the reader believes in.
-    pub leader_epoch: Option<LeaderEpoch>,
-    /// Who may answer: a reader that knows of KIP-392 may be sent to a follower, or stay with one.
-    pub served_by: ServedBy,
-    /// This broker's roles were proven since the reader asked. Without that, an offset beyond the log may be
-    /// `OFFSET_NOT_AVAILABLE`.
-    pub is_proven: bool,
-}
-
-/// What was read.
-pub struct Read {
-    /// `None` if there is nothing at the offset yet.
-    pub slice: Option<Slice>,
-    /// Whether the reader could have been given more than `slice`: it ends with its segment, or at the limit.
-    pub more_follows: bool,
-    /// Exclusive.
-    pub high_watermark: Offset,
-    /// Exclusive.
-    pub last_stable_offset: Offset,
-    /// Inclusive.
-    pub log_start_offset: Offset,
-    /// Under read_committed, the aborted transactions among the batches.
-    pub aborted: Vec<Aborted>,
-}
-
-/// An aborted transaction, as a fetch lists it beside the batches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Aborted {
-    /// Its producer.
-    pub producer_id: ProducerId,
-    /// Of its first record.
-    pub first_offset: Offset,
-    /// Of its marker.
-    pub last_offset: Offset,
 }
 
 /// The watermarks of a moment.
@@ -177,6 +133,7 @@ impl Partition {
             flushing: Mutex::new(()),
             last_fed: Mutex::default(),
             is_damage_told: AtomicBool::new(false),
+            is_broken: AtomicBool::new(false),
             metrics,
             state: Mutex::new(State {
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
@@ -221,58 +178,15 @@ impl Partition {
 
     /// Finds what a reader may see at an offset. Reads no records: those leave by `sendfile`.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
-        let state = self.state.lock();
-        state
-            .store
-            .replica
-            .validate_fetch_epoch(spec.leader_epoch, spec.served_by)
-            .map_err(|error| partition_failure(&error))?;
-        if !spec.is_proven && state.store.replica.may_lie_with_a_successor(spec.offset) {
-            let why =
-                format!("offset {} is beyond this log, and another broker may lead by now", spec.offset);
-            return Err(Failure::new(ErrorCode::OffsetNotAvailable, why));
-        }
-        let bound = state.store.replica.fetch_bound(spec.isolation);
-        let mut read = Read {
-            slice: None,
-            more_follows: false,
-            high_watermark: state.store.replica.high_watermark(),
-            last_stable_offset: state.store.replica.last_stable_offset(),
-            log_start_offset: state.store.replica.log_start_offset(),
-            aborted: Vec::new(),
-        };
-        // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
-        let slice =
-            state.store.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
-                let failure = self.read_failed(&error);
-                // Another replica is about to serve it: clients try again after this error, and give up after CORRUPT_MESSAGE.
-                let has_others = state.store.replica.isr().is_none_or(|isr| isr.len() > 1);
-                match failure.code {
-                    ErrorCode::CorruptMessage if has_others => {
-                        Failure { code: ErrorCode::KafkaStorageError, ..failure }
-                    }
-                    _ => failure,
-                }
-            })?;
-        if !slice.is_empty() {
-            if spec.isolation == Isolation::ReadCommitted {
-                read.aborted = state
-                    .store
-                    .log
-                    .aborted_transactions(spec.offset, slice.next_offset, ABORTED_MAX)
-                    .map_err(|error| self.read_failed(&error))?
-                    .into_iter()
-                    .map(|one| Aborted {
-                        producer_id: one.producer_id,
-                        first_offset: one.first_offset,
-                        last_offset: one.last_offset,
-                    })
-                    .collect();
-            }
-            read.more_follows = slice.next_offset < bound;
-            read.slice = Some(slice);
-        }
-        Ok(read)
+        let store = &mut self.state.lock().store;
+        store.read(spec).map_err(|error| self.fetch_failed(store, &error))
+    }
+
+    fn fetch_failed(&self, store: &DiskStore, error: &FetchError) -> Failure {
+        self.note_if_broken(store);
+        let message =
+            error.read_error().map_or_else(|| error.to_string(), |error| self.read_failed(error).message);
+        Failure::new(error.code(), message)
     }
 
     fn read_failed(&self, error: &ReadError) -> Failure {
@@ -281,7 +195,28 @@ impl Partition {
             ReadError::Corrupt { .. } => self.found_damage(),
             _ => {}
         }
-        read_failure(error)
+        Failure::new(read_error_code(error), one_line(error))
+    }
+
+    /// After an operation that checks the invariants: if the store has gone offline, ends all waits and has the controllers told.
+    fn note_if_broken(&self, store: &DiskStore) {
+        if store.replica.broken_invariant().is_some() && !self.is_broken.swap(true, Ordering::Relaxed) {
+            self.waiters.fail(WaitError::Storage);
+            self.directory().attention.call(Call::Heal);
+        }
+    }
+
+    /// Checks the invariants, as each read and write does: for a replica that has none of those.
+    pub(crate) fn enforce_invariants(&self) {
+        let mut state = self.state.lock();
+        if !state.retired && state.store.enforce_invariants().is_err() {
+            self.note_if_broken(&state.store);
+        }
+    }
+
+    /// Whether it serves nothing until the broker restarts: its directory has failed, or an invariant is broken.
+    pub(crate) fn is_offline(&self) -> bool {
+        self.is_broken.load(Ordering::Relaxed) || self.directory().dir.has_failed()
     }
 
     /// Has housekeeping look at this replica now, and not at its next round.
@@ -403,41 +338,19 @@ impl Partition {
     }
 
     /// The controller decided who leads.
-    pub(crate) fn take_role(&self, me: BrokerId, state: &semel_metadata::Partition, now: Timestamp) {
+    pub(crate) fn take_role(&self, state: &semel_metadata::Partition, now: Timestamp) {
         let mut locked = self.state.lock();
-        let was_leader = locked.store.replica.role() == RoleKind::Leader;
-        if locked.store.replica.leader_epoch() != state.leader_epoch {
-            locked.verifications.leadership_changed();
-        }
-        let changed = if state.leader == Some(me) {
-            let leader = LeaderState {
-                leader_epoch: state.leader_epoch,
-                partition_epoch: state.partition_epoch,
-                isr: state.isr.iter().copied().collect(),
-                replicas: state.replicas.iter().copied().collect::<BTreeSet<_>>(),
-            };
-            locked.store.replica.become_leader(leader, now)
-        } else {
-            let follower = FollowerState {
-                leader_epoch: state.leader_epoch,
-                partition_epoch: state.partition_epoch,
-                leader: state.leader.unwrap_or(BrokerId::NONE),
-            };
-            locked.store.replica.become_follower(follower).map(|()| None)
-        };
-        let role = locked.store.replica.role();
-        let too_few = role == RoleKind::Leader && locked.store.replica.check_in_sync().is_err();
+        let State { store, verifications, .. } = &mut *locked;
+        let RoleChange { outcome, pending_acks } = store.replica.take_role(state, verifications, now);
+        let role = store.replica.role();
         drop(locked);
-        match changed {
+        match outcome {
             Ok(Some(high_watermark)) => self.high_watermark_moved(Some(high_watermark)),
             Ok(None) => self.waiters.changed(),
             Err(error) => tracing::warn!(partition = self.name(), %error, "change of leadership refused"),
         }
-        if was_leader && role != RoleKind::Leader {
-            self.waiters.fail(WaitError::NoLongerLeader);
-        } else if too_few {
-            // The high watermark stands still: whoever waits would only learn it by a time-out.
-            self.waiters.fail(WaitError::TooFewInSync);
+        if let Some(error) = pending_acks {
+            self.waiters.fail(error);
         }
         tracing::debug!(partition = self.name(), ?role, leader_epoch = %state.leader_epoch, "role taken");
     }
@@ -463,14 +376,7 @@ impl Partition {
     /// On an error the directory has failed, and this partition's log with it.
     pub(crate) fn flush(&self) -> Result<(), StorageError> {
         let _flushing = self.flushing.lock();
-        let ticket = {
-            let state = self.state.lock();
-            // After a sync that failed a later one may claim success for pages that are gone.
-            if state.retired || state.store.log.has_failed() || !state.store.log.needs_flush() {
-                return Ok(());
-            }
-            state.store.log.flush_ticket()
-        };
+        let Some(ticket) = self.state.lock().store.flush_ticket() else { return Ok(()) };
         let synced = self.directory.load_full().health.timed(|| ticket.sync());
         let mut state = self.state.lock();
         // Renamed meanwhile, and perhaps somebody else's name by now: whatever the sync says is about nothing.
@@ -483,10 +389,8 @@ impl Partition {
             self.directory().fail(&error);
             return Err(error);
         }
-        if state.store.log.has_failed() {
-            return Ok(());
-        }
         let moved = state.store.flushed(&ticket);
+        self.note_if_broken(&state.store);
         state.unflushed_from = None;
         drop(state);
         if let Some(high_watermark) = moved {
@@ -529,8 +433,7 @@ impl Partition {
     pub(crate) fn retire(&self) {
         let mut state = self.state.lock();
         state.retired = true;
-        state.store.log.mark_failed();
-        state.store.replica.retire();
+        state.store.retire();
         drop(state);
         self.waiters.fail(WaitError::NoLongerLeader);
     }
@@ -552,25 +455,22 @@ impl Partition {
         if state.retired {
             return Ok(());
         }
-        let Store { replica, log } = &mut state.store;
-        let closed = log.close(&replica.snapshot_producers());
-        let moved = if closed.is_ok() { replica.flushed(log.flushed_end()) } else { None };
-        log.mark_failed();
-        replica.retire();
+        let closed = state.store.close();
         drop(state);
-        self.high_watermark_moved(moved);
+        let closed = closed.map(|moved| self.high_watermark_moved(moved));
         self.waiters.fail(WaitError::NoLongerLeader);
         closed
     }
 
     /// Runs one piece of housekeeping under the lock; `None` if the partition is no longer this broker's.
     pub fn tend<T>(&self, tend: impl FnOnce(&mut Replica, &mut PartitionLog<RealDisk>) -> T) -> Option<T> {
+        self.with_store(|store| tend(&mut store.replica, &mut store.log))
+    }
+
+    /// As [`tend`](Self::tend), for an operation of the store.
+    pub(crate) fn with_store<T>(&self, operation: impl FnOnce(&mut DiskStore) -> T) -> Option<T> {
         let mut state = self.state.lock();
-        if state.retired {
-            return None;
-        }
-        let Store { replica, log } = &mut state.store;
-        Some(tend(replica, log))
+        (!state.retired).then(|| operation(&mut state.store))
     }
 }
 

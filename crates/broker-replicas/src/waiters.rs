@@ -1,13 +1,10 @@
 //! Who waits for a partition to move: producers for the high watermark, consumers for something to read.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use semel_kafka_wire::ErrorCode;
 use semel_model::Offset;
+use semel_partition::acks::{AckKey, PendingAcks, WaitError};
 use tokio::{
     sync::{Notify, oneshot},
     time::Instant,
@@ -15,31 +12,13 @@ use tokio::{
 
 use crate::failure::Failure;
 
-/// Why a wait for the high watermark ended without reaching it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitError {
-    /// This broker stopped leading the partition: what was appended may or may not stay.
-    NoLongerLeader,
-    /// The log directory failed.
-    Storage,
-    /// What was appended is in the leader's log, and too few others are in sync to make it safe.
-    TooFewInSync,
-}
-
 type Outcome = Result<(), WaitError>;
 
 /// The producers and consumers that wait for one partition. Locks nothing across an await.
 #[derive(Default)]
 pub struct Waiters {
-    acks: Mutex<AckWaiters>,
+    acks: Mutex<PendingAcks<oneshot::Sender<Outcome>>>,
     readers: Mutex<ReadWaiters>,
-}
-
-#[derive(Default)]
-struct AckWaiters {
-    next: u64,
-    /// By the high watermark waited for (exclusive), so that one advance pops a prefix.
-    by_offset: BTreeMap<(Offset, u64), oneshot::Sender<Outcome>>,
 }
 
 #[derive(Default)]
@@ -54,10 +33,7 @@ impl Waiters {
     /// has not been reached yet.
     pub(crate) fn until_high_watermark(self: &Arc<Self>, until: Offset) -> AckWait {
         let (sender, receiver) = oneshot::channel();
-        let mut acks = self.acks.lock();
-        let key = (until, acks.next);
-        acks.next += 1;
-        acks.by_offset.insert(key, sender);
+        let key = self.acks.lock().insert(until, sender);
         AckWait { waiters: self.clone(), key, receiver, ended: false }
     }
 
@@ -74,11 +50,9 @@ impl Waiters {
     /// The high watermark or the last stable offset moved.
     pub fn moved(&self, high_watermark: Offset) {
         let mut acks = self.acks.lock();
-        while let Some(first) = acks.by_offset.first_entry()
-            && first.key().0 <= high_watermark
-        {
+        while let Some(sender) = acks.pop_acknowledged(high_watermark) {
             // A producer that gave up has dropped its end.
-            let _ = first.remove().send(Ok(()));
+            let _ = sender.send(Ok(()));
         }
         drop(acks);
         self.changed();
@@ -100,8 +74,8 @@ impl Waiters {
 
     /// Ends every wait: the partition can't move here any more.
     pub(crate) fn fail(&self, error: WaitError) {
-        let acks = std::mem::take(&mut self.acks.lock().by_offset);
-        for (_, sender) in acks {
+        let acks = self.acks.lock().take_all();
+        for sender in acks {
             let _ = sender.send(Err(error));
         }
         self.changed();
@@ -109,14 +83,14 @@ impl Waiters {
 
     #[cfg(test)]
     fn producers_waiting(&self) -> usize {
-        self.acks.lock().by_offset.len()
+        self.acks.lock().count()
     }
 }
 
 /// One producer's wait. Dropping it (a time-out, a closed connection) takes it out of the list.
 pub struct AckWait {
     waiters: Arc<Waiters>,
-    key: (Offset, u64),
+    key: AckKey,
     receiver: oneshot::Receiver<Outcome>,
     /// Taken out of the list by whoever ended the wait.
     ended: bool,
@@ -127,17 +101,11 @@ impl AckWait {
     ///
     /// Errors: NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR, NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     pub async fn acknowledged_by(mut self, deadline: Instant) -> Result<bool, Failure> {
-        let (code, what) = match tokio::time::timeout_at(deadline, self.done()).await {
-            Ok(Ok(())) => return Ok(true),
-            Err(_) => return Ok(false),
-            Ok(Err(WaitError::NoLongerLeader)) => (ErrorCode::NotLeaderOrFollower, "leadership moved"),
-            Ok(Err(WaitError::Storage)) => (ErrorCode::KafkaStorageError, "the log directory failed"),
-            Ok(Err(WaitError::TooFewInSync)) => (
-                ErrorCode::NotEnoughReplicasAfterAppend,
-                "the in-sync replicas became fewer than min.insync.replicas",
-            ),
-        };
-        Err(Failure::new(code, format!("{what} before the append was acknowledged")))
+        match tokio::time::timeout_at(deadline, self.done()).await {
+            Ok(Ok(())) => Ok(true),
+            Ok(Err(error)) => Err(Failure::new(error.code(), error.to_string())),
+            Err(_) => Ok(false),
+        }
     }
 
     /// Ends when the high watermark has passed, or can't any more.
@@ -151,7 +119,7 @@ impl AckWait {
 impl Drop for AckWait {
     fn drop(&mut self) {
         if !self.ended {
-            self.waiters.acks.lock().by_offset.remove(&self.key);
+            self.waiters.acks.lock().remove(self.key);
         }
     }
 }

@@ -9,12 +9,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_broker_replicas::{Failure, Fed, Inbox, LeaderOffsets, Partition, Subscription};
+use semel_broker_replicas::{Failure, Fed, Inbox, Partition, Subscription};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionIndex, TopicPartition,
 };
-use semel_partition::{FlowStart, FollowerPosition};
+use semel_partition::{
+    FlowStart, FollowerPosition,
+    alter_partition::may_join,
+    feed::{self, Delivery, OFFSETS_LINGER},
+};
 use semel_proto::{
     internal::v1::{
         ReplicaPart, ReplicaPosition, ReplicateRequest, ReplicateResponse,
@@ -28,7 +32,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{isr::may_join, leader::Leader};
+use crate::leader::Leader;
 
 /// What one partition gets at a time, in bytes: others shall have their turn. A larger batch goes all the same.
 const PART_BYTES: u32 = 1 << 20;
@@ -40,8 +44,6 @@ const MESSAGES_WAITING: usize = 2;
 const READ_IN_PLACE: u32 = 256 << 10;
 /// How long a throttled partition is left alone at a time.
 const HELD_BACK_MAX: Duration = Duration::from_secs(1);
-/// How long news of watermarks alone may wait for a batch to go with.
-const WATERMARKS_WAIT: Duration = Duration::from_millis(5);
 
 /// The gRPC service.
 #[derive(Clone)]
@@ -103,13 +105,9 @@ struct Feed {
 
 /// What is sent of one partition.
 struct Flow {
-    number: u64,
+    core: feed::Flow,
     partition: Arc<Partition>,
     subscription: Arc<Subscription>,
-    leader_epoch: LeaderEpoch,
-    next: Offset,
-    /// The watermarks that the follower was told last.
-    told: Option<LeaderOffsets>,
     /// Bytes of batches sent in this flow, and how many the follower takes; `None`: no limit.
     sent: u64,
     take_max: Option<u64>,
@@ -166,7 +164,7 @@ impl Feed {
                 partition
             }
             None => match self.flows.lock().get_mut(&id) {
-                Some(flow) if flow.number == position.flow => {
+                Some(flow) if flow.core.number == position.flow => {
                     if flow.take_max != position.take_max {
                         flow.take_max = position.take_max;
                         flow.subscription.tell();
@@ -205,12 +203,9 @@ impl Feed {
         let subscription = self.inbox.subscribe(id);
         partition.subscribe(&subscription);
         let flow = Flow {
-            number: position.flow,
+            core: feed::Flow::new(position.flow, at),
             partition: partition.clone(),
             subscription: subscription.clone(),
-            leader_epoch: at.leader_epoch,
-            next: at.log_end_offset,
-            told: None,
             sent: 0,
             take_max: position.take_max,
         };
@@ -276,7 +271,7 @@ impl Feed {
                     Ok(Due::Part(part)) => part,
                     Ok(Due::Watermarks) => {
                         if idle.is_empty() {
-                            due = Instant::now() + WATERMARKS_WAIT;
+                            due = Instant::now() + OFFSETS_LINGER;
                         }
                         idle.insert(id);
                         continue;
@@ -322,17 +317,15 @@ impl Feed {
 
     /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
     async fn part(&self, id: TopicPartition, patient: bool) -> Result<Due, (u64, Failure)> {
-        let (number, partition, leader_epoch, next, told, taken) = match self.flows.lock().get(&id) {
+        let (core, partition, taken) = match self.flows.lock().get(&id) {
             Some(flow) => (
-                flow.number,
+                flow.core,
                 flow.partition.clone(),
-                flow.leader_epoch,
-                flow.next,
-                flow.told,
                 flow.take_max.map_or(u64::MAX, |max| max.saturating_sub(flow.sent)),
             ),
             None => return Ok(Due::Nothing),
         };
+        let feed::Flow { number, leader_epoch, next_offset: next, .. } = core;
         let throttled =
             self.leader.sending.rate(&self.leader.membership.metadata.image(), &partition, self.follower);
         let sendable =
@@ -352,10 +345,12 @@ impl Feed {
         // If retention was faster than this follower, where it can go on is told when it begins again.
         let Fed { slice, offsets, log_end_offset } =
             partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
-        let watermarks = Some(offsets);
+        match core.delivery(slice.is_some(), offsets, patient) {
+            Delivery::Never => return Ok(Due::Nothing),
+            Delivery::AfterLinger => return Ok(Due::Watermarks),
+            Delivery::Now => {}
+        }
         let (batches, next) = match slice {
-            None if watermarks == told => return Ok(Due::Nothing),
-            None if patient => return Ok(Due::Watermarks),
             None => (Default::default(), next),
             Some(slice) => {
                 let read = if slice.len > READ_IN_PLACE {
@@ -372,11 +367,10 @@ impl Feed {
             }
         };
         let mut flows = self.flows.lock();
-        let Some(flow) = flows.get_mut(&id).filter(|flow| flow.number == number) else {
+        let Some(flow) = flows.get_mut(&id).filter(|flow| flow.core.number == number) else {
             return Ok(Due::Nothing);
         };
-        flow.next = next;
-        flow.told = watermarks;
+        flow.core.sent(next, offsets);
         flow.sent += batches.len() as u64;
         if throttled.is_some() {
             self.leader.sending.take(batches.len() as u64);

@@ -11,17 +11,18 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_broker_membership::{Membership, MetadataCache, Registration};
-use semel_broker_replicas::{
-    Failure, Inbox, LeaderOffsets, Partition, ReplicaFetchers, Subscription, Whereabouts,
-};
+use semel_broker_replicas::{Failure, Inbox, Partition, ReplicaFetchers, Subscription};
 use semel_env::Clock;
-use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage,
     config::broker::{NUM_REPLICA_FETCHERS, REPLICA_FETCH_BACKOFF_MS},
 };
 use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
-use semel_partition::throttle::Allowance;
+use semel_partition::{
+    feed::LeaderOffsets,
+    fetcher::{FollowerOffsets, RECONNECT_BACKOFF, REMINDER_INTERVAL, ReplicaFetcher, Report, backoff_after},
+    throttle::Allowance,
+};
 use semel_proto::{
     internal::v1::{
         ReplicaPart, ReplicaPosition, ReplicateRequest, ReplicateResponse, replica_part::End,
@@ -46,18 +47,12 @@ use crate::throttle::{Side, Throttle};
 
 /// Messages to a leader that wait for the connection. Leaders read them whatever else they do.
 const MESSAGES_WAITING: usize = 16;
-/// Before a broken stream is opened again; a leader that is gone is replaced by the controller meanwhile.
-const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
 /// How long a leader may take to accept a stream.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// After a panic, before a stream is begun anew.
 const PANIC_PAUSE: Duration = Duration::from_secs(1);
-/// How often a leader is told again where a follower is that is not in sync: whatever it missed, it hears then.
-const REMINDER: Duration = Duration::from_secs(5);
 /// How often throttled replicas may be granted more.
 const GRANTS: Duration = Duration::from_millis(50);
-/// Where a follower is before it has said so.
-const NOTHING_TOLD: (Offset, Offset, Offset) = (Offset(-1), Offset(-1), Offset(-1));
 
 /// All that this broker follows.
 pub struct Fetchers {
@@ -89,17 +84,13 @@ struct Fetcher {
     leader: BrokerId,
     inbox: Arc<Inbox>,
     followed: Mutex<Followed>,
+    /// The times in `followed` count from here.
+    started: Instant,
 }
 
 #[derive(Default)]
 struct Followed {
-    partitions: BTreeMap<TopicPartition, Following>,
-    /// Those to begin with, again or for the first time, and when.
-    to_begin: BTreeSet<(Instant, TopicPartition)>,
-    /// No longer followed, which the leader has yet to be told.
-    left: Vec<TopicPartition>,
-    /// The number of the last flow: none has the number of an earlier one.
-    flows: u64,
+    core: ReplicaFetcher<Following>,
     /// Those whose leaders send only what they were granted.
     throttled: BTreeSet<TopicPartition>,
 }
@@ -107,11 +98,6 @@ struct Followed {
 struct Following {
     partition: Weak<Partition>,
     subscription: Arc<Subscription>,
-    leader_epoch: LeaderEpoch,
-    /// 0 while it has not begun.
-    flow: u64,
-    /// The end of the log, the end of what is synced, and the durable log start, as the leader was told last.
-    told: (Offset, Offset, Offset),
     /// What the leader may send in this flow.
     allowance: Allowance,
 }
@@ -174,6 +160,7 @@ impl ReplicaFetchers for Fetchers {
                     leader,
                     inbox: Arc::default(),
                     followed: Mutex::default(),
+                    started: Instant::now(),
                 });
                 let _in_runtime = self.runtime.enter();
                 self.tasks.spawn("replication", fetcher.clone().run_always());
@@ -196,42 +183,31 @@ impl Fetcher {
     fn add(&self, partition: &Arc<Partition>, leader_epoch: LeaderEpoch) {
         let id = partition.id;
         let mut followed = self.followed.lock();
-        // Only the in-sync replicas or something else changed: the flow goes on.
-        if followed.partitions.get(&id).is_some_and(|known| {
-            known.leader_epoch == leader_epoch && known.partition.as_ptr() == Arc::as_ptr(partition)
-        }) {
-            return;
-        }
-        let subscription = match followed.partitions.remove(&id) {
-            Some(known) if known.partition.as_ptr() == Arc::as_ptr(partition) => known.subscription,
-            _ => {
+        let known =
+            followed.core.get(id).filter(|known| known.handle.partition.as_ptr() == Arc::as_ptr(partition));
+        let subscription = match known {
+            // Only the in-sync replicas or something else changed: the flow goes on.
+            Some(known) if known.leader_epoch() == leader_epoch => return,
+            Some(known) => known.handle.subscription.clone(),
+            None => {
                 let subscription = self.inbox.subscribe(id);
                 partition.subscribe(&subscription);
                 subscription
             }
         };
-        let partition = Arc::downgrade(partition);
-        let following = Following {
-            partition,
-            subscription,
-            leader_epoch,
-            flow: 0,
-            told: NOTHING_TOLD,
-            allowance: Allowance::default(),
-        };
-        followed.partitions.insert(id, following);
-        followed.to_begin.insert((Instant::now(), id));
+        let following =
+            Following { partition: Arc::downgrade(partition), subscription, allowance: Allowance::default() };
+        followed.core.insert(id, leader_epoch, following, self.started.elapsed());
         drop(followed);
         self.inbox.nudge();
     }
 
     fn remove(&self, id: TopicPartition) {
         let mut followed = self.followed.lock();
-        let Some(known) = followed.partitions.remove(&id) else { return };
+        let Some(known) = followed.core.remove(id) else { return };
         if let Some(partition) = known.partition.upgrade() {
             partition.unsubscribe(&known.subscription);
         }
-        followed.left.push(id);
         drop(followed);
         self.inbox.nudge();
     }
@@ -249,7 +225,7 @@ impl Fetcher {
         let stop = self.common.stop.clone();
         while !stop.is_cancelled() {
             // Without anything to follow there is no stream.
-            if self.followed.lock().partitions.is_empty() {
+            if self.followed.lock().core.is_empty() {
                 tokio::select! {
                     _ = self.inbox.news() => {}
                     () = stop.cancelled() => return,
@@ -265,7 +241,7 @@ impl Fetcher {
             }
             self.begin_all();
             tokio::select! {
-                () = tokio::time::sleep(RECONNECT_PAUSE) => {}
+                () = tokio::time::sleep(RECONNECT_BACKOFF) => {}
                 () = stop.cancelled() => return,
             }
         }
@@ -273,15 +249,7 @@ impl Fetcher {
 
     /// The stream is gone, and all flows with it.
     fn begin_all(&self) {
-        let mut followed = self.followed.lock();
-        let Followed { partitions, to_begin, left, .. } = &mut *followed;
-        left.clear();
-        let now = Instant::now();
-        to_begin.clear();
-        for (id, following) in partitions {
-            following.flow = 0;
-            to_begin.insert((now, *id));
-        }
+        self.followed.lock().core.stream_ended(self.started.elapsed());
     }
 
     async fn stream(self: &Arc<Self>) -> Result<std::convert::Infallible, Status> {
@@ -310,14 +278,14 @@ impl Fetcher {
             .await
             .map_err(|_| Status::deadline_exceeded("the leader does not answer"))??
             .into_inner();
-        let mut reminders = tokio::time::interval(REMINDER);
+        let mut reminders = tokio::time::interval(REMINDER_INTERVAL);
         reminders.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut grants = tokio::time::interval(GRANTS);
         grants.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let (next, throttles) = {
                 let followed = self.followed.lock();
-                (followed.to_begin.first().map(|(at, _)| *at), !followed.throttled.is_empty())
+                (followed.core.next_begin().map(|at| self.started + at), !followed.throttled.is_empty())
             };
             let positions = tokio::select! {
                 message = parts.message() => {
@@ -329,7 +297,7 @@ impl Fetcher {
                 }
                 news = self.inbox.news() => self.positions(&news),
                 _ = reminders.tick() => {
-                    if self.followed.lock().partitions.is_empty() {
+                    if self.followed.lock().core.is_empty() {
                         return Err(Status::cancelled("no partition is left to fetch"));
                     }
                     self.reminders()
@@ -354,57 +322,30 @@ impl Fetcher {
     /// What the leader is to be told now; `moved` are the partitions of which there is news.
     fn positions(&self, moved: &[TopicPartition]) -> Vec<ReplicaPosition> {
         let image = self.common.metadata.image();
-        let mut followed = self.followed.lock();
-        let Followed { partitions, to_begin, left, flows, throttled } = &mut *followed;
-        let mut positions: Vec<_> = std::mem::take(left)
-            .into_iter()
-            .filter(|id| !partitions.contains_key(id))
-            .map(|id| ReplicaPosition { ended: true, ..blank(id) })
-            .collect();
-        let now = Instant::now();
-        while to_begin.first().is_some_and(|(at, _)| *at <= now) {
-            let Some((_, id)) = to_begin.pop_first() else { break };
-            let Some(following) = partitions.get_mut(&id) else { continue };
-            let Some(at) = following.whereabouts() else { continue };
-            *flows += 1;
-            following.flow = *flows;
-            following.told = (at.tip.end_offset, at.flushed_end, at.durable_log_start);
-            following.allowance = Allowance::default();
-            self.throttle(&image, id, following, throttled);
-            let last_epoch = Some(at.tip.leader_epoch.get());
-            positions.push(ReplicaPosition { last_epoch, ..following.position(id, &at) });
-        }
-        for id in moved {
-            let Some(following) = partitions.get_mut(id).filter(|following| following.flow != 0) else {
-                continue;
-            };
-            let (told_end, told_flushed, told_start) = following.told;
-            // What is written and not kept yet is no news to a leader.
-            let is_news = |at: &Whereabouts| {
-                at.flushed_end != told_flushed
-                    || at.durable_log_start != told_start
-                    || (!at.counts_synced && at.tip.end_offset != told_end)
-            };
-            let Some(at) = following.whereabouts().filter(is_news) else { continue };
-            following.told = (at.tip.end_offset, at.flushed_end, at.durable_log_start);
-            positions.push(following.position(*id, &at));
-        }
-        positions
+        let Followed { core, throttled } = &mut *self.followed.lock();
+        let reports = core.reports(self.started.elapsed(), moved.iter().copied(), Following::offsets);
+        let positions = reports.into_iter().map(|(id, report)| {
+            if let (Report::Begin(..), Some(followed)) = (report, core.get_mut(id)) {
+                followed.handle.allowance = Allowance::default();
+                self.throttle(&image, id, &mut followed.handle, throttled);
+            }
+            position(core, id, report)
+        });
+        positions.collect()
     }
 
     /// Where this follower is with partitions that it is not in sync with, though nothing may have moved.
     fn reminders(&self) -> Vec<ReplicaPosition> {
         let image = self.common.metadata.image();
-        let is_out = |id| image.partition(id).is_some_and(|state| !state.isr.contains(&self.common.me));
-        let mut followed = self.followed.lock();
-        let Followed { partitions, throttled, .. } = &mut *followed;
-        let flowing = partitions.iter_mut().filter(|(id, one)| one.flow != 0 && is_out(**id));
-        flowing
-            .filter_map(|(id, one)| {
-                self.throttle(&image, *id, one, throttled);
-                Some(one.position(*id, &one.whereabouts()?))
-            })
-            .collect()
+        let Followed { core, throttled } = &mut *self.followed.lock();
+        let reports = core.reminders(self.common.me, &image, Following::offsets);
+        let positions = reports.into_iter().map(|(id, report)| {
+            if let Some(followed) = core.get_mut(id) {
+                self.throttle(&image, id, &mut followed.handle, throttled);
+            }
+            position(core, id, report)
+        });
+        positions.collect()
     }
 
     /// Holds a replica back from now on, or no longer: its list, the rate or the in-sync replicas may have changed.
@@ -431,10 +372,10 @@ impl Fetcher {
     fn grants(&self) -> Vec<ReplicaPosition> {
         let image = self.common.metadata.image();
         let mut followed = self.followed.lock();
-        let Followed { partitions, throttled, .. } = &mut *followed;
+        let Followed { core, throttled } = &mut *followed;
         let (mut told, mut waiting) = (Vec::new(), Vec::new());
         for id in throttled.clone() {
-            let following = partitions.get_mut(&id).filter(|one| one.flow != 0);
+            let following = core.get_mut(id).filter(|one| one.flow().is_some()).map(|one| &mut one.handle);
             let Some(following) = following else {
                 throttled.remove(&id);
                 continue;
@@ -449,17 +390,17 @@ impl Fetcher {
         for (at, (id, rate)) in waiting.iter().enumerate() {
             let Ok(room) = self.common.taking.room(*rate, self.common.clock.monotonic()) else { break };
             let share = (room / (waiting.len() - at) as u64).max(1);
-            if let Some(following) = partitions.get_mut(id) {
-                following.allowance.grant(share);
+            if let Some(followed) = core.get_mut(*id) {
+                followed.handle.allowance.grant(share);
                 self.common.taking.take(share);
                 told.push(*id);
             }
         }
-        let position = |id| {
-            let following = partitions.get(&id)?;
-            Some(following.position(id, &following.whereabouts()?))
+        let progress = |id| {
+            let followed = core.get(id)?;
+            Some(position(core, id, followed.progress(followed.handle.offsets())?))
         };
-        told.into_iter().filter_map(position).collect()
+        told.into_iter().filter_map(progress).collect()
     }
 
     fn take(self: &Arc<Self>, part: ReplicaPart) {
@@ -467,17 +408,15 @@ impl Fetcher {
         let id = TopicPartition { topic, partition: PartitionIndex(part.partition) };
         let (partition, leader_epoch) = {
             let mut followed = self.followed.lock();
-            let Some(following) = followed.partitions.get_mut(&id).filter(|known| known.flow == part.flow)
-            else {
-                return;
-            };
+            let Some(known) = followed.core.in_flow(id, part.flow) else { return };
+            let following = &mut known.handle;
             match following.allowance.take(part.batches.len() as u64) {
                 0 => {}
                 // A batch was larger than what was granted.
                 beyond => self.common.taking.take(beyond),
             }
             let Some(partition) = following.partition.upgrade() else { return };
-            (partition, following.leader_epoch)
+            (partition, known.leader_epoch())
         };
         let now = self.common.clock.now();
         match part.end {
@@ -515,9 +454,7 @@ impl Fetcher {
         change: impl FnOnce(&Partition) -> Result<(), Failure> + Send + 'static,
     ) {
         // Nobody is to ask a partition where it is while it waits for the disk.
-        if let Some(following) = self.followed.lock().partitions.get_mut(&partition.id) {
-            following.flow = 0;
-        }
+        self.followed.lock().core.end_flow(partition.id, None);
         let fetcher = self.clone();
         tokio::task::spawn_blocking(move || match change(&partition) {
             Ok(()) => fetcher.begin_again(partition.id, Duration::ZERO),
@@ -526,56 +463,44 @@ impl Fetcher {
     }
 
     fn failed(&self, id: TopicPartition, partition: &Partition, failure: &Failure) {
-        let pause = match failure.code {
-            // One of us has not heard of the newest leadership: it will in a moment.
-            ErrorCode::UnknownLeaderEpoch
-            | ErrorCode::FencedLeaderEpoch
-            | ErrorCode::NotLeaderOrFollower
-            | ErrorCode::UnknownTopicId
-            | ErrorCode::UnknownTopicOrPartition => RECONNECT_PAUSE,
-            // Retention there was faster than this follower.
-            ErrorCode::OffsetOutOfRange => Duration::ZERO,
-            _ => {
-                tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot fetch from the leader");
-                self.common.backoff
-            }
-        };
+        let pause = backoff_after(failure.code).unwrap_or_else(|| {
+            tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot fetch from the leader");
+            self.common.backoff
+        });
         tracing::debug!(partition = partition.name(), leader = %self.leader, %failure, "following again");
         self.begin_again(id, pause);
     }
 
     fn begin_again(&self, id: TopicPartition, pause: Duration) {
-        let mut followed = self.followed.lock();
-        let Some(following) = followed.partitions.get_mut(&id) else { return };
-        following.flow = 0;
-        followed.to_begin.insert((Instant::now() + pause, id));
-        drop(followed);
+        self.followed.lock().core.end_flow(id, Some(self.started.elapsed() + pause));
         self.inbox.nudge();
     }
 }
 
 impl Following {
-    fn whereabouts(&self) -> Option<Whereabouts> {
-        self.partition.upgrade()?.whereabouts().filter(|at| at.leader_epoch == self.leader_epoch)
-    }
-
-    fn position(&self, id: TopicPartition, at: &Whereabouts) -> ReplicaPosition {
-        ReplicaPosition {
-            flow: self.flow,
-            leader_epoch: at.leader_epoch.get(),
-            log_end_offset: at.tip.end_offset.get(),
-            flushed_end: at.flushed_end.get(),
-            take_max: self.allowance.max(),
-            durable_log_start_offset: Some(at.durable_log_start.get()),
-            ..blank(id)
-        }
+    fn offsets(&self) -> Option<FollowerOffsets> {
+        self.partition.upgrade()?.follower_offsets()
     }
 }
 
-fn blank(id: TopicPartition) -> ReplicaPosition {
-    ReplicaPosition {
+/// Encodes a report, with what the partition's throttle allows.
+fn position(core: &ReplicaFetcher<Following>, id: TopicPartition, report: Report) -> ReplicaPosition {
+    let named = ReplicaPosition {
         topic_id: topic_id_bytes(id.topic),
         partition: id.partition.get(),
         ..Default::default()
+    };
+    let (Report::Begin(flow, at) | Report::Progress(flow, at)) = report else {
+        return ReplicaPosition { ended: true, ..named };
+    };
+    ReplicaPosition {
+        flow,
+        leader_epoch: at.leader_epoch.get(),
+        log_end_offset: at.tip.end_offset.get(),
+        flushed_end: at.flushed_end.get(),
+        last_epoch: matches!(report, Report::Begin(..)).then_some(at.tip.leader_epoch.get()),
+        take_max: core.get(id).and_then(|followed| followed.handle.allowance.max()),
+        durable_log_start_offset: Some(at.durable_log_start.get()),
+        ..named
     }
 }

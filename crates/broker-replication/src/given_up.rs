@@ -1,7 +1,7 @@
 //! Replicas that this broker has and can't serve, because their log or its directory failed: the controller is told, so
 //! that others lead them, and told again when they are back.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
@@ -32,20 +32,12 @@ pub async fn report_offline_replicas(
         }
         let image = membership.metadata.image();
         let epoch = membership.registration.epoch();
-        // An image from before this life knows nothing of it.
-        if image.broker(membership.id).is_none_or(|known| known.epoch != epoch) {
-            continue;
-        }
-        let told: BTreeSet<TopicPartition> = image.offline_replicas_of(membership.id).collect();
-        let unserved = partitions.unserved(&image);
-        if unserved == told {
-            continue;
-        }
+        let Some(report) = partitions.offline_report(epoch, &image) else { continue };
         let request = GiveUpReplicasRequest {
             broker_id: membership.id.get(),
             broker_epoch: epoch.get(),
-            partitions: unserved.difference(&told).map(named).collect(),
-            returned: told.difference(&unserved).map(named).collect(),
+            partitions: report.offline.iter().map(named).collect(),
+            returned: report.returned.iter().map(named).collect(),
         };
         tokio::select! {
             () = tell(membership, request) => {}

@@ -9,15 +9,17 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_broker_membership::Membership;
-use semel_broker_replicas::{Partition, Partitions};
+use semel_broker_replicas::{Failure, Partition, Partitions};
 use semel_env::Clock;
-use semel_metadata::ClusterImage;
-use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, Millis, TopicPartition};
-use semel_partition::IsrChange;
+use semel_kafka_wire::ErrorCode;
+use semel_model::{MetadataIndex, Millis, TopicPartition};
+use semel_partition::{
+    IsrChange,
+    alter_partition::{AlterPartitionTracker, RETRY_BACKOFF, check_interval, is_retried, may_join},
+};
 use semel_proto::{
     internal::v1::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_request},
     metadata::topic_id_bytes,
-    v1::ErrorCode,
 };
 use semel_service::controllers::Repeat;
 use tokio::sync::Notify;
@@ -25,8 +27,6 @@ use tokio_util::sync::CancellationToken;
 
 /// How long the controllers are asked before it is logged that they don't answer.
 const ATTEMPT: Duration = Duration::from_secs(5);
-/// Before a change that was refused is looked at again: whatever refused it needs time to show here.
-const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 /// Partitions in one request. A broker that dies is in the in-sync replicas of thousands, and the controllers' leader must find
 /// time to speak between such changes, or it loses its office.
 const CHANGES_AT_ONCE: usize = 500;
@@ -63,29 +63,27 @@ impl AlterPartitionManager {
         clock: &dyn Clock,
         stop: CancellationToken,
     ) {
-        // Nobody tells of a follower that is silent: all are looked at twice within the time they have.
-        let round = Duration::from_millis(u64::try_from(self.lag_max.get() / 2).unwrap_or(1).max(1));
-        let mut rounds = tokio::time::interval(round);
+        let mut rounds = tokio::time::interval(check_interval(self.lag_max));
         rounds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut applied = membership.metadata.follow();
-        let mut eligible = Vec::new();
-        let mut answered: Vec<Answered> = Vec::new();
+        let mut tracker = AlterPartitionTracker::<Change>::default();
         loop {
             let partitions: Vec<Arc<Partition>> = tokio::select! {
                 () = self.filled.notified() => {
                     std::mem::take(&mut *self.waiting.lock()).into_values().filter_map(|one| one.upgrade()).collect()
                 }
                 _ = rounds.tick() => hosted.all(),
-                // A follower that caught up while another change was under way, or before it might join, is idle by now and
-                // says nothing more.
                 changed = applied.changed() => {
                     if changed.is_err() {
                         return;
                     }
-                    let index = *applied.borrow_and_update();
-                    let seen = answered.extract_if(.., |one| one.index <= index).map(Answered::end).collect();
-                    let before = std::mem::replace(&mut eligible, eligible_brokers(&membership.metadata.image()));
-                    if eligible == before { seen } else { hosted.all() }
+                    let effects = tracker.metadata_applied(&membership.metadata.image());
+                    let mut settled = Vec::new();
+                    for (change, partition) in effects.settled {
+                        partition.isr_change_was_refused(&change);
+                        settled.push(partition);
+                    }
+                    if effects.check_all { hosted.all() } else { settled }
                 }
                 () = stop.cancelled() => return,
             };
@@ -100,11 +98,8 @@ impl AlterPartitionManager {
             while !changes.is_empty() {
                 let some = changes.split_off(changes.len().saturating_sub(CHANGES_AT_ONCE));
                 tokio::select! {
-                    more = change(membership, some) => {
-                        answered.extend(more);
-                        // The metadata may have been faster than the answer.
-                        applied.mark_changed();
-                    }
+                    // The metadata may have been faster than the response.
+                    () = change(membership, some, &mut tracker) => applied.mark_changed(),
                     () = stop.cancelled() => return,
                 }
             }
@@ -112,45 +107,10 @@ impl AlterPartitionManager {
     }
 }
 
-/// A change that was made, or came too late.
-struct Answered {
-    /// The metadata in which it shows.
-    index: MetadataIndex,
-    change: IsrChange,
-    partition: Arc<Partition>,
-}
+type Change = (IsrChange, Arc<Partition>);
 
-impl Answered {
-    /// The metadata is applied here. If it has changed nothing after all, the change never becomes true.
-    fn end(self) -> Arc<Partition> {
-        self.partition.isr_change_was_refused(&self.change);
-        self.partition
-    }
-}
-
-/// Whether the controller would let a broker join the in-sync replicas of `id`, in the life in which it was last heard of
-/// (KIP-841, KIP-903). As far as this broker knows: the controller has the last word.
-pub(crate) fn may_join(
-    image: &ClusterImage,
-    id: TopicPartition,
-    broker: BrokerId,
-    life: BrokerEpoch,
-) -> bool {
-    !image.is_offline(id, broker) && eligible_life(image, broker) == Some(life)
-}
-
-/// The life of a broker that may be in sync.
-fn eligible_life(image: &ClusterImage, broker: BrokerId) -> Option<BrokerEpoch> {
-    let known = image.broker(broker).filter(|known| known.is_alive() && !known.shutting_down)?;
-    Some(known.epoch)
-}
-
-fn eligible_brokers(image: &ClusterImage) -> Vec<(BrokerId, BrokerEpoch)> {
-    image.brokers().filter_map(|broker| Some((broker.id, eligible_life(image, broker.id)?))).collect()
-}
-
-/// Asks the controller for changes until it has answered. Gives those that show in the metadata, sooner or later.
-async fn change(membership: &Membership, changes: Vec<(IsrChange, Arc<Partition>)>) -> Vec<Answered> {
+/// Asks the controller for changes until it has answered.
+async fn change(membership: &Membership, changes: Vec<Change>, tracker: &mut AlterPartitionTracker<Change>) {
     let request = AlterPartitionRequest {
         broker_id: membership.id.get(),
         broker_epoch: membership.registration.epoch().get(),
@@ -164,39 +124,25 @@ async fn change(membership: &Membership, changes: Vec<(IsrChange, Arc<Partition>
         });
         match asked.await {
             Ok(answer) => break answer,
-            // Another life of this broker is registered: these leaderships are over, and the next image says so.
-            Err(error) if error.error_code() == ErrorCode::StaleBrokerEpoch => return Vec::new(),
+            Err(error) if !is_retried(Failure::from(error.clone()).code) => return,
             Err(error) => {
                 tracing::warn!(%error, partitions = changes.len(), "cannot change the ISR yet");
-                tokio::time::sleep(REFUSED_PAUSE).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
     };
-    let index = MetadataIndex(answer.metadata_index);
-    let (mut answered, mut refused) = (Vec::new(), Vec::new());
-    for ((change, partition), result) in changes.into_iter().zip(answer.results) {
-        let Some(error) = result.error else {
-            answered.push(Answered { index, change, partition });
-            continue;
-        };
-        tracing::debug!(%error, partition = partition.name(), "in-sync replicas stay as they are");
-        match error.error_code() {
-            // The partition has changed since, perhaps by an earlier attempt of this very request: whoever is in sync by
-            // either is waited for until the metadata tells.
-            ErrorCode::InvalidUpdateVersion | ErrorCode::FencedLeaderEpoch => {
-                answered.push(Answered { index, change, partition });
-            }
-            _ => refused.push((change, partition)),
-        }
+    let results = changes.into_iter().zip(answer.results).map(|(change, result)| {
+        let Some(error) = result.error else { return (change, ErrorCode::None) };
+        tracing::debug!(%error, partition = change.1.name(), "in-sync replicas stay as they are");
+        (change, Failure::from(error).code)
+    });
+    let rejected = tracker.responded(MetadataIndex(answer.metadata_index), results);
+    if !rejected.is_empty() {
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    if !refused.is_empty() {
-        // Whatever was in the way needs time to go.
-        tokio::time::sleep(REFUSED_PAUSE).await;
-    }
-    for (change, partition) in refused {
+    for (change, partition) in rejected {
         partition.isr_change_was_refused(&change);
     }
-    answered
 }
 
 fn as_asked(change: &IsrChange, id: TopicPartition) -> alter_partition_request::Partition {
@@ -207,55 +153,5 @@ fn as_asked(change: &IsrChange, id: TopicPartition) -> alter_partition_request::
         partition_epoch: change.partition_epoch.get(),
         new_isr: change.isr.keys().map(|broker| broker.get()).collect(),
         broker_epochs: change.isr.values().map(|epoch| epoch.get()).collect(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use semel_metadata::{IncarnationId, PartitionState, Record, RegisterBroker};
-    use semel_model::{LeaderEpoch, PartitionEpoch, PartitionIndex, TopicId, TopicName};
-
-    use super::*;
-
-    #[test]
-    fn only_a_broker_that_lives_joins_and_only_in_this_life() {
-        let (broker, epoch) = (BrokerId(2), BrokerEpoch(5));
-        let id = TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(0) };
-        let mut image = ClusterImage::new();
-        let may = |image: &ClusterImage, life| may_join(image, id, broker, BrokerEpoch(life));
-        assert!(!may(&image, 5), "unknown");
-        let registered = RegisterBroker {
-            broker,
-            incarnation: IncarnationId([1; 16]),
-            kafka_host: "localhost".into(),
-            kafka_port: 9092,
-            grpc_address: "localhost:9190".into(),
-            rack: None,
-            directories: [].into(),
-        };
-        image.apply(MetadataIndex(5), &Record::RegisterBroker(registered));
-        assert!(!may(&image, 5), "fenced until it has caught up");
-        let mut fence = |fenced, shutting_down| {
-            image.apply(MetadataIndex(6), &Record::BrokerFence { broker, epoch, fenced, shutting_down });
-            (may(&image, 4), may(&image, 5))
-        };
-        assert_eq!(fence(false, false), (false, true));
-        assert_eq!(fence(false, true), (false, false));
-        assert_eq!(fence(false, false), (false, true));
-        let topic = Record::TopicCreated { name: TopicName::new("t").unwrap(), id: id.topic };
-        let state = Record::PartitionState(PartitionState {
-            partition: id,
-            replicas: [broker].into(),
-            isr: [broker].into(),
-            leader: None,
-            leader_epoch: LeaderEpoch(0),
-            partition_epoch: PartitionEpoch(0),
-            adding_replicas: [].into(),
-            removing_replicas: [].into(),
-            elr: [].into(),
-        });
-        [topic, state].iter().for_each(|record| image.apply(MetadataIndex(6), record));
-        image.apply(MetadataIndex(7), &Record::ReplicaOffline { partition: id, broker, offline: true });
-        assert!(!may(&image, 5), "it can't serve this one");
     }
 }

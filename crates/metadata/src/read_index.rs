@@ -3,9 +3,12 @@
 //! The leading controller answers a heartbeat only when a majority has confirmed its leadership, and names the committed index. A node
 //! that has applied that index knows every leader and lease of that moment. One heartbeat serves all requests made before it was sent.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Duration};
 
 use semel_model::MetadataIndex;
+
+/// How long a fetch waits for a read index.
+pub const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One node's requests for a read index, and the heartbeats that serve them.
 #[derive(Clone, Debug, Default)]

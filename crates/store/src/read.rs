@@ -8,9 +8,6 @@ use semel_partition::{Error, Isolation, ServedBy};
 
 use crate::{Store, invariants::check_after_read, read_error_code};
 
-/// How long a fetch waits for the read index that confirms a leadership.
-pub const READ_INDEX_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
-
 /// Aborted transactions that one fetch may have to name; Kafka has no bound, and a reader must be told all or none.
 const ABORTED_MAX: usize = 100_000;
 
@@ -56,7 +53,7 @@ pub enum FetchError {
     #[error(transparent)]
     Refused(#[from] Error),
     /// OFFSET_OUT_OF_RANGE would make the reader give up its position, and a deposed leader must not say that. The shell waits for
-    /// a read index, at most [`READ_INDEX_TIMEOUT`], and reads once more.
+    /// a read index, at most [`READ_INDEX_TIMEOUT`](semel_metadata::read_index::READ_INDEX_TIMEOUT), and reads once more.
     #[error("offset {0} is beyond this log, and another broker may lead by now")]
     NeedsReadIndex(Offset),
     /// The log can't be read there.

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_proto::{
     internal::v1::{
@@ -90,13 +91,7 @@ impl From<Status> for Trouble {
 }
 
 fn ended(error: &v1::Error) -> Option<Ended> {
-    match error.error_code() {
-        v1::ErrorCode::NotCoordinator => Some(Ended::NotCoordinator),
-        v1::ErrorCode::CoordinatorLoadInProgress => Some(Ended::Loading),
-        // The shard was lost, or its log refused, with the change under way.
-        v1::ErrorCode::CoordinatorNotAvailable => Some(Ended::Unknown),
-        _ => None,
-    }
+    i16::try_from(error.code).ok().and_then(ErrorCode::from_code).and_then(Ended::of)
 }
 
 type Stream = Calls<CoordinatorCallRequest, CoordinatorCallResponse>;

@@ -99,51 +99,8 @@ async fn ask(
         .collect()
 }
 
-/// What the producer is told when its coordinator says `code`: as Kafka does, an error that its version knows and acts on
-/// rightly.
+/// What the producer is told when its coordinator says `code`.
 fn refusal(code: ErrorCode, protocol: Protocol) -> Failure {
-    use ErrorCode as E;
-    let told = match code {
-        E::ProducerFenced => E::InvalidProducerEpoch,
-        E::TransactionAbortable if protocol == Protocol::Verify => E::InvalidTxnState,
-        E::ConcurrentTransactions if protocol == Protocol::Add => code,
-        // Older producers would take these for the end of the world, or look at their metadata; this one they repeat.
-        E::ConcurrentTransactions
-        | E::CoordinatorNotAvailable
-        | E::CoordinatorLoadInProgress
-        | E::NotCoordinator
-        | E::RequestTimedOut
-        | E::NetworkException => E::NotEnoughReplicas,
-        code => code,
-    };
-    Failure::new(
-        told,
-        format!("the transaction's coordinator did not confirm the partition: {}", code.name()),
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn producers_are_told_what_their_version_knows() {
-        use ErrorCode as E;
-        use Protocol::{Add, Verify, VerifyAbortable};
-        for (code, protocol, told) in [
-            (E::TransactionAbortable, Verify, E::InvalidTxnState),
-            (E::TransactionAbortable, VerifyAbortable, E::TransactionAbortable),
-            (E::TransactionAbortable, Add, E::TransactionAbortable),
-            (E::ConcurrentTransactions, VerifyAbortable, E::NotEnoughReplicas),
-            (E::ConcurrentTransactions, Add, E::ConcurrentTransactions),
-            (E::ProducerFenced, Add, E::InvalidProducerEpoch),
-            (E::InvalidProducerEpoch, Verify, E::InvalidProducerEpoch),
-            (E::NotCoordinator, Add, E::NotEnoughReplicas),
-            (E::CoordinatorLoadInProgress, Verify, E::NotEnoughReplicas),
-            (E::InvalidProducerIdMapping, Add, E::InvalidProducerIdMapping),
-            (E::InvalidTxnState, Verify, E::InvalidTxnState),
-        ] {
-            assert_eq!(refusal(code, protocol).code, told, "{code:?} {protocol:?}");
-        }
-    }
+    let why = format!("the transaction's coordinator did not confirm the partition: {}", code.name());
+    Failure::new(protocol.verification_error(code), why)
 }

@@ -159,8 +159,12 @@ mod tests {
             batch(3, Some(8), Codec::Gzip, &[b"d", b"e"]),
         ]
         .concat();
-        let aborted =
-            [Aborted { producer_id: ProducerId(7), first_offset: Offset(2), last_offset: Offset(9) }];
+        let aborted = [Aborted {
+            producer_id: ProducerId(7),
+            first_offset: Offset(2),
+            last_offset: Offset(9),
+            last_stable_offset: Offset(10),
+        }];
         let seen = |range, aborted: &[Aborted]| {
             offsets(VisibleRecords::new(batches.clone().into(), aborted, range, DecodeLimits::default()))
         };

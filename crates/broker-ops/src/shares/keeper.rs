@@ -113,13 +113,11 @@ async fn load(shares: &Shares, shared: &Shared) -> Result<(i32, Queue), Failure>
         .state_batches
         .iter()
         .map(|one| Run::of(one.first_offset, one.last_offset, one.delivery_state, one.delivery_count));
-    let (mut progress, settings) = (Progress::of(found.start_offset, runs), shares.settings(&shared.group));
-    progress.cut_at(shared.partition.watermarks().log_end_offset);
-    let start = progress.start.map_or_else(|| first_offset(shares, shared, settings.reset), Ok)?;
-    let mut queue = Queue::new(limits(&settings), start, &progress.runs);
-    if progress.start.is_none() {
-        queue.doubt();
-    }
+    let (progress, settings) = (Progress::of(found.start_offset, runs), shares.settings(&shared.group));
+    let log_end_offset = shared.partition.watermarks().log_end_offset;
+    let queue = Queue::load(limits(&settings), progress, log_end_offset, || {
+        first_offset(shares, shared, settings.reset)
+    })?;
     Ok((found.state_epoch, queue))
 }
 

@@ -12,7 +12,7 @@ use parking_lot::MutexGuard;
 use semel_kafka_wire::ErrorCode;
 use semel_log::AppendError;
 use semel_model::{Offset, Timestamp};
-use semel_partition::Acks;
+use semel_partition::{Acks, acks::WaitError};
 use semel_record::{Batch, refused_records, validate_produced_with};
 use semel_store::{
     ToWrite, WriteError,
@@ -22,9 +22,9 @@ use tokio::sync::oneshot;
 
 use super::{DiskStore, Partition, State};
 use crate::{
-    failure::{Failure, append_failure},
+    failure::Failure,
     topic_settings::{Durability, TopicSettings},
-    waiters::{AckWait, WaitError},
+    waiters::AckWait,
 };
 
 pub use semel_store::{Claim, Protocol};
@@ -197,20 +197,17 @@ impl Partition {
     /// One write to the log and the replica's note of it; under the lock.
     pub(super) fn write(&self, store: &mut DiskStore, to: ToWrite<'_>) -> Result<(), Failure> {
         let ToWrite { batch, marker, base_offset, leader_epoch, now } = to;
-        let written =
-            store.write(batch, marker, base_offset, leader_epoch, now).map_err(|error| match &error {
-                WriteError::Append(error) => {
-                    if let AppendError::Storage(cause) = error {
-                        self.directory().trouble(cause);
-                    }
-                    append_failure(error)
-                }
+        let written = store.write(batch, marker, base_offset, leader_epoch, now).map_err(|error| {
+            match &error {
+                WriteError::Append(AppendError::Storage(cause)) => self.directory().trouble(cause),
+                WriteError::Append(_) => self.note_if_broken(store),
                 WriteError::Aborted(cause) => {
                     self.waiters.fail(WaitError::Storage);
                     self.directory().trouble(cause);
-                    Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
                 }
-            })?;
+            }
+            Failure::new(error.code(), one_line(&error))
+        })?;
         self.directory().fine();
         self.metrics.appended(batch.bytes.len(), batch.header.record_count);
         if let Some(high_watermark) = written.high_watermark {

@@ -8,7 +8,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_log::RetentionError;
 use semel_model::{BrokerId, Offset};
 use semel_partition::ServedBy;
-use semel_store::Store;
+use semel_store::DeleteRecordsError;
 use tokio::{sync::Notify, time::Instant};
 
 use super::Partition;
@@ -46,28 +46,13 @@ impl Partition {
             ));
         }
         let mut state = self.state.lock();
-        state
-            .store
-            .replica
-            .validate_fetch_epoch(None, ServedBy::Leader)
-            .map_err(|error| partition_failure(&error))?;
-        let high_watermark = state.store.replica.high_watermark();
-        let to = if before == Offset(-1) { high_watermark } else { before };
-        if to < Offset::ZERO || to > high_watermark {
-            return Err(Failure::new(
-                ErrorCode::OffsetOutOfRange,
-                format!("can't delete before {to}: the high watermark is {high_watermark}"),
-            ));
-        }
-        let Store { replica, log } = &mut state.store;
-        log.delete_before(to, high_watermark).map_err(|error| {
-            if let RetentionError::Storage(cause) = &error {
+        let log_start_offset = state.store.delete_records(before).map_err(|error| {
+            self.note_if_broken(&state.store);
+            if let DeleteRecordsError::Log(RetentionError::Storage(cause)) = &error {
                 self.directory().trouble(cause);
             }
-            Failure::new(ErrorCode::KafkaStorageError, one_line(&error))
+            Failure::new(error.code(), one_line(&error))
         })?;
-        replica.log_start_moved(log.log_start_offset());
-        let log_start_offset = replica.log_start_offset();
         drop(state);
         self.directory().checkpoint_soon();
         self.waiters.changed();

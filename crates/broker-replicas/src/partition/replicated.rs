@@ -13,51 +13,18 @@ use semel_log::StorageError;
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, Timestamp, causes::one_line,
 };
-use semel_partition::{FlowStart, FollowerPosition, IsrChange, RoleKind, ServedBy};
+use semel_partition::{
+    FlowStart, FollowerPosition, IsrChange,
+    feed::{FollowerProgress, LeaderOffsets},
+    fetcher::FollowerOffsets,
+};
 use semel_store::FollowError;
 
-use super::{Partition, Slice, storage_failure};
+use super::{Fed, Partition, Slice, storage_failure};
 use crate::{
     failure::{Failure, partition_failure},
     news::Subscription,
-    topic_settings::Durability,
 };
-
-/// What a leader has for a follower that is at some offset.
-pub struct Fed {
-    /// What follows there, if anything does.
-    pub slice: Option<Slice>,
-    /// To be told with it.
-    pub offsets: LeaderOffsets,
-    /// Of the leader.
-    pub log_end_offset: Offset,
-}
-
-/// The offsets that a leader tells its followers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderOffsets {
-    /// Exclusive.
-    pub high_watermark: Offset,
-    /// Inclusive.
-    pub log_start_offset: Offset,
-    /// See [`semel_partition::Replica::replicated_end`]. Only compaction needs it: 0 for other topics.
-    pub replicated_end: Offset,
-}
-
-/// Where this follower is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Whereabouts {
-    /// Of the leader that it follows.
-    pub leader_epoch: LeaderEpoch,
-    /// The end of its log, and the epoch of its last batch.
-    pub tip: EpochEnd,
-    /// The end of what is on stable storage.
-    pub flushed_end: Offset,
-    /// The log start offset that a restart would find.
-    pub durable_log_start: Offset,
-    /// Whether the leader waits for `flushed_end` and not for the log's end.
-    pub counts_synced: bool,
-}
 
 /// What was last read for a follower, as long as anybody still sends it: the others, which are told of an append at the same
 /// moment, get the same bytes. No memory is kept for it.
@@ -135,13 +102,7 @@ impl Partition {
     ///
     /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Failure> {
-        let state = self.state.lock();
-        state
-            .store
-            .replica
-            .validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)
-            .map_err(|error| partition_failure(&error))?;
-        Ok(state.store.compare(tip))
+        self.state.lock().store.begin_flow(leader_epoch, tip).map_err(|error| partition_failure(&error))
     }
 
     /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`begin_flow`](Self::begin_flow).
@@ -155,18 +116,12 @@ impl Partition {
         may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
     ) -> Result<bool, Failure> {
         let mut state = self.state.lock();
-        let replicated_end = self.replicated_end(&state.store.replica);
-        let moved = state
-            .store
-            .replica
-            .follower_fetched(broker, position, now)
-            .map_err(|error| partition_failure(&error))?;
+        let replicated_end = state.store.leader_offsets().replicated_end;
+        let progress = state.store.replica.follower_is_at(broker, position, now, lag_max, may_join);
+        let FollowerProgress { high_watermark: moved, wants_isr_change } =
+            progress.map_err(|error| partition_failure(&error))?;
         let has_new_start = state.starts.follower_is_at(broker, durable_log_start);
-        // One that is in sync and keeps up changes nothing: this is asked with each position.
-        let replica = &state.store.replica;
-        let is_in_sync = replica.isr().is_some_and(|isr| isr.contains(&broker));
-        let wants_isr_change = !is_in_sync && replica.isr_change(now, lag_max, may_join).is_some();
-        let has_new_end = self.replicated_end(replica) != replicated_end;
+        let has_new_end = state.store.leader_offsets().replicated_end != replicated_end;
         drop(state);
         self.high_watermark_moved(moved);
         if has_new_start {
@@ -178,10 +133,6 @@ impl Partition {
         Ok(wants_isr_change)
     }
 
-    fn replicated_end(&self, replica: &semel_partition::Replica) -> Offset {
-        if self.settings.load().log.cleanup_policy.compact { replica.replicated_end() } else { Offset::ZERO }
-    }
-
     /// Whether producers wait for that follower.
     pub fn waits_for(&self, follower: BrokerId) -> bool {
         self.state.lock().store.replica.waits_for(follower)
@@ -191,23 +142,8 @@ impl Partition {
     ///
     /// Errors: as [`begin_flow`](Self::begin_flow), and OFFSET_OUT_OF_RANGE if it was deleted.
     pub fn feed(&self, leader_epoch: LeaderEpoch, next: Offset, max_bytes: u32) -> Result<Fed, Failure> {
-        let state = self.state.lock();
-        let replica = &state.store.replica;
-        replica
-            .validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)
-            .map_err(|error| partition_failure(&error))?;
-        let log_end_offset = replica.log_end_offset();
-        let slice =
-            state.store.read_for_follower(next, max_bytes).map_err(|error| self.read_failed(&error))?;
-        Ok(Fed {
-            slice: (!slice.is_empty()).then_some(slice),
-            offsets: LeaderOffsets {
-                high_watermark: replica.high_watermark(),
-                log_start_offset: replica.log_start_offset(),
-                replicated_end: self.replicated_end(replica),
-            },
-            log_end_offset,
-        })
+        let store = &mut self.state.lock().store;
+        store.feed(leader_epoch, next, max_bytes).map_err(|error| self.fetch_failed(store, &error))
     }
 
     /// Errors: as [`begin_flow`](Self::begin_flow).
@@ -246,16 +182,9 @@ impl Partition {
     }
 
     /// Where this replica is, if it follows somebody.
-    pub fn whereabouts(&self) -> Option<Whereabouts> {
+    pub fn follower_offsets(&self) -> Option<FollowerOffsets> {
         let state = self.state.lock();
-        let replica = &state.store.replica;
-        (replica.role() == RoleKind::Follower).then(|| Whereabouts {
-            leader_epoch: replica.leader_epoch(),
-            tip: state.store.tip(),
-            flushed_end: replica.flushed_end(),
-            durable_log_start: state.starts.own,
-            counts_synced: replica.config().durability == Durability::Fsync,
-        })
+        state.store.follower_offsets(state.starts.own)
     }
 
     /// Takes what the leader of `leader_epoch` sent.
@@ -272,11 +201,8 @@ impl Partition {
         let mut state = self.state.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
-        state.store.replica.leader_replicated_end(leader.replicated_end);
-        let taken = state
-            .store
-            .replicate(batches, now)
-            .and_then(|()| state.store.leader_moved(leader.high_watermark, leader.log_start_offset));
+        let taken = state.store.take_replicated(batches, leader, now);
+        self.note_if_broken(&state.store);
         if state.store.log.log_start_offset() > start {
             self.directory().checkpoint_soon();
         }
@@ -312,18 +238,16 @@ impl Partition {
 
     /// Whether it was opened with damage, and has had no role since.
     pub(crate) fn was_opened_damaged(&self) -> bool {
-        let store = &self.state.lock().store;
-        store.replica.role() == RoleKind::Unassigned && !store.log.corrupt_ranges().is_empty()
+        self.state.lock().store.was_opened_damaged()
     }
 
     /// Before its first role, if another leads and this one is not eligible: see [`semel_store::Store::drop_damage`]. Blocks.
     pub(crate) fn drop_damage(
         &self,
-        me: BrokerId,
         state: &semel_metadata::Partition,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        if state.leader.is_none() || state.isr.contains(&me) || state.elr.contains(&me) {
+        if !self.state.lock().store.must_drop_damage(state) {
             return Ok(());
         }
         let _flushing = self.flushing.lock();
@@ -340,18 +264,10 @@ impl Partition {
     /// After each change of its role: see [`semel_store::Store::go_on_copying`]. Blocks.
     pub(crate) fn go_on_copying(
         &self,
-        me: BrokerId,
         state: &semel_metadata::Partition,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let is_eligible = state.isr.contains(&me) || state.elr.contains(&me);
-        let standing = semel_store::Standing { is_eligible, is_added: state.adding_replicas.contains(&me) };
-        let is_due = |store: &super::DiskStore| {
-            store.replica.leader_epoch() == state.leader_epoch && store.is_first_copy(standing)
-        };
-        if state.leader.is_none() || !is_due(&self.state.lock().store) {
-            return Ok(());
-        }
+        let Some(standing) = self.state.lock().store.first_copy_due(state) else { return Ok(()) };
         let _flushing = self.flushing.lock();
         let dropped = self.state.lock().store.go_on_copying(standing, now);
         if dropped.map_err(|error| self.follow_failed(&error))? {
@@ -386,7 +302,7 @@ impl Partition {
         replica: &semel_partition::Replica,
         leader_epoch: LeaderEpoch,
     ) -> Result<(), Failure> {
-        if replica.role() == RoleKind::Follower && replica.leader_epoch() == leader_epoch {
+        if replica.follows(leader_epoch) {
             return Ok(());
         }
         Err(Failure::new(
@@ -399,15 +315,6 @@ impl Partition {
         if let Some(cause) = error.storage() {
             self.directory().trouble(cause);
         }
-        let code = match error {
-            FollowError::Refused(error) => return partition_failure(error),
-            FollowError::Batch(_) => ErrorCode::CorruptMessage,
-            FollowError::Write(_)
-            | FollowError::Cut(_)
-            | FollowError::Read(_)
-            | FollowError::StartOver(_)
-            | FollowError::Delete(_) => ErrorCode::KafkaStorageError,
-        };
-        Failure::new(code, one_line(error))
+        Failure::new(error.code(), one_line(error))
     }
 }

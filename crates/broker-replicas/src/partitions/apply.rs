@@ -9,9 +9,9 @@ use std::{
 use semel_log::{Known, PartitionName};
 use semel_metadata::{Change, ClusterImage, changes_between};
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_partition::assignment::{Step, steps};
 
 use super::{Partitions, hosted::Hosted};
-use crate::assignment::{Step, steps};
 
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
 const SMALL_LOG_BYTES: u64 = 16 << 20;
@@ -22,8 +22,10 @@ impl Partitions {
         let mut obeyed = self.obeyed.lock();
         self.registration.saw_metadata(after.index());
         let changes = changes_between(before, after);
-        let steps = steps(self.me, &changes, after, &self.hosted.load().by_id);
-        // What goes, goes first: a topic that was deleted and made again needs its name.
+        let steps = {
+            let hosted = self.hosted.load();
+            steps(self.me, &changes, after, |first| hosted.by_id.range(first..).map(|(id, _)| *id))
+        };
         let mut dropped = BTreeSet::new();
         let mut to_host = Vec::new();
         for step in &steps {
@@ -51,15 +53,11 @@ impl Partitions {
         }
         self.unsynced_trash.lock().retain(|(topic, _)| after.trashed(*topic).is_some());
         self.host_all(&to_host, after);
-        // Settings first: what a leader makes of other in-sync replicas depends on `min.insync.replicas`.
-        for step in &steps {
-            if let Step::Reconfigure(topic) = step {
-                self.reconfigure(*topic, after);
-            }
-        }
         for step in steps {
-            if let Step::TakeRole(id) = step {
-                self.take_role(id, after);
+            match step {
+                Step::Drop(_) | Step::Host(_) => {}
+                Step::Reconfigure(topic) => self.reconfigure(topic, after),
+                Step::TakeRole(id) => self.take_role(id, after),
             }
         }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
@@ -91,29 +89,20 @@ impl Partitions {
 
     pub(super) fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
         let partition = self.hosted.load().by_id.get(&id).cloned();
-        if let (Some(partition), Some(state)) = (partition, image.partition(id)) {
-            if self.given_up.failed.lock().may_not_lead(id, self.me, state) {
-                return;
-            }
-            if partition.was_opened_damaged() {
-                // An image from before this start may not know that it has become the last in sync.
-                if !self.is_up_to_date.load(Ordering::Relaxed) {
-                    return;
-                }
-                // The change that takes it out of the in-sync replicas gives it its role.
-                if state.isr.contains(&self.me) && self.given_up.failed.lock().is_untold(id, self.me, image) {
-                    return;
-                }
-                if let Err(error) = partition.drop_damage(self.me, state, self.clock.now()) {
-                    tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
-                }
-            }
-            partition.take_role(self.me, state, self.clock.now());
-            if let Err(error) = partition.go_on_copying(self.me, state, self.clock.now()) {
-                tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
-            }
-            self.fetchers.follow(&partition, state.leader, state.leader_epoch);
+        let (Some(partition), Some(state)) = (partition, image.partition(id)) else { return };
+        let (is_damaged, is_current) =
+            (partition.was_opened_damaged(), self.is_up_to_date.load(Ordering::Relaxed));
+        if !self.given_up.failed.lock().may_take_role(id, self.me, image, is_damaged, is_current) {
+            return;
         }
+        if is_damaged && let Err(error) = partition.drop_damage(state, self.clock.now()) {
+            tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
+        }
+        partition.take_role(state, self.clock.now());
+        if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
+            tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
+        }
+        self.fetchers.follow(&partition, state.leader, state.leader_epoch);
     }
 
     fn reconfigure(&self, topic: TopicId, image: &ClusterImage) {

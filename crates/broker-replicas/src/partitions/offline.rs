@@ -1,10 +1,11 @@
 //! Replicas whose log or directory has failed: taken offline, and opened again when that is possible.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
-use semel_log::{Known, PartitionDir, PartitionName};
+use semel_log::{PartitionDir, PartitionName};
 use semel_metadata::ClusterImage;
-use semel_model::{Offset, TopicPartition};
+use semel_model::{BrokerEpoch, Offset, TopicPartition};
+use semel_partition::OfflineReport;
 
 use super::{FoundLog, Partitions, hosted::Hosted};
 use crate::partition::Partition;
@@ -19,7 +20,8 @@ impl Partitions {
         self.directories.iter().for_each(|directory| directory.dir.recount_strays());
         self.count_damaged();
         for partition in self.all() {
-            if partition.directory().dir.has_failed() {
+            partition.enforce_invariants();
+            if partition.is_offline() {
                 partition.go_offline();
                 self.given_up.look();
             } else if partition.has_failed() && !partition.is_retired() {
@@ -42,20 +44,16 @@ impl Partitions {
     /// A log is closed as a crash would, to be opened and recovered.
     fn give_up(&self, partition: &Arc<Partition>) {
         let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
-        let log = partition.tend(|replica, log| FoundLog {
+        let log = partition.with_store(|store| FoundLog {
             directory: Arc::clone(&partition.directory()),
             at: PartitionDir {
                 name: name.clone(),
-                path: log.dir().to_owned(),
+                path: store.log.dir().to_owned(),
                 topic_id: Some(partition.id.topic),
             },
-            known: Known {
-                recovery_point: Some(log.flushed_end()),
-                log_start_offset: log.log_start_offset(),
-                clean: false,
-            },
-            high_watermark: replica.high_watermark(),
-            cleaned_to: log.cleaned_to(),
+            known: store.known_after_failure(),
+            high_watermark: store.replica.high_watermark(),
+            cleaned_to: store.log.cleaned_to(),
         });
         let Some(log) = log else { return };
         self.given_up.log_failed(partition.id);
@@ -68,23 +66,16 @@ impl Partitions {
         self.unopened.lock().insert(partition.id);
     }
 
-    /// Replicas of this broker that it can't serve now, or not before the controllers know that they had failed.
-    pub fn unserved(&self, image: &ClusterImage) -> BTreeSet<TopicPartition> {
-        let mut unserved = self.unopened.lock().clone();
-        if self.directories.iter().any(|directory| directory.dir.has_failed()) {
-            let offline = self.all().into_iter().filter(|partition| partition.directory().dir.has_failed());
-            unserved.extend(offline.map(|partition| partition.id));
-        }
-        unserved.extend(self.given_up.failed.lock().untold(self.me, image));
-        // Held back because a log directory is new, and rightly: nothing was found here, and others may have more.
-        let is_empty = |id: &TopicPartition| {
-            let hosted = self.hosted.load().by_id.get(id).cloned();
-            hosted.is_some_and(|partition| partition.watermarks().log_end_offset == Offset::ZERO)
-        };
-        let has_no_leader = |id: &TopicPartition| {
-            image.partition(*id).is_some_and(|state| state.leader.is_none() && state.replicas.len() > 1)
-        };
-        unserved.extend(image.offline_replicas_of(self.me).filter(|id| has_no_leader(id) && is_empty(id)));
-        unserved
+    /// What the controllers have to be told of this broker's offline replicas, by `image`.
+    pub fn offline_report(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<OfflineReport> {
+        let mut unavailable = self.unopened.lock().clone();
+        let hosted = self.hosted.load_full();
+        unavailable.extend(hosted.by_id.values().filter(|one| one.is_offline()).map(|one| one.id));
+        let is_empty =
+            |id| hosted.by_id.get(&id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO);
+        self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable, is_empty)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_log::ReadError;
-use semel_metadata::ReadIndexRequest;
+use semel_metadata::read_index::{READ_INDEX_TIMEOUT, ReadIndexRequest};
 use semel_model::TopicPartition;
 use semel_partition::{Error, Isolation, ServedBy};
-use semel_store::read::{FetchError, READ_INDEX_TIMEOUT, ReadSpec};
+use semel_store::read::{FetchError, ReadSpec};
 
 use super::Running;
 use crate::{
