@@ -282,13 +282,14 @@ impl Settings {
             }
             Regression::RollNotSynced => {
                 (self.tasks, self.coordinators, self.brokers) = (vec![Task::Produce; 2], 0, 5);
-                (self.segment_bytes, self.sync, self.pace) = (4 << 10, millis(30), millis(40));
-                &[(Fault::Reassign, 500), (Fault::PowerCut, 2000)]
+                (self.segment_bytes, self.sync, self.pace) = (1500, millis(30), millis(40));
+                &[(Fault::PowerCut, 700), (Fault::Reassign, 200)]
             }
             Regression::LeaderEpochKept => {
-                // The settings of the seed that found it: few records, so a broker that is cut off still looks caught up.
-                *self = Self::draw(&mut Random::new(1226));
-                return;
+                // Few records, so that the delayed position of a replica that was removed and added again still looks caught up.
+                (self.tasks, self.coordinators, self.partitions) = (vec![Task::Produce], 0, 1);
+                (self.replication_factor, self.min_insync_replicas, self.pace) = (2, 1, seconds(1));
+                &[(Fault::Reassign, 300), (Fault::SlowNetwork, 2000)]
             }
             Regression::LateOffsetsTaken => {
                 self.provoke(Flaw::LateRequestsTaken);
@@ -309,7 +310,16 @@ impl Settings {
             Regression::CopiedFromTwo | Regression::EpochStartRemoved => {
                 (self.tasks, self.coordinators, self.pace) = (vec![Task::Update], 0, millis(40));
                 (self.brokers, self.replication_factor, self.duration) = (5, 3, seconds(60));
-                &[(Fault::Reassign, 500), (Fault::Reset, 200), (Fault::ShutDown, 3000)]
+                if regression == Regression::CopiedFromTwo {
+                    &[(Fault::Reassign, 500), (Fault::Reset, 200), (Fault::ShutDown, 3000)]
+                } else {
+                    &[
+                        (Fault::Reset, 200),
+                        (Fault::ShutDown, 3000),
+                        (Fault::KillBroker, 2000),
+                        (Fault::Reassign, 300),
+                    ]
+                }
             }
             Regression::TombstoneMissed | Regression::StartInsideBatch => {
                 (self.tasks, self.coordinators, self.pace) = (vec![Task::Update], 0, millis(40));
