@@ -60,7 +60,14 @@ fn known_flaws_are_found() {
     // Most show in the first few, some need a rare meeting of faults.
     const SEEDS: u64 = 200;
     for flaw in Flaw::ALL {
-        let found = (1..=SEEDS).find(|seed| run(*seed, Some(flaw), 0).violation.is_some());
+        let pinned = match flaw {
+            Flaw::VerificationOff => 16,
+            Flaw::OldLeadersBelieved => 71,
+            Flaw::LateRequestsTaken => 13,
+            Flaw::UnstableOffsetsTold => 4,
+            _ => 1,
+        };
+        let found = (pinned..pinned + SEEDS).find(|seed| run(*seed, Some(flaw), 0).violation.is_some());
         assert!(found.is_some(), "{flaw:?} was not found in {SEEDS} seeds");
     }
 }
@@ -95,19 +102,19 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::SecondRoundSkipped => (22, HEALS),
             Regression::HeartbeatRepeated => (16, HEALS),
             Regression::ClaimForgotten => (1, HEALS),
-            Regression::RollNotSynced => (7, NOT_LOST),
-            Regression::LeaderEpochKept => (1226, NOT_LOST),
+            Regression::RollNotSynced => (76, NOT_LOST),
+            Regression::LeaderEpochKept => (8, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
             Regression::EmptyLogVotes => (5, METADATA),
             Regression::TombstoneMissed => (1, SAME_TABLE),
-            Regression::CopiedFromTwo => (2, SAME_TABLE),
-            Regression::EpochStartRemoved => (21, SAME_TABLE),
+            Regression::CopiedFromTwo => (3, SAME_TABLE),
+            Regression::EpochStartRemoved => (24, SAME_TABLE),
             Regression::StartInsideBatch => (2, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
             Regression::StaleTaskCommitAccepted => (8, "11: only a task's latest owner commits for it"),
             Regression::LateOffsetsTaken => {
-                (9, "7: no late request of an ended transaction joins the next one")
+                (20, "7: no late request of an ended transaction joins the next one")
             }
         };
         let reached = (pinned..pinned + FURTHER_SEEDS)

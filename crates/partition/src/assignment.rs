@@ -2,55 +2,61 @@
 
 use std::collections::BTreeSet;
 
-use imbl::OrdMap;
 use semel_metadata::{Change, ClusterImage};
 use semel_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
-/// One thing to do, in the order given.
+/// One thing to do. The kinds stand in the order in which they are done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
+    /// This broker is no replica any more: let the log go. First, since a topic that was deleted and made again needs its name.
+    Drop(TopicPartition),
     /// This broker is a replica and may not know it yet: open or create the log.
     Host(TopicPartition),
+    /// Put the topic's settings in force in all its partitions here. Before the roles: what a leader makes of its ISR depends on
+    /// `min.insync.replicas`.
+    Reconfigure(TopicId),
     /// Take the role that the image says.
     TakeRole(TopicPartition),
-    /// This broker is no replica any more: let the log go.
-    Drop(TopicPartition),
-    /// Put the topic's settings in force in all its partitions here.
-    Reconfigure(TopicId),
 }
 
-/// The steps from the changes to `after`. `hosted`: what this broker has open.
-pub(crate) fn steps<P: Clone>(
+/// The steps from the changes to `after`, in the order in which they are done.
+///
+/// `hosted_from` lists the partitions that this broker has open, in order, from the given one (inclusive) on.
+pub fn steps<I: Iterator<Item = TopicPartition>>(
     me: BrokerId,
     changes: &[Change],
     after: &ClusterImage,
-    hosted: &OrdMap<TopicPartition, P>,
+    hosted_from: impl Fn(TopicPartition) -> I,
 ) -> Vec<Step> {
+    let from_topic = |topic| hosted_from(TopicPartition { topic, partition: PartitionIndex(0) });
+    let is_hosted = |id| hosted_from(id).next() == Some(id);
+    let reconfigure_all = || {
+        let topics: BTreeSet<TopicId> = from_topic(TopicId::ZERO).map(|partition| partition.topic).collect();
+        topics.into_iter().map(Step::Reconfigure)
+    };
     let mut steps = Vec::new();
     for change in changes {
         match change {
             Change::TopicRemoved { id, .. } => {
-                let first = TopicPartition { topic: *id, partition: PartitionIndex(0) };
-                let of_topic = hosted.range(first..).map(|(one, _)| *one).take_while(|one| one.topic == *id);
-                steps.extend(of_topic.map(Step::Drop));
+                steps.extend(from_topic(*id).take_while(|one| one.topic == *id).map(Step::Drop));
             }
             Change::Partition(id) => match after.partition(*id) {
                 Some(state) if state.replicas.contains(&me) => {
-                    if !hosted.contains_key(id) {
+                    if !is_hosted(*id) {
                         steps.push(Step::Host(*id));
                     }
                     steps.push(Step::TakeRole(*id));
                 }
                 Some(_) | None => {
-                    if hosted.contains_key(id) {
+                    if is_hosted(*id) {
                         steps.push(Step::Drop(*id));
                     }
                 }
             },
             Change::TopicConfigs(id) => steps.push(Step::Reconfigure(*id)),
             // These are the defaults of every topic.
-            Change::BrokerConfigs(id) if *id == me => reconfigure_all(hosted, &mut steps),
-            Change::ClusterConfigs => reconfigure_all(hosted, &mut steps),
+            Change::BrokerConfigs(id) if *id == me => steps.extend(reconfigure_all()),
+            Change::ClusterConfigs => steps.extend(reconfigure_all()),
             Change::BrokerConfigs(_)
             | Change::TopicCreated(_)
             | Change::TopicPurged { .. }
@@ -64,12 +70,13 @@ pub(crate) fn steps<P: Clone>(
             | Change::ShardLease(_) => {}
         }
     }
+    steps.sort_by_key(|step| match step {
+        Step::Drop(_) => 0,
+        Step::Host(_) => 1,
+        Step::Reconfigure(_) => 2,
+        Step::TakeRole(_) => 3,
+    });
     steps
-}
-
-fn reconfigure_all<P: Clone>(hosted: &OrdMap<TopicPartition, P>, steps: &mut Vec<Step>) {
-    let topics: BTreeSet<TopicId> = hosted.keys().map(|partition| partition.topic).collect();
-    steps.extend(topics.into_iter().map(Step::Reconfigure));
 }
 
 #[cfg(test)]
@@ -80,6 +87,15 @@ mod tests {
     use super::*;
 
     const ME: BrokerId = BrokerId(1);
+
+    fn steps(
+        me: BrokerId,
+        changes: &[Change],
+        after: &ClusterImage,
+        hosted: &BTreeSet<TopicPartition>,
+    ) -> Vec<Step> {
+        super::steps(me, changes, after, |first| hosted.range(first..).copied())
+    }
 
     fn id(partition: i32) -> TopicPartition {
         TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(partition) }
@@ -107,10 +123,10 @@ mod tests {
         for record in [topic, place(0, &[ME], 0), place(1, &[BrokerId(2)], 0)] {
             new.apply(MetadataIndex(1), &record);
         }
-        let mut hosted = OrdMap::new();
+        let mut hosted = BTreeSet::new();
         let first = steps(ME, &changes_between(&old, &new), &new, &hosted);
         assert_eq!(first, [Step::Host(id(0)), Step::TakeRole(id(0))]);
-        hosted.insert(id(0), ());
+        hosted.insert(id(0));
 
         let mut moved = new.clone();
         moved.apply(MetadataIndex(2), &place(0, &[BrokerId(2)], 1));
