@@ -89,7 +89,7 @@ fn clean_one(
     for partition in partitions.all() {
         let settings = partition.settings();
         if !settings.log.cleanup_policy.compact
-            || partition.directory().dir.has_failed()
+            || partition.is_offline()
             || resting.contains_key(&partition.id)
             || relocations.target_of(partition.id).is_some()
         {

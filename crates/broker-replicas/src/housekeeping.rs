@@ -105,7 +105,8 @@ fn run(partitions: &Partitions) {
         }
         if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
-            for partition in &hosted {
+            // Retention may roll, and write a snapshot of producers from a state that is broken.
+            for partition in hosted.iter().filter(|partition| !partition.is_offline()) {
                 enforce_retention(partition, wall, late, metrics);
             }
         }

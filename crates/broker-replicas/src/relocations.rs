@@ -85,6 +85,9 @@ impl Relocations {
         if to.dir.has_failed() || partition.directory().dir.has_failed() {
             return Err(failed());
         }
+        if partition.is_offline() {
+            return Err(Failure::new(ErrorCode::KafkaStorageError, "the replica is offline"));
+        }
         if !Arc::ptr_eq(to, &partition.directory()) {
             let checked = Relocation::new(&to.dir, name_of(&partition)).check();
             checked.map_err(|error| Failure::new(ErrorCode::KafkaStorageError, one_line(&error)))?;
@@ -115,6 +118,7 @@ pub(crate) fn relocate_one(
             !stop.load(Ordering::Relaxed)
                 && relocations.is_wanted(id, &to)
                 && !partition.is_retired()
+                && !partition.is_offline()
                 && !to.dir.has_failed()
         };
         let (mut quota, mut others_at) = (Quota::default(), partitions.clock.monotonic() + MEANWHILE);

@@ -25,7 +25,12 @@ impl Partition {
     ) -> Result<Option<PathBuf>, SwitchError> {
         let _flushing = self.flushing.lock();
         let mut state = self.state.lock();
-        if state.retired || to.dir.has_failed() || !relocation.follows(&state.store.log) {
+        // Closing a log that has failed is an error, which would be taken for one of its disk.
+        if state.retired
+            || state.store.log.has_failed()
+            || to.dir.has_failed()
+            || !relocation.follows(&state.store.log)
+        {
             return Ok(None);
         }
         let (Store { replica, log }, from) = (&mut state.store, self.directory.load_full());

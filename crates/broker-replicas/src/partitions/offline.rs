@@ -20,11 +20,13 @@ impl Partitions {
         self.directories.iter().for_each(|directory| directory.dir.recount_strays());
         self.count_damaged();
         for partition in self.all() {
+            // First: a log that fails for a broken invariant after the look below must not be opened again.
+            let has_failed = partition.has_failed();
             partition.enforce_invariants();
             if partition.is_offline() {
                 partition.go_offline();
                 self.given_up.look();
-            } else if partition.has_failed() && !partition.is_retired() {
+            } else if has_failed && !partition.is_retired() {
                 tracing::warn!(partition = partition.name(), "log has failed and is opened again");
                 self.give_up(&partition);
             } else if self.is_to_step_out(&partition, image) {

@@ -82,14 +82,20 @@ fn image() -> ClusterImage {
 fn partitions(path: &std::path::Path) -> Partitions {
     let membership =
         Membership::new(ME, Arc::default(), ControllerClient::new(vec!["127.0.0.1:1".to_owned()]));
-    let identity =
-        Identity { cluster_id: None, node_id: ME, new_directory_id: DirectoryId::from_bytes([3; 16]) };
+    let open = |number: u8| {
+        let identity = Identity {
+            cluster_id: None,
+            node_id: ME,
+            new_directory_id: DirectoryId::from_bytes([number; 16]),
+        };
+        LogDir::open(RealDisk, path.join(number.to_string()), &identity).unwrap()
+    };
     let parts = Parts {
         clock: Arc::new(RealClock::new()),
         entropy: Arc::new(RealEntropy),
         metrics: Arc::new(PartitionMetrics::new(&Registry::new(), 100)),
         fetchers: Arc::new(NoFetchers),
-        directories: vec![LogDir::open(RealDisk, path.to_owned(), &identity).unwrap()],
+        directories: vec![open(3), open(4)],
         unusable: Vec::new(),
     };
     let partitions = Partitions::new(&membership, parts).unwrap();
@@ -148,4 +154,22 @@ async fn a_broken_invariant_takes_one_replica_offline_with_one_error() {
         assert!(append(&broken).is_err() && append(&healthy).is_ok() && read(&healthy).is_none());
         assert_eq!(errors.swap(0, Ordering::Relaxed), 1, "{found_by}");
     }
+}
+
+#[test]
+fn a_broken_replica_is_not_moved_and_its_directory_stays_online() {
+    let directory = tempfile::tempdir().unwrap();
+    let (partitions, relocations) = (partitions(directory.path()), crate::Relocations::default());
+    let broken = partitions.by_id(id(0)).unwrap();
+    assert!(append(&broken).is_ok());
+    broken.flush().unwrap();
+    let other = partitions.directories().iter().find(|one| !Arc::ptr_eq(one, &broken.directory())).unwrap();
+    relocations.relocate(&partitions, "t", 0, other.dir.path()).unwrap();
+
+    broken.tend(|replica, _| replica.truncated(Offset::ZERO));
+    partitions.heal();
+    assert!(crate::relocations::relocate_one(&partitions, &relocations, &false.into(), &mut || ()));
+    assert!(partitions.directories().iter().all(|one| !one.dir.has_failed()));
+    let refused = relocations.relocate(&partitions, "t", 0, other.dir.path()).unwrap_err();
+    assert_eq!(refused.code, ErrorCode::KafkaStorageError);
 }
