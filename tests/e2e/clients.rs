@@ -34,7 +34,7 @@ fn go_tour() -> Result<()> {
 
 /// Apache Kafka's console tools.
 #[test]
-fn java_tour() -> Result<()> {
+fn long_java_tour() -> Result<()> {
     let mut node = Dev::start()?;
     let boot = node.kafka().to_string();
     let java = |class: &str, arguments: &[&str]| {
