@@ -6,12 +6,14 @@
 //!
 //! Start with [`offset`] (positions in a log), [`epoch`] (who fences whom), [`producer`] (idempotence),
 //! [`cluster`] (brokers, topics, partitions) and [`units`] (time and sizes). Cores and shells also share the seeded
-//! generator in [`random`], the retry delays of [`backoff`], and the walk of an error's [`causes`].
+//! generator in [`random`], the retry delays of [`backoff`], the walk of an error's [`causes`], and the check of an
+//! [`invariant`].
 
 pub mod backoff;
 pub mod causes;
 pub mod cluster;
 pub mod epoch;
+pub mod invariant;
 pub mod offset;
 pub mod producer;
 pub mod random;
@@ -25,6 +27,7 @@ pub use cluster::{
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, PartitionEpoch,
 };
+pub use invariant::BrokenInvariant;
 pub use offset::{Offset, OffsetRange};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
 pub use random::SplitMix64;

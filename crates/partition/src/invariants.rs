@@ -1,32 +1,8 @@
 //! The invariants of a replica that take constant time to check. The broker checks them in production, the simulator after every step.
 
-use semel_model::Offset;
+use semel_model::{BrokenInvariant, Offset};
 
 use crate::Replica;
-
-/// An order of two offsets that does not hold: a defect in Semel, or damaged memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{rule} does not hold for {left} and {right}")]
-pub struct BrokenInvariant {
-    /// The rule, such as `high watermark <= log end`.
-    pub rule: &'static str,
-    /// The value of its left side.
-    pub left: Offset,
-    /// The value of its right side.
-    pub right: Offset,
-}
-
-impl BrokenInvariant {
-    /// Checks `holds(left, right)`, as in `check("a <= b", a, Offset::le, b)`.
-    pub fn check(
-        rule: &'static str,
-        left: Offset,
-        holds: impl FnOnce(&Offset, &Offset) -> bool,
-        right: Offset,
-    ) -> Result<(), Self> {
-        if holds(&left, &right) { Ok(()) } else { Err(Self { rule, left, right }) }
-    }
-}
 
 impl Replica {
     /// Checks `log start ≤ LSO ≤ HW ≤ LEO` and `flushed end ≤ LEO`.

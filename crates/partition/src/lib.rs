@@ -60,7 +60,6 @@ pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
 pub use failed::{FailedLogs, OfflineReport};
 pub use flow::FlowStart;
-pub use invariants::BrokenInvariant;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
 pub use producers::BATCHES_REMEMBERED;

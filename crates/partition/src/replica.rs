@@ -1,11 +1,9 @@
 //! The state of a replica, its positions and its reads.
 
-use semel_model::{BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
+use semel_model::{BrokenInvariant, BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
-use crate::{
-    BrokenInvariant, Config, Error, leader::Leadership, producers::ProducerTable, transactions::Transactions,
-};
+use crate::{Config, Error, leader::Leadership, producers::ProducerTable, transactions::Transactions};
 
 /// What recovery found on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@
 //! - a reply leaves only after everything it was decided on is in the shard's log, replicated;
 //! - one append of a shard is under way at a time, and a retry sends the same bytes for the same place: nothing is doubled;
 //! - an owner that lost its lease answers nobody any more;
-//! - offsets that it reads and appends at never go back; else it goes offline, with an ERROR ([`BrokenInvariant`]);
+//! - offsets that it reads and appends at never go back; else it goes offline, with an ERROR ([`semel_model::BrokenInvariant`]);
 //! - appends, parked requests and errands are bounded; at the bound the caller gets [`Unavailable::Busy`].
 //!
 //! Its shells are `coordinator-runtime`, with sockets and tasks, and `sim`, with neither. Start with `shard.rs`.
@@ -36,4 +36,4 @@ pub use codec::{ReadError, read, snapshot};
 pub use error::{AppendError, CallError, Unavailable};
 pub use limits::Limits;
 pub use role::{Effect, Refusal, Reply, Request, Role, Timer, Wait};
-pub use shard::{Action, Answer, Append, Appended, BrokenInvariant, Draw, Moment, Phase, Shard, Standing};
+pub use shard::{Action, Answer, Append, Appended, Draw, Moment, Phase, Shard, Standing};

@@ -18,10 +18,9 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId, ShardLease, changes_between};
-use semel_model::{CoordinatorEpoch, Offset, PartitionIndex, Timestamp};
+use semel_model::{BrokenInvariant, CoordinatorEpoch, Offset, PartitionIndex, Timestamp};
 use semel_rsm::{BatchNumber, Busy, Ctx, Driver, Ended, Limits as DriverLimits, Step, TimerOp};
 
-pub use self::invariants::BrokenInvariant;
 use crate::{
     codec,
     errands::Errands,

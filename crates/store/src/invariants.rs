@@ -5,8 +5,8 @@
 
 use semel_env::Disk;
 use semel_log::Slice;
-use semel_model::Offset;
-use semel_partition::{BrokenInvariant, Error};
+use semel_model::{BrokenInvariant, Offset};
+use semel_partition::Error;
 
 use crate::Store;
 

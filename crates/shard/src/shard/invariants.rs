@@ -2,42 +2,26 @@
 //!
 //! A broken one is logged once, as an ERROR, and takes the shard offline at this coordinator until it has another lease.
 
-use semel_model::Offset;
+use semel_model::{BrokenInvariant, Offset};
 
 use super::{Hold, Shard, Stage, is_same};
 use crate::role::Role;
 
-/// An order of two offsets that does not hold: a defect in Semel, or damaged memory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{rule} does not hold for {left} and {right}")]
-pub struct BrokenInvariant {
-    /// The rule, such as `committed offset <= log end`.
-    pub rule: &'static str,
-    /// The value of its left side.
-    pub left: Offset,
-    /// The value of its right side.
-    pub right: Offset,
-}
-
-fn check(
-    rule: &'static str,
-    left: Offset,
-    holds: fn(&Offset, &Offset) -> bool,
-    right: Offset,
-) -> Result<(), BrokenInvariant> {
-    if holds(&left, &right) { Ok(()) } else { Err(BrokenInvariant { rule, left, right }) }
-}
-
 /// Checks that a batch is not one that the state has already: its records would undo later ones.
 pub(super) fn check_after_read(position: Offset, batch_end: Offset) -> Result<(), BrokenInvariant> {
-    check("loaded offset < end of next batch", position, Offset::lt, batch_end)
+    BrokenInvariant::check("loaded offset < end of next batch", position, Offset::lt, batch_end)
 }
 
 impl Hold {
     /// Checks `committed offset ≤ log end ≤ offset of the next decision`.
     pub(super) fn check_before_append(&self) -> Result<(), BrokenInvariant> {
-        check("committed offset <= log end", self.certain, Offset::le, self.outbox.end())?;
-        check("log end <= offset of next decision", self.outbox.end(), Offset::le, self.outbox.position())
+        BrokenInvariant::check("committed offset <= log end", self.certain, Offset::le, self.outbox.end())?;
+        BrokenInvariant::check(
+            "log end <= offset of next decision",
+            self.outbox.end(),
+            Offset::le,
+            self.outbox.position(),
+        )
     }
 }
 
