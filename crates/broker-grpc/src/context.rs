@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use semel_broker_ops::{ANONYMOUS, Origin, RequestContext};
+use semel_broker_ops::{Origin, RequestContext};
+use semel_model::ANONYMOUS;
 use tonic::Request;
 
 /// The header in which a caller may name itself, as a Kafka client does by `client.id`.

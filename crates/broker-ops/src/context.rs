@@ -8,13 +8,10 @@ use std::{
 
 use semel_proto::internal::v1 as internal;
 
-/// The principal of a client that has not authenticated.
-pub const ANONYMOUS: &str = "ANONYMOUS";
-
 /// The sender of a request. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    /// The authenticated user, or [`ANONYMOUS`]; empty for the broker itself.
+    /// The authenticated user, or [`semel_model::ANONYMOUS`]; empty for the broker itself.
     pub principal: Arc<str>,
     /// The client's address.
     pub host: Option<SocketAddr>,

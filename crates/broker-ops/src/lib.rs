@@ -26,7 +26,7 @@ pub use admin::{
     within,
 };
 pub use cluster::{Cluster, ids, offline};
-pub use context::{ANONYMOUS, Origin, RequestContext};
+pub use context::{Origin, RequestContext};
 pub use coordinators::{Coordinators, GroupProtocol};
 pub use diagnostics::Diagnostics;
 pub use log_dirs::LogDirAdmin;

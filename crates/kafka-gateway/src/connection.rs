@@ -15,6 +15,7 @@ use semel_kafka_wire::{
     ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, Response, decode_frame, encode_response,
     encode_unsupported_api_versions,
 };
+use semel_model::ANONYMOUS;
 use semel_service::shutdown::Watcher;
 use semel_tls::Socket;
 use tokio::{
@@ -30,7 +31,7 @@ use crate::{
         Answer, Backend, Client, ClientSoftware, ConnectionInfo, FileRange, Later, Reply, RequestContext,
         Traffic,
     },
-    gate::{ANONYMOUS, Gate},
+    gate::Gate,
     gateway::Shared,
     inbound::{self, BadLength, Inbound},
     outbound::{BadAnswer, Outbound, Sent},

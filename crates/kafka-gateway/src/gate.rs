@@ -8,10 +8,8 @@ use semel_kafka_wire::{
     ApiKey, ErrorCode, KString, Response,
     messages::{SaslAuthenticateResponse, SaslHandshakeResponse},
 };
+use semel_model::ANONYMOUS;
 use semel_sasl::{Challenge, Credential, Denied, Greeting, Mechanism};
-
-/// Who a client is where nobody asks.
-pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
 
 /// Who may connect.
 pub trait Users: Send + Sync + 'static {

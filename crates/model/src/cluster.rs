@@ -6,6 +6,9 @@ use uuid::Uuid;
 
 use crate::number;
 
+/// The principal of a client that has not authenticated.
+pub const ANONYMOUS: &str = "ANONYMOUS";
+
 number! {
     /// A broker's id, unique in the cluster and chosen by its operator (`node.id`).
     BrokerId(i32)

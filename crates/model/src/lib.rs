@@ -22,7 +22,7 @@ pub mod units;
 
 pub use backoff::Backoff;
 pub use cluster::{
-    BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
+    ANONYMOUS, BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, PartitionEpoch,
