@@ -26,7 +26,7 @@ use semel_proto::{
     },
 };
 
-use crate::call::Call;
+use crate::{call::Call, errors::error_fields};
 
 /// Kafka's numbers of the resource types that have configurations here.
 const TOPIC: i8 = 2;
@@ -180,10 +180,6 @@ pub(crate) async fn alter<K>(
         .collect()
 }
 
-pub(crate) fn parts(failure: Option<Failure>) -> (ErrorCode, Option<KString>) {
-    failure.map_or((ErrorCode::None, None), |failure| (failure.code, Some(KString::from(failure.message))))
-}
-
 /// One resource of a request, with what was read of its changes.
 fn wanted(
     kind: i8,
@@ -230,7 +226,7 @@ pub(crate) async fn alter_configs(
         .await
         .into_iter()
         .map(|altered| {
-            let (error_code, error_message) = parts(altered.failure);
+            let (error_code, error_message) = error_fields(altered.failure);
             AlterConfigsResourceResponse {
                 error_code,
                 error_message,
@@ -274,7 +270,7 @@ pub(crate) async fn incremental_alter_configs(
         .await
         .into_iter()
         .map(|altered| {
-            let (error_code, error_message) = parts(altered.failure);
+            let (error_code, error_message) = error_fields(altered.failure);
             IncrementalResponse {
                 error_code,
                 error_message,

@@ -89,12 +89,8 @@ pub(crate) fn alter_replica_log_dirs(
     for dir in &request.dirs {
         for topic in &dir.topics {
             topics.entry(&topic.name).or_default().extend(topic.partitions.iter().map(|index| {
-                let (error_code, _) = error_fields(log_dirs.move_replica(
-                    &call.context,
-                    &topic.name,
-                    *index,
-                    Path::new(&*dir.path),
-                ));
+                let moved = log_dirs.move_replica(&call.context, &topic.name, *index, Path::new(&*dir.path));
+                let (error_code, _) = error_fields(moved.err());
                 AlterReplicaLogDirPartitionResult { partition_index: *index, error_code }
             }));
         }

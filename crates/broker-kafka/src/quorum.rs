@@ -56,7 +56,7 @@ pub(crate) async fn describe_quorum(
     match admin.describe_quorum_by_leader(&call.context).await {
         Ok(quorum) => described(&quorum, call.version),
         Err(failure) => {
-            let (error_code, error_message) = error_fields(Err(failure));
+            let (error_code, error_message) = error_fields(Some(failure));
             DescribeQuorumResponse { error_code, error_message, ..Default::default() }
         }
     }
@@ -144,10 +144,11 @@ pub(crate) async fn add_raft_voter(
         let grpc_address = address(&listener.host, listener.port);
         Ok(VoterChange::Add(internal::change_voters_request::Voter { id, grpc_address }))
     });
-    let (error_code, error_message) = error_fields(match change {
+    let done = match change {
         Ok(change) => admin.change_voters(&call.context, change, within(request.timeout_ms)).await,
         Err(failure) => Err(failure),
-    });
+    };
+    let (error_code, error_message) = error_fields(done.err());
     AddRaftVoterResponse { error_code, error_message, ..Default::default() }
 }
 
@@ -160,10 +161,11 @@ pub(crate) async fn remove_raft_voter(
     /// Kafka's request has no limit of its own: its client's default for a request.
     const TIMEOUT_MS: i32 = 30_000;
     let change = voter(cluster, call, request.cluster_id.as_ref(), request.voter_id).map(VoterChange::Remove);
-    let (error_code, error_message) = error_fields(match change {
+    let done = match change {
         Ok(change) => admin.change_voters(&call.context, change, within(TIMEOUT_MS)).await,
         Err(failure) => Err(failure),
-    });
+    };
+    let (error_code, error_message) = error_fields(done.err());
     RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
 }
 
@@ -174,7 +176,7 @@ pub(crate) async fn unregister_broker(
 ) -> UnregisterBrokerResponse {
     const TIMEOUT_MS: i32 = 30_000;
     let done = admin.unregister_broker(&call.context, BrokerId(request.broker_id), within(TIMEOUT_MS)).await;
-    let (error_code, error_message) = error_fields(done);
+    let (error_code, error_message) = error_fields(done.err());
     UnregisterBrokerResponse { error_code, error_message, ..Default::default() }
 }
 
@@ -219,7 +221,7 @@ pub(crate) async fn update_features(
         Err(failure) => Err(failure),
     };
     // All or none: one error is that of each.
-    let (error_code, error_message) = error_fields(done);
+    let (error_code, error_message) = error_fields(done.err());
     let named = if call.version <= FEATURE_RESULTS_UNTIL { &*request.feature_updates } else { &[] };
     let results = named.iter().map(|update| UpdatableFeatureResult {
         feature: update.feature.clone(),

@@ -14,10 +14,7 @@ use semel_proto::{
     },
 };
 
-use crate::{
-    call::Call,
-    configs::{self, parts},
-};
+use crate::{call::Call, configs, errors::error_fields};
 
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
@@ -42,7 +39,7 @@ pub(crate) fn describe(
             && matches!((one.match_type, &one.r#match), (0, Some(_)) | (1 | 2, None))
     };
     if let Some(wrong) = request.components.iter().find(|one| !is_known(one)) {
-        let (error_code, error_message) = parts(Some(invalid(format!("cannot look for {wrong:?}"))));
+        let (error_code, error_message) = error_fields(Some(invalid(format!("cannot look for {wrong:?}"))));
         return describe::DescribeClientQuotasResponse {
             error_code,
             error_message,
@@ -91,7 +88,7 @@ pub(crate) async fn alter(
     });
     let altered = configs::alter(admin, call, wanted.collect(), request.validate_only).await;
     let entries = altered.into_iter().map(|altered| {
-        let (error_code, error_message) = parts(altered.failure);
+        let (error_code, error_message) = error_fields(altered.failure);
         alter::EntryResult { error_code, error_message, entity: altered.kind }
     });
     alter::AlterClientQuotasResponse { entries: entries.collect(), throttle_time_ms: 0 }

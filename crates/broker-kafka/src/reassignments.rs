@@ -32,7 +32,7 @@ fn by_topic<T>(
 ) -> Vec<(KString, Vec<T>)> {
     let mut topics: BTreeMap<String, BTreeMap<i32, T>> = BTreeMap::new();
     for (Named { topic, partition }, result) in outcomes {
-        let (code, message) = error_fields(result);
+        let (code, message) = error_fields(result.err());
         topics.entry(topic).or_default().insert(partition, each(partition, code, message));
     }
     topics.into_iter().map(|(name, of)| (KString::from(name), of.into_values().collect())).collect()
@@ -105,7 +105,7 @@ pub(crate) async fn alter_partition_reassignments(
     };
     match admin.reassign(&call.context, targets, allow_factor_change, within(request.timeout_ms)).await {
         Err(failure) => {
-            (response.error_code, response.error_message) = error_fields(Err(failure));
+            (response.error_code, response.error_message) = error_fields(Some(failure));
             return response;
         }
         Ok(answered) => outcomes.extend(answered),

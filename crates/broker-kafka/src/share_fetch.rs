@@ -155,7 +155,7 @@ async fn respond(
     let fetch = match begun {
         Ok(fetch) => fetch,
         Err(failure) => {
-            (response.error_code, response.error_message) = error_fields(Err(failure));
+            (response.error_code, response.error_message) = error_fields(Some(failure));
             return (response, ranges);
         }
     };
@@ -170,9 +170,8 @@ async fn respond(
             .find_map(|failure| leaders.after(failure, TopicRef::Id(of.topic), of.partition.0));
         let (leader_id, leader_epoch) = hint.unwrap_or((-1, -1));
         data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
-        (data.error_code, data.error_message) = error_fields(error.map_or(Ok(()), Err));
-        (data.acknowledge_error_code, data.acknowledge_error_message) =
-            error_fields(acknowledge_error.map_or(Ok(()), Err));
+        (data.error_code, data.error_message) = error_fields(error);
+        (data.acknowledge_error_code, data.acknowledge_error_message) = error_fields(acknowledge_error);
         if let Some(Taken { acquired, batches }) = taken {
             let told = |Acquired { first, last, deliveries }| AcquiredRecords {
                 first_offset: first.0,

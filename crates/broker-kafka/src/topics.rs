@@ -20,18 +20,7 @@ use semel_kafka_wire::{
 use semel_model::{TopicId, TopicName};
 use semel_proto::{internal::v1 as internal, v1};
 
-use crate::call::Call;
-
-/// The code and text of an item's error, for responses that carry both.
-fn parts(error: Option<v1::Error>) -> (ErrorCode, Option<KString>) {
-    match error {
-        None => (ErrorCode::None, None),
-        Some(error) => {
-            let failure = Failure::from(error);
-            (failure.code, Some(KString::from(failure.message)))
-        }
-    }
-}
+use crate::{call::Call, errors::error_fields};
 
 /// Kafka refuses every mention of a name that one request names twice.
 fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
@@ -143,7 +132,7 @@ fn created(
     asked: &BTreeMap<&str, &v1::NewTopic>,
 ) -> CreatableTopicResult {
     let name = KString::from(&*result.name);
-    let (error_code, error_message) = parts(result.error);
+    let (error_code, error_message) = error_fields(result.error.map(Failure::from));
     if error_code != ErrorCode::None {
         return CreatableTopicResult { name, error_code, error_message, ..Default::default() };
     }
@@ -225,7 +214,7 @@ pub(crate) async fn delete_topics(
             .results
             .into_iter()
             .map(|result| {
-                let (error_code, error_message) = parts(result.error);
+                let (error_code, error_message) = error_fields(result.error.map(Failure::from));
                 DeletableTopicResult {
                     name: (!result.name.is_empty() || call.version < 6).then(|| KString::from(&*result.name)),
                     topic_id: by_id(&result.topic_id),
@@ -297,7 +286,7 @@ pub(crate) async fn create_partitions(
         };
         match admin.create_partitions(&call.context, carried, within(request.timeout_ms)).await {
             Ok(response) => results.extend(response.results.into_iter().map(|result| {
-                let (error_code, error_message) = parts(result.error);
+                let (error_code, error_message) = error_fields(result.error.map(Failure::from));
                 CreatePartitionsTopicResult { name: KString::from(&*result.name), error_code, error_message }
             })),
             Err(failure) => results.extend(topics.into_iter().map(|topic| CreatePartitionsTopicResult {

@@ -26,10 +26,7 @@ use semel_proto::{
 };
 use semel_sasl::{Credential, Mechanism};
 
-use crate::{
-    call::Call,
-    configs::{alter, parts},
-};
+use crate::{call::Call, configs::alter, errors::error_fields};
 
 pub(crate) fn credential(image: &ClusterImage, user: &str, mechanism: Mechanism) -> Option<Credential> {
     Credential::parse(mechanism, image.user_configs(user).get(mechanism.name())?).ok()
@@ -60,7 +57,7 @@ pub(crate) fn describe(
                 iterations: one.iterations().cast_signed(),
             })
             .collect();
-        let (error_code, error_message) = parts(failure);
+        let (error_code, error_message) = error_fields(failure);
         DescribeUserScramCredentialsResult { user: user.into(), error_code, error_message, credential_infos }
     });
     DescribeUserScramCredentialsResponse {
@@ -90,7 +87,7 @@ pub(crate) async fn change(
         .map(|(user, changes)| ((), KString::from(user), resource(user, changes)))
         .collect();
     let results = alter(admin, call, wanted, false).await.into_iter().map(|altered| {
-        let (error_code, error_message) = parts(altered.failure);
+        let (error_code, error_message) = error_fields(altered.failure);
         AlterUserScramCredentialsResult { user: altered.name, error_code, error_message }
     });
     AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
