@@ -256,15 +256,17 @@ struct Package {
 /// What links what, by package id; not for tests.
 type Edges = BTreeMap<String, Vec<String>>;
 
+/// What cargo prints, with the lock file as it is and without the network.
+fn cargo(arguments: &[&str]) -> Result<String> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let output = Command::new(cargo).args(arguments).arg("--frozen").current_dir(tools::root()).output()?;
+    ensure!(output.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
 /// All packages of the resolved graph by id, with the edges between them.
 fn graph() -> Result<(BTreeMap<String, Package>, Edges)> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["metadata", "--format-version", "1", "--locked", "--offline"])
-        .current_dir(tools::root())
-        .output()?;
-    ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    let metadata: Value = serde_json::from_str(&cargo(&["metadata", "--format-version", "1"])?)?;
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let mut packages = BTreeMap::new();
@@ -386,18 +388,13 @@ fn the_brokers_crates_have_no_circle_of_modules() -> Result<()> {
 /// `scripts/test unit -p` and `scripts/test e2e` rely on it; crates/semel/Cargo.toml says how.
 #[test]
 fn any_package_beside_semel_has_the_features_of_the_workspace() -> Result<()> {
-    let features = |packages: &[&str]| {
-        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let mut tree = Command::new(cargo);
-        tree.args(["tree", "--locked", "--offline", "--prefix=none", "--format={p} with {f}"]);
-        let output = tree.args(packages).current_dir(tools::root()).output()?;
-        ensure!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
-        let lines = String::from_utf8(output.stdout)?;
+    let features = |packages| {
+        let lines = cargo(&["tree", "--prefix=none", "--format={p} with {f}", packages])?;
         anyhow::Ok(
             lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect::<BTreeSet<_>>(),
         )
     };
-    let (whole, part) = (features(&["--workspace"])?, features(&["--package=semel"])?);
+    let (whole, part) = (features("--workspace")?, features("--package=semel")?);
     let other: Vec<_> = part.difference(&whole).collect();
     ensure!(other.is_empty(), "built with other features than in the workspace: {other:#?}");
     Ok(())

@@ -1,9 +1,11 @@
 //! What is packaged: the client's crates stand alone, and every package has one version.
 
-use std::{collections::BTreeSet, fs, process::Command};
+use std::{collections::BTreeSet, fs};
 
 use anyhow::{Result, ensure};
 use semel_tests::tools;
+
+use crate::cargo;
 
 /// Semel's crates that a user of `semel-client` and `semel-sql` builds.
 const CLIENT: &[&str] =
@@ -12,13 +14,6 @@ const CLIENT: &[&str] =
 /// Libraries that only servers have a use for.
 const SERVER_LIBRARIES: &[&str] =
     &["figment", "imbl", "mimalloc", "prometheus", "raft", "sled", "tonic-reflection"];
-
-fn cargo(arguments: &[&str]) -> Result<String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo).args(arguments).arg("--frozen").current_dir(tools::root()).output()?;
-    ensure!(output.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
-}
 
 #[test]
 fn the_client_builds_no_server_code() -> Result<()> {
