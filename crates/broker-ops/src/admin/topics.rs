@@ -84,9 +84,16 @@ impl Admin {
         if request.topics.is_empty() {
             return Ok(internal::DeleteTopicsResponse { results: refused, metadata_index: 0 });
         }
-        let mut response = self.forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move { client.delete_topics(request).await })
-            .await
-            .inspect_err(|error| tracing::info!(topics = ?request.topics, asked_by = %context, %error, "topics may have been deleted"))?;
+        let answer = self.forward(
+            context,
+            within,
+            Repeat::OnlyIfNotSent,
+            &request,
+            |mut client, request| async move { client.delete_topics(request).await },
+        );
+        let mut response = answer.await.inspect_err(|error| {
+            tracing::info!(topics = ?request.topics, asked_by = %context, %error, "topics may have been deleted");
+        })?;
         for deleted in response.results.iter().filter(|result| result.error.is_none()) {
             tracing::info!(topic = deleted.name, asked_by = %context, "topic deleted");
         }
