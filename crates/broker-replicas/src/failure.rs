@@ -1,4 +1,4 @@
-//! One error for both front doors: Kafka's code and a text a person can act on.
+//! One error for the Kafka and gRPC APIs: Kafka's code and a text a person can act on.
 //!
 //! The cores choose the code, so that the Kafka listener, gRPC and the simulator never disagree about it.
 

@@ -1,6 +1,6 @@
 //! Proofs that a node knows what the cluster has decided.
 //!
-//! The controllers answer a sign of life only when a majority has confirmed that nobody else leads, with how far the metadata is
+//! The controllers answer a heartbeat only when a majority has confirmed that nobody else leads, with how far the metadata is
 //! committed: who has read so far knows all leaders and leases of that moment. One answer serves all who wait.
 
 use semel_metadata::ReadIndex;
@@ -31,7 +31,7 @@ impl Proofs {
         }
     }
 
-    /// For whoever gives the node's signs of life. It takes the place of an earlier one.
+    /// For whoever sends the node's heartbeats. It takes the place of an earlier one.
     #[must_use]
     pub fn prover(&self) -> Prover {
         let mut prover = Prover { wanted: self.wanted.subscribe(), read_index: self.read_index.clone() };
@@ -40,7 +40,7 @@ impl Proofs {
     }
 }
 
-/// Turns answers to signs of life into proofs.
+/// Turns answers to heartbeats into proofs.
 #[derive(Debug)]
 pub struct Prover {
     wanted: watch::Receiver<()>,
@@ -48,14 +48,14 @@ pub struct Prover {
 }
 
 impl Prover {
-    /// Ends when a sign of life should leave at once.
+    /// Ends when a heartbeat should leave at once.
     ///
     /// Errors: nobody is left who could ask.
     pub async fn wanted(&mut self) -> Result<(), watch::error::RecvError> {
         self.wanted.changed().await
     }
 
-    /// A sign of life leaves.
+    /// A heartbeat leaves.
     pub fn sent(&mut self) {
         // In this order: a request that this heartbeat misses must call for the next one.
         self.wanted.mark_unchanged();
@@ -67,7 +67,7 @@ impl Prover {
         self.read_index.send_modify(|index| index.heartbeat_answered(committed));
     }
 
-    /// The stream has ended: its answers will not come. The next sign of life asks for all that is wanted.
+    /// The stream has ended: its answers will not come. The next heartbeat asks for all that is wanted.
     pub fn lost(&mut self) {
         modify_quietly(&self.read_index, ReadIndex::stream_ended);
     }

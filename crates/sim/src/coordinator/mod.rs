@@ -130,7 +130,7 @@ pub(crate) struct Hosting<R: Serve> {
     own: R::Own,
     /// Streams to other nodes.
     streams: BTreeMap<NodeId, StreamId>,
-    /// What the last sign of life said of shards.
+    /// What the last heartbeat said of shards.
     said: Vec<LeasedShard>,
     /// It was asked to stop: until when it waits for others to take its shards.
     stops_at: Option<Duration>,
