@@ -7,7 +7,7 @@ import os
 import resource
 import subprocess
 
-from .servers import Semel, binary
+from .servers import Semel
 
 
 class Client:
@@ -28,7 +28,7 @@ class Ours(Client, Semel):
         return super().ready(line)
 
     def produce(self, topic, count, record, _rdkafka):
-        done = subprocess.run([binary("semel"), "bench", "produce", topic, "--server", self.grpc, "--output", "json",
+        done = subprocess.run([self.program("semel"), "bench", "produce", topic, "--server", self.grpc, "--output", "json",
                                "--records", str(count), "--size", str(record), "--timeout", "120"],
                               capture_output=True, text=True, timeout=180, env={**os.environ, "RUST_BACKTRACE": "0"})
         if done.returncode:

@@ -20,6 +20,11 @@ class Cluster:
     def __init__(self):
         self.brokers, self.others = {}, []
 
+    def built_in(self, programs):
+        for server in [*self.others, *self.brokers.values()]:
+            server.built_in(programs)
+        return self
+
     def start(self, fresh=False):
         # A JVM takes its time, and the first waits for the one that is the controller.
         with_all(lambda server: server.start(fresh), [*self.others, *self.brokers.values()])

@@ -87,7 +87,12 @@ def median(scenario, server, field):
     return statistics.median(values) if values else None
 
 
+def second_side(results):
+    return "baseline" if results["baseline"] else "kafka"
+
+
 def summarize(results):
+    other = second_side(results)
     for scenario in results["scenarios"].values():
         summary = {}
         for field, _, _ in fields(scenario["kind"]):
@@ -96,8 +101,8 @@ def summarize(results):
                 if rounds:
                     values = [r[field] for r in rounds]
                     entry[server] = {"median": statistics.median(values), "min": min(values), "max": max(values)}
-            if "semel" in entry and "kafka" in entry and entry["kafka"]["median"]:
-                entry["ratio"] = entry["semel"]["median"] / entry["kafka"]["median"]
+            if "semel" in entry and other in entry and entry[other]["median"]:
+                entry["ratio"] = entry["semel"]["median"] / entry[other]["median"]
             summary[field] = entry
         scenario["summary"] = summary
     results["targets"] = list(targets(results["scenarios"]))
@@ -110,7 +115,7 @@ def targets(scenarios):
 
     for name, field, bound, upper in RATIO_TARGETS:
         ratio = scenarios.get(name, {}).get("summary", {}).get(field, {}).get("ratio")
-        if ratio is not None:
+        if ratio is not None and "kafka" in scenarios[name]["rounds"]:
             yield verdict(f"{name} {field}, Semel / Kafka", ratio, bound, upper)
     for name, field, bound, upper in OWN_TARGETS:
         value = median(scenarios.get(name), "semel", field)
@@ -151,15 +156,20 @@ def show(results):
         print(f"the disk alone, each write synced: {disk['synced_1m_mb_per_s']:.0f} MB/s in writes of 1 MB, "
               f"{disk['synced_1k_us']:.0f} us for 1 KiB at 100 a second; three copies at once "
               f"{disk['three_copies_mb_per_s']:.0f} MB/s each, at {disk['three_copies_cpu_s_per_gb']:.1f} CPU-s/GB together")
-    print("median [least to most]; ratio = Semel / Kafka\n")
-    print(f"{'measure':28} {'unit':16} {'Semel':28} {'Kafka':28} ratio")
+    other = second_side(results)
+    title = "baseline" if results["baseline"] else "Kafka"
+    if results["baseline"]:
+        print(f"the baseline is the build in {results['baseline']}")
+    print(f"median [least to most]; ratio = Semel / {title}\n")
+    print(f"{'measure':28} {'unit':16} {'Semel':28} {title:28} ratio")
     for name, scenario in results["scenarios"].items():
         for field, unit, _ in fields(scenario["kind"]):
             entry = scenario["summary"][field]
             ratio = f"{entry['ratio']:.2f}" if "ratio" in entry else "-"
-            print(f"{name:28} {unit:16} {cell(entry.get('semel')):28} {cell(entry.get('kafka')):28} {ratio}")
+            print(f"{name:28} {unit:16} {cell(entry.get('semel')):28} {cell(entry.get(other)):28} {ratio}")
         if scenario["kind"] == "client-produce":
-            print(f"{'':28} the second is librdkafka, on the same Semel broker")
+            second = "the baseline's client, on its own broker" if results["baseline"] else "librdkafka, on the same Semel broker"
+            print(f"{'':28} the second is {second}")
         if warm := scenario["warm_rounds"].get("kafka"):
             print(f"{'':28} after {warm} rounds that warmed Kafka up")
         for server, error in scenario["errors"].items():

@@ -63,7 +63,7 @@ def raw(verb, server, topic, *arguments):
 
 def create(server, topic, scenario):
     configs = [f"--config={k}={v}" for k, v in server.topic_config(scenario.durability).items()]
-    configs += [f"--config={one}" for one in scenario.semel_configs if server.name == "semel"]
+    configs += [f"--config={one}" for one in scenario.semel_configs if server.name != "kafka"]
     if scenario.fleet in ("single", "synced", "clients"):
         raw("create", server, topic, "--partitions", scenario.partitions, *configs)
     else:
@@ -211,10 +211,10 @@ def idle_memory(server):
     return last
 
 
-def separate_round(work):
+def separate_round(work, programs):
     """Fresh processes of the separate binaries: time to ready, and memory when both are idle."""
     voters = {1: f"127.0.0.1:{free_port()}"}
-    controller, broker = Controller(work, voters), Broker(work, voters)
+    controller, broker = Controller(work, voters).built_in(programs), Broker(work, voters).built_in(programs)
     try:
         controller.start(fresh=True)
         broker.start(fresh=True)
@@ -356,7 +356,8 @@ def everything(chosen, options):
     rounds = options.rounds or (3 if options.quick else 5)
     commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, capture_output=True, text=True)
     results = {"at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "quick": options.quick, "rounds": rounds,
-               "machine": machine(), "commit": commit.stdout.strip(), "versions": {}, "scenarios": {}}
+               "machine": machine(), "commit": commit.stdout.strip(), "versions": {}, "scenarios": {},
+               "baseline": options.baseline and str(options.baseline)}
     # Not /tmp, which may be memory: an fsync must reach a disk.
     base = ROOT / "bench-results"
     base.mkdir(exist_ok=True)
@@ -389,6 +390,9 @@ def run_fleet(fleet, scenarios, run, results):
     semel, kafka = FLEETS[fleet]
     servers = [] if run.options.kafka_only else [semel(run.work / "semel")]
     servers += [] if run.options.semel_only else [kafka(run.work / "kafka")]
+    if run.options.baseline:
+        servers.append(semel(run.work / "baseline").built_in(run.options.baseline))
+        servers[-1].name = "baseline"
     try:
         for server in servers:
             server.start(fresh=True)
@@ -408,7 +412,7 @@ def one(scenario, servers, run):
     got = {server.name: [] for server in servers}
     errors, filled, warm = {}, set(), {}
     if scenario.kind == "separate":
-        servers = [s for s in servers if s.name == "semel"]
+        servers = [s for s in servers if s.name != "kafka"]
     for server in servers:
         warm[server.name], until = 0, time.monotonic() + run.code.LONG_S
         for number in range(run.code.rounds(server, scenario)):
@@ -418,7 +422,8 @@ def one(scenario, servers, run):
             warm[server.name] += 1
     limits = scenario.kills or {}
     for number in range(max(limits.values(), default=run.rounds)):
-        for server in servers:
+        # Two builds differ by little, so the order within a round must not favor one.
+        for server in servers[::-1] if run.options.baseline and number % 2 else servers:
             if server.name in errors or number >= limits.get(server.name, run.rounds):
                 continue
             # Neither pays for what the other left in the page cache, or for memory that isn't there yet.
@@ -441,7 +446,7 @@ def any_round(server, scenario, size, number, filled, run):
         case "startup":
             return startup_round(server)
         case "separate":
-            return separate_round(run.work)
+            return separate_round(run.work / server.name, server.programs)
         case "failover":
             if number == 0:
                 create(server, scenario.name, scenario)

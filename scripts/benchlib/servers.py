@@ -44,6 +44,8 @@ class Server:
     is_controller = False
     # Broker settings, each NAME=VALUE.
     settings = ()
+    # The directory of its programs, if they are not this build's.
+    programs = None
 
     def __init__(self, work):
         Path(work).mkdir(parents=True, exist_ok=True)
@@ -56,6 +58,13 @@ class Server:
     def set(self, *settings):
         self.settings = settings
         return self
+
+    def built_in(self, programs):
+        self.programs = programs
+        return self
+
+    def program(self, name):
+        return self.programs / name if self.programs else binary(name)
 
     def command(self):
         raise NotImplementedError
@@ -135,7 +144,7 @@ class Semel(Server):
 
     def command(self):
         any_port = "127.0.0.1:0"
-        return [str(binary("semel")), "dev", "--data", str(self.data), "--kafka", any_port, "--grpc", any_port,
+        return [str(self.program("semel")), "dev", "--data", str(self.data), "--kafka", any_port, "--grpc", any_port,
                 "--http", any_port, *(f"--set={setting}" for setting in self.settings)]
 
     def ready(self, line):
@@ -164,7 +173,7 @@ class Controller(Semel):
 
     def command(self):
         voters = ",".join(f"{number}={address}" for number, address in self.voters.items())
-        return [str(binary(self.name)), "--node-id", str(self.number), "--data", str(self.data), "--grpc",
+        return [str(self.program(self.name)), "--node-id", str(self.number), "--data", str(self.data), "--grpc",
                 self.voters[self.number], "--http", "127.0.0.1:0", "--voters", voters]
 
     def ready(self, line):
@@ -186,7 +195,7 @@ class Broker(Semel):
         doors = "".join(f'[{door}]\nlisten = "127.0.0.1:{port}"\n' for door, port in self.ports.items())
         config.write_text(f'node-id = {self.number}\nlog-dirs = ["{self.data}/log"]\n'
                           f"controllers = {list(self.voters.values())}\n{doors}")
-        return [str(binary(self.name)), "--config", str(config)]
+        return [str(self.program(self.name)), "--config", str(config)]
 
     def ready(self, line):
         if line.startswith("semel-broker ready "):
