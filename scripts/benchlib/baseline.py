@@ -5,19 +5,20 @@ from dataclasses import replace
 from pathlib import Path
 
 from .scenarios import Scenario
+from .workload.measures import Measure
 
 # Semel's pause varies little from kill to kill.
 QUICK_KILLS = 5
 
 
-def adapt(chosen: Sequence[Scenario], quick: bool) -> list[Scenario]:
+def adapt(chosen: Sequence[Scenario | Measure], quick: bool) -> list[Scenario | Measure]:
     """The measures that can tell two builds apart, with the same number of rounds for both."""
-    adapted = []
+    adapted: list[Scenario | Measure] = []
     for scenario in chosen:
-        # This fleet differs from "cluster" only in Kafka's settings.
-        if scenario.fleet == "tuned":
+        # These differ from other measures only in Kafka's settings.
+        if scenario.equal_durability if isinstance(scenario, Measure) else scenario.fleet == "tuned":
             continue
-        if scenario.kills:
+        if isinstance(scenario, Scenario) and scenario.kills:
             kills = QUICK_KILLS if quick else scenario.kills["semel"]
             adapted.append(replace(scenario, kills={"semel": kills, "baseline": kills}))
         else:

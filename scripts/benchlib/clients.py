@@ -22,11 +22,6 @@ class Client:
 class Ours(Client, Semel):
     name = "semel"
 
-    def ready(self, line):
-        if line.startswith("semel ready "):
-            self.grpc = dict(part.split("=", 1) for part in line.split()[2:])["grpc"]
-        return super().ready(line)
-
     def produce(self, topic, count, record, _rdkafka):
         done = subprocess.run([self.program("semel"), "bench", "produce", topic, "--server", self.grpc, "--output", "json",
                                "--records", str(count), "--size", str(record), "--timeout", "120"],

@@ -4,6 +4,7 @@ import statistics
 import time
 
 from .servers import ROOT
+from .workload import summary as workload
 
 # What is shown of each kind: (field, unit, whether more is better).
 SHOWN = {
@@ -106,6 +107,9 @@ def summarize(results):
             summary[field] = entry
         scenario["summary"] = summary
     results["targets"] = list(targets(results["scenarios"]))
+    for name, result in results["workloads"].items():
+        result["summary"] = workload.summarize(result)
+        results["targets"] += workload.targets(name, result)
 
 
 def targets(scenarios):
@@ -148,6 +152,24 @@ def cell(entry):
     return f"{number(entry['median'])} [{number(entry['min'])} to {number(entry['max'])}]" if entry else "-"
 
 
+def show_workloads(workloads):
+    sides = list(dict.fromkeys(side for result in workloads.values() for side in result["rounds"]))
+    pairs = [f"{a} / {b}" for a, b in workload.PAIRS if a in sides and b in sides]
+    print("\nworkloads: median [least to most]; each side has its default durability, and -os is Semel with the page cache\n")
+    print(f"  {'unit':14}", *(f"{side:26}" for side in sides), "  ".join(pairs))
+    for name, result in workloads.items():
+        print(f"{name}: {result['measure']['about']}")
+        for field, entry in result["summary"].items():
+            ratios = (f"{entry['ratios'][pair]:.2f}" if pair in entry["ratios"] else "-" for pair in pairs)
+            print(f"  {workload.UNITS[field]:14}", *(f"{cell(entry['sides'].get(side)):26}" for side in sides),
+                  "  ".join(ratio.ljust(len(pair)) for ratio, pair in zip(ratios, pairs)).rstrip())
+        if warm := result["kafka_warm_up"]:
+            print(f"  after {len(warm['rounds'])} rounds that warmed Kafka up; the last ones "
+                  + ("agreed" if warm["agreed"] else "DID NOT AGREE"))
+        for side, error in result["errors"].items():
+            print(f"  FAILED on {side}: {error}")
+
+
 def show(results):
     m = results["machine"]
     print(f"{m['cpu']}, {m['cores']} cores, {m['memory_mib']} MiB, Linux {m['kernel']}, "
@@ -160,8 +182,9 @@ def show(results):
     title = "baseline" if results["baseline"] else "Kafka"
     if results["baseline"]:
         print(f"the baseline is the build in {results['baseline']}")
-    print(f"median [least to most]; ratio = Semel / {title}\n")
-    print(f"{'measure':28} {'unit':16} {'Semel':28} {title:28} ratio")
+    if results["scenarios"]:
+        print(f"median [least to most]; ratio = Semel / {title}\n")
+        print(f"{'measure':28} {'unit':16} {'Semel':28} {title:28} ratio")
     for name, scenario in results["scenarios"].items():
         for field, unit, _ in fields(scenario["kind"]):
             entry = scenario["summary"][field]
@@ -174,6 +197,8 @@ def show(results):
             print(f"{'':28} after {warm} rounds that warmed Kafka up")
         for server, error in scenario["errors"].items():
             print(f"{name:28} FAILED on {server}: {error}")
+    if results["workloads"]:
+        show_workloads(results["workloads"])
     if results["targets"]:
         print("\ntargets")
     for t in results["targets"]:

@@ -19,6 +19,7 @@ from pathlib import Path
 from . import clients, failover
 from .cluster import KafkaCluster, SemelCluster
 from .servers import ROOT, Broker, Controller, Kafka, Semel, binary, free_port
+from .workload import rounds as workload
 
 RAW = binary("raw-load")
 COORDINATOR_LOAD = binary("coordinator-load")
@@ -45,6 +46,10 @@ def prepare(options, chosen):
         tools.append("rdkafka")
     if any(s.kind == "rebalance" for s in chosen):
         tools.append("python")
+    if any(s.kind == "workload" for s in chosen):
+        tools.append("goload")
+    if any(s.kind == "workload" and s.fleet.sync_ms for s in chosen):
+        tools.append("slowsync")
     if tools:
         subprocess.run([ROOT / "scripts/tools", *tools], check=True)
 
@@ -357,7 +362,7 @@ def everything(chosen, options):
     commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, capture_output=True, text=True)
     results = {"at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "quick": options.quick, "rounds": rounds,
                "machine": machine(), "commit": commit.stdout.strip(), "versions": {}, "scenarios": {},
-               "baseline": options.baseline and str(options.baseline)}
+               "workloads": {}, "baseline": options.baseline and str(options.baseline)}
     # Not /tmp, which may be memory: an fsync must reach a disk.
     base = ROOT / "bench-results"
     base.mkdir(exist_ok=True)
@@ -366,7 +371,10 @@ def everything(chosen, options):
     try:
         results["disk"] = disk(work, memory)
         for fleet, scenarios in itertools.groupby(chosen, lambda scenario: scenario.fleet):
-            run_fleet(fleet, scenarios, Run(options, rounds, work / fleet, memory), results)
+            if fleet in FLEETS:
+                run_fleet(fleet, scenarios, Run(options, rounds, work / fleet, memory), results)
+            else:
+                workload.run_fleet(fleet, scenarios, Run(options, rounds, work / "workload", memory), results)
     except KeyboardInterrupt:
         say("interrupted: what was measured until now follows")
     finally:

@@ -1,6 +1,8 @@
 """What is measured: each scenario's load, in full and quick size."""
 from dataclasses import dataclass, replace
 
+from .workload import measures
+
 MB = 1_000_000
 
 
@@ -25,6 +27,10 @@ class Scenario:
     arguments: tuple = ()  # for the load program
     semel_configs: tuple[str, ...] = ()  # settings of the topic that only Semel has, each NAME=VALUE
     kills: dict | None = None  # failover: rounds by server
+
+    @property
+    def quick(self):
+        return bool(self.quick_size)
 
 
 def _all():
@@ -147,16 +153,16 @@ def _clusters():
 
 
 def choose(options):
-    chosen = _all()
+    chosen = _all() + measures.ALL
     if options.only:
         names = {s.name for s in chosen}
         # A whole name means that measure alone, and not those whose names go on from there; a part of one means those
         # that --quick leaves.
         chosen = [s for s in chosen if s.name in options.only
-                  or (s.quick_size or not options.quick)
+                  or (s.quick or not options.quick)
                   and any(part in s.name and part not in names for part in options.only)]
         if not chosen:
             raise SystemExit(f"no measure is named like {options.only}; see --list")
     elif options.quick:
-        chosen = [s for s in chosen if s.quick_size]
+        chosen = [s for s in chosen if s.quick]
     return chosen

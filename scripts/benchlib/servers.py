@@ -46,6 +46,7 @@ class Server:
     settings = ()
     # The directory of its programs, if they are not this build's.
     programs = None
+    extra_environment = {}
 
     def __init__(self, work):
         Path(work).mkdir(parents=True, exist_ok=True)
@@ -83,7 +84,7 @@ class Server:
         log = open(self.log, "ab")
         begin = time.monotonic()
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log,
-                                        env=self.environment())
+                                        env={**self.environment(), **self.extra_environment})
 
         def drain(pipe):
             for line in pipe:
@@ -150,7 +151,7 @@ class Semel(Server):
     def ready(self, line):
         if line.startswith("semel ready "):
             doors = dict(part.split("=", 1) for part in line.split()[2:])
-            self.http = doors["http"]
+            self.http, self.grpc = doors["http"], doors["grpc"]
             return doors["kafka"]
         return None
 

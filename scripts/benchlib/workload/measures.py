@@ -1,0 +1,100 @@
+"""The list of workload measures. Each differs in one respect from the plain load at some number of partitions."""
+from dataclasses import dataclass, replace
+from typing import ClassVar
+
+MB = 1_000_000
+
+
+@dataclass(frozen=True)
+class Fleet:
+    """What is fixed when brokers start. Consecutive measures of one fleet share its processes."""
+
+    brokers: int = 1
+    tls: bool = False
+    sync_ms: int = 0  # 0: the disk as it is
+
+
+@dataclass(frozen=True)
+class Measure:
+    """Four franz-go producers (idempotent, acks=all, 5 ms linger), 1 KiB records with random keys, and one consumer."""
+
+    kind: ClassVar[str] = "workload"
+
+    name: str
+    about: str
+    fleet: Fleet
+    partitions: int
+    rate: int  # records per second; 0: flat out
+    bytes_max: int  # ends a flat-out round early: all rounds write to one topic, which must fit on the disk
+    quick: bool = False
+    equal_durability: bool = False  # Kafka has flush.messages=1
+    compression: str = "none"
+    commit_every_ms: int = 0  # 0: no transactions
+    grpc: bool = False  # Semel's own client in place of franz-go
+    cold_bytes: int = 0  # the size of a second topic, which is replayed from disk meanwhile
+
+    def variant(self, suffix: str, about: str) -> "Measure":
+        return replace(self, name=f"{self.name}-{suffix}", about=f"{self.about}; {about}", quick=False)
+
+
+def plain(fleet: Fleet, partitions: int, flat: bool = False) -> Measure:
+    rate, bytes_max = (10_000, 400 * MB) if fleet.brokers == 1 else (5_000, 150 * MB)
+    name = f"workload-{fleet.brokers}b-{partitions}p"
+    about = f"{fleet.brokers} broker(s), {partitions:,} partition(s), "
+    if flat:
+        measure = Measure(f"{name}-flat", f"{about}flat out", fleet, partitions, 0, bytes_max)
+    else:
+        measure = Measure(name, f"{about}{rate:,} records/s", fleet, partitions, rate, 0, quick=partitions in (100, 1000))
+    if fleet.tls:
+        return measure.variant("tls", "TLS")
+    if fleet.sync_ms:
+        return measure.variant(f"sync{fleet.sync_ms}ms", f"syncs take {fleet.sync_ms} ms")
+    return measure
+
+
+def equal(measure: Measure) -> Measure:
+    return replace(measure.variant("equal", "Kafka with flush.messages=1"), equal_durability=True)
+
+
+def zstd(measure: Measure) -> Measure:
+    return replace(measure.variant("zstd", "zstd"), compression="zstd")
+
+
+def transactions(measure: Measure) -> Measure:
+    return replace(measure.variant("transactions", "each producer commits every 100 ms"), commit_every_ms=100)
+
+
+def grpc(measure: Measure) -> Measure:
+    return replace(measure.variant("grpc", "one producer of Semel's gRPC client, without keys; latency from the send"), grpc=True)
+
+
+def cold(measure: Measure) -> Measure:
+    return replace(measure.variant("cold", "another consumer replays a topic from disk"), cold_bytes=500 * MB)
+
+
+ONE, THREE = Fleet(), Fleet(brokers=3)
+
+# Within a fleet the largest topics come last, so that their removal disturbs nothing.
+ALL = [
+    *(plain(ONE, partitions, flat) for partitions in (1, 100, 1000) for flat in (False, True)),
+    equal(plain(ONE, 100)),
+    equal(plain(ONE, 100, flat=True)),
+    equal(plain(ONE, 1000)),
+    zstd(plain(ONE, 100)),
+    zstd(plain(ONE, 100, flat=True)),
+    transactions(plain(ONE, 100)),
+    transactions(plain(ONE, 1000)),
+    grpc(plain(ONE, 1000)),
+    grpc(plain(ONE, 1000, flat=True)),
+    cold(plain(ONE, 100)),
+    plain(ONE, 5000),
+    plain(ONE, 5000, flat=True),
+    *(plain(Fleet(tls=True), 100, flat) for flat in (False, True)),
+    *(plain(Fleet(sync_ms=sync_ms), partitions) for sync_ms in (2, 10) for partitions in (100, 1000)),
+    plain(THREE, 1),
+    *(plain(THREE, partitions, flat) for partitions in (100, 1000) for flat in (False, True)),
+    equal(plain(THREE, 100)),
+    plain(THREE, 5000),
+    plain(Fleet(brokers=3, tls=True), 100),
+    plain(Fleet(brokers=3, sync_ms=10), 100),
+]

@@ -1,0 +1,52 @@
+"""Load programs as child processes that print lines of JSON."""
+import contextlib
+import json
+import os
+import subprocess
+import tempfile
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any
+
+# Above the programs' own timeouts, whose errors say more.
+LIMIT_S = 200
+
+
+@contextlib.contextmanager
+def running(*command: object) -> Iterator[Callable[..., Any]]:
+    """Starts a program and gives a function that reads its next line, or with `whole` all that it prints."""
+    # A SEMEL_ variable of the caller's would be a setting to Semel's command line.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("SEMEL_")}
+    with tempfile.TemporaryFile("w+") as errors, subprocess.Popen(
+            [str(part) for part in command], stdout=subprocess.PIPE, stderr=errors, text=True, env=environment) as process:
+
+        def failure() -> RuntimeError:
+            code = process.wait()
+            errors.seek(0)
+            return RuntimeError(f"{command[0]} ended with status {code}: {errors.read().strip()[-400:]}")
+
+        def read(whole: bool = False) -> Any:
+            assert process.stdout
+            if not (text := process.stdout.read() if whole else process.stdout.readline()):
+                raise failure()
+            return json.loads(text)
+
+        watchdog = threading.Timer(LIMIT_S, process.kill)
+        watchdog.start()
+        try:
+            yield read
+            if process.wait():
+                raise failure()
+        finally:
+            watchdog.cancel()
+            process.kill()
+
+
+def result_of(*command: object) -> Any:
+    with running(*command) as read:
+        return read(whole=True)
+
+
+def run(*command: object) -> None:
+    with running(*command):
+        pass

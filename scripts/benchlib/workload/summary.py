@@ -1,0 +1,60 @@
+"""Medians and ratios of a workload measure's rounds, and the targets that they are held to."""
+import statistics
+from collections.abc import Iterator
+from typing import Any
+
+Result = dict[str, Any]
+
+UNITS = {"ack_p50_ms": "ms ack p50", "ack_p99_ms": "ms ack p99", "commit_p50_ms": "ms commit p50", "commit_p99_ms": "ms commit p99",
+         "mb_per_s": "MB/s", "cpu_s_per_gb": "CPU-s/GB", "replay_mb_per_s": "MB/s replayed"}
+# Ratios, each as (numerator, denominator).
+PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os")]
+# Semel with fsync over Kafka without: (bound, whether it is an upper one).
+AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": (1 / 2, True), "mb_per_s": (1.0, False)}
+
+
+def fields(measure: dict[str, Any]) -> list[str]:
+    # Flat out, latency only tells how much the producers buffer.
+    shown = ["ack_p50_ms", "ack_p99_ms"] if measure["rate"] else []
+    if measure["commit_every_ms"]:
+        shown += ["commit_p50_ms", "commit_p99_ms"]
+    # A faster replay costs more CPU, which cannot be told apart from the load's.
+    return [*shown, "mb_per_s", "replay_mb_per_s" if measure["cold_bytes"] else "cpu_s_per_gb"]
+
+
+def summarize(result: Result) -> dict[str, Any]:
+    """By field: each side's median and spread, and the ratios of medians."""
+    summary = {}
+    for field in fields(result["measure"]):
+        values = {side: [figures[field] for figures in rounds] for side, rounds in result["rounds"].items() if rounds}
+        sides = {side: {"median": statistics.median(v), "min": min(v), "max": max(v)} for side, v in values.items()}
+        ratios = {f"{a} / {b}": sides[a]["median"] / sides[b]["median"] for a, b in PAIRS
+                  if a in sides and b in sides and sides[b]["median"]}
+        summary[field] = {"sides": sides, "ratios": ratios}
+    return summary
+
+
+def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
+    """If a round of Semel failed, no target is met: the surviving rounds are the better ones."""
+    def verdict(what: str, value: float, bound: float, upper: bool) -> dict[str, Any]:
+        is_within = value <= bound if upper else value >= bound
+        return {"what": what, "value": value, "bound": bound, "at_most": upper, "met": is_within and "semel" not in result["errors"]}
+
+    measure, summary = result["measure"], result["summary"]
+    medians = {side: entry["median"] for side, entry in summary.get("ack_p50_ms", {}).get("sides", {}).items()}
+    is_plain = not (measure["commit_every_ms"] or measure["cold_bytes"])
+    if is_plain and measure["partitions"] in (100, 1000) and {"semel", "semel-os"} <= medians.keys():
+        what = f"must: {name} ack_p50_ms, against"
+        if measure["fleet"]["brokers"] == 1:
+            yield verdict(f"{what} the page cache's + 3 syncs of {result['sync_ms']:.2f} ms", medians["semel"],
+                          medians["semel-os"] + 3 * result["sync_ms"], True)
+        elif not measure["fleet"]["sync_ms"]:  # On a slow disk a single sync can exceed this bound.
+            yield verdict(f"{what} twice the page cache's", medians["semel"], 2 * medians["semel-os"], True)
+    if measure["equal_durability"]:
+        return
+    caveat = "" if (result["kafka_warm_up"] or {}).get("agreed") else " (perhaps not warm)"
+    for field, (bound, upper) in AIMS.items():
+        ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
+        # At a fixed rate the throughput is given.
+        if ratio is not None and not (field == "mb_per_s" and measure["rate"]):
+            yield verdict(f"aim: {name} {field}, Semel / Kafka{caveat}", ratio, bound, upper)
