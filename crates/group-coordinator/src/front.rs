@@ -4,7 +4,7 @@ use std::future::Future;
 
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_group::{
-    Error, Reply, Request,
+    Error, GroupRole, Reply, Request,
     offsets::{
         joining::{Joining, Next},
         transaction::TxnOffsetCommit,
@@ -85,8 +85,8 @@ impl<S: Shards> Front<S> {
 
     /// Asks a shard, as long as it takes.
     pub(crate) async fn ask(&self, shard: PartitionIndex, request: Request) -> Result<Reply, Failure> {
-        match self.shards.call(shard, request).await {
-            Ok(Reply::Refused(error)) | Err(CallError::Refused(error)) => Err(error.into()),
+        match GroupRole::outcome(self.shards.call(shard, request).await) {
+            Err(CallError::Refused(error)) => Err(error.into()),
             Ok(reply) => Ok(reply),
             Err(CallError::Unavailable(why)) => Err(why.into()),
         }

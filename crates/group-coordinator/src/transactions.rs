@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_coordinator_runtime::Nodes;
-use semel_group::offsets::joining::verification_error;
+use semel_group::offsets::joining::{NOT_FOUND, PATIENCE, verification_error};
 use semel_kafka_wire::{
     ApiRequest, ErrorCode, KString, decode_body, encode_body,
     messages::add_partitions_to_txn::{
@@ -21,8 +21,6 @@ use tokio::time::Instant;
 
 use crate::front::partitions_of;
 
-/// How long a transaction's coordinator is looked for. Clients ask again after COORDINATOR_LOAD_IN_PROGRESS.
-const PATIENCE: Duration = Duration::from_secs(1);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Of AddPartitionsToTxn: the newest.
@@ -52,8 +50,7 @@ pub(crate) async fn agree(nodes: &Nodes, image: impl Fn() -> ClusterImage, membe
                 tracing::debug!(%error, "the transaction's coordinator is not there yet");
                 tokio::time::sleep(PAUSE).await;
             }
-            // Retried by every client, without looking for another group coordinator.
-            Ok(Err(_)) | Err(_) => return Err(ErrorCode::CoordinatorLoadInProgress),
+            Ok(Err(_)) | Err(_) => return Err(NOT_FOUND),
         }
     }
 }

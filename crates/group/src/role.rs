@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_metadata::{Change, ClusterImage, CoordinatorKind, config::Derived};
 use semel_model::PartitionIndex;
-use semel_shard::{CallError, Role};
+use semel_shard::{Answer, CallError, Role};
 
 use crate::{
     config::Config,
@@ -24,6 +24,14 @@ impl GroupRole {
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self { config: Arc::new(config), derived: None }
+    }
+
+    /// A shard's answer as its client gets it: a refusal is one whether or not the shard stored something for it.
+    pub fn outcome(answer: Answer<Self>) -> Answer<Self> {
+        match answer {
+            Ok(Reply::Refused(error)) => Err(CallError::Refused(error)),
+            answer => answer,
+        }
     }
 
     /// With settings that follow the cluster's. Errors: a sentence, if those of the own file disagree.

@@ -5,11 +5,11 @@ use std::{future::Future, time::Duration};
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::{PartitionIndex, ProducerId};
-use semel_txn::{Error, Reply, Request};
+use semel_txn::{
+    Error, Reply, Request,
+    asking::{Next, PATIENCE},
+};
 use tokio::time::Instant;
-
-/// How long a request may wait for the last transaction's markers. Clients ask again after CONCURRENT_TRANSACTIONS.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The shards: the runtime's host, or a test's.
 pub(crate) trait Shards: Send + Sync + 'static {
@@ -71,22 +71,19 @@ impl<S: Shards> Front<S> {
         let deadline = Instant::now() + self.patience;
         loop {
             let asked = self.shards.call(shard, request.clone());
-            let answer = match request.waits_for() {
+            let answer = match request.timeout_error() {
                 None => asked.await,
-                Some(id) => match tokio::time::timeout_at(deadline, asked).await {
-                    Ok(answer) => answer,
-                    Err(_) => return Err(Error::ConcurrentTransactions(id.clone()).into()),
-                },
+                Some(late) => tokio::time::timeout_at(deadline, asked).await.map_err(|_| late)?,
             };
-            match answer {
-                Ok(Reply::AskAgain) => {}
-                Ok(reply) => return Ok(reply),
-                Err(CallError::Refused(Error::ProducerIdNeeded)) => {
+            match Next::after(answer) {
+                Next::Repeat => {}
+                Next::RepeatWithProducerId => {
                     let fresh = self.shards.new_producer_id().await?;
                     request = request.with_producer_id(fresh).ok_or(Error::ProducerIdNeeded)?;
                 }
-                Err(CallError::Refused(error)) => return Err(error.into()),
-                Err(CallError::Unavailable(why)) => return Err(why.into()),
+                Next::Done(Ok(reply)) => return Ok(reply),
+                Next::Done(Err(CallError::Refused(error))) => return Err(error.into()),
+                Next::Done(Err(CallError::Unavailable(why))) => return Err(why.into()),
             }
         }
     }

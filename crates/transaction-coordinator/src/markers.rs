@@ -17,14 +17,12 @@ use semel_proto::{
 };
 use semel_txn::{
     Marker, MarkerResults, Request, TransactionRole,
-    placing::{Address, Place, Writer, is_settled, place_of},
+    placing::{Address, Place, WRITE_TIMEOUT, Writer, is_settled, place_of},
 };
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
 
-/// How long one node may take. An attempt that outlives its repetition is refused there: a marker says when its transaction began.
-const WITHIN: Duration = Duration::from_secs(15);
 /// How long the controllers may take to say whether a topic is there.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
 
@@ -136,8 +134,8 @@ async fn send(
         Writer::Broker(broker) => nodes.broker_markers(image, broker)?,
         Writer::Group(shard) => nodes.group_markers(image, shard)?,
     };
-    let late = |_| Error::new(WireCode::RequestTimedOut, format!("no answer within {WITHIN:?}"));
-    Ok(tokio::time::timeout(WITHIN, markers.call(&request)).await.map_err(late)??)
+    let late = |_| Error::new(WireCode::RequestTimedOut, format!("no answer within {WRITE_TIMEOUT:?}"));
+    Ok(tokio::time::timeout(WRITE_TIMEOUT, markers.call(&request)).await.map_err(late)??)
 }
 
 /// Those that stand in their partitions.

@@ -20,6 +20,7 @@
 //! Start with [`transaction`] (the state of one id), then [`machine`] (requests and the one `match`), then `ops`, a file
 //! per operation.
 
+pub mod asking;
 pub mod config;
 pub mod error;
 pub mod guard;

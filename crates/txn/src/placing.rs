@@ -4,8 +4,12 @@
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{ClusterImage, CoordinatorKind, Shard};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
+use std::time::Duration;
 
 use crate::transaction::Partition;
+
+/// How long one writer may take. An attempt that outlives its repetition is refused there: a marker says when its transaction began.
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Who writes a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

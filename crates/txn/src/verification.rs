@@ -43,7 +43,7 @@ pub fn partition_error(reply: &Reply, topic: &str, index: PartitionIndex, versio
         Reply::Verified(touched) if touched.iter().any(is_it) => ErrorCode::None,
         Reply::Verified(_) if version >= ABORTABLE_FROM => ErrorCode::TransactionAbortable,
         Reply::Verified(_) => ErrorCode::InvalidTxnState,
-        Reply::Unproven => ErrorCode::ConcurrentTransactions,
+        Reply::Unproven => crate::asking::UNPROVEN_ADD,
         _ => return None,
     })
 }

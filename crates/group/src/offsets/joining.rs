@@ -1,6 +1,8 @@
 //! The way of a TxnOffsetCommit: verified once for each transaction, by the transaction's coordinator, before its first
 //! offsets enter the group (KIP-890).
 
+use std::time::Duration;
+
 use semel_kafka_wire::ErrorCode;
 
 use super::transaction::{TxnOffsetCommit, VerifyTransaction};
@@ -9,6 +11,10 @@ use crate::{
     machine::{Reply, Request},
 };
 
+/// How long a transaction's coordinator is looked for.
+pub const PATIENCE: Duration = Duration::from_secs(1);
+/// The error when it is not found. Every client retries it, without looking for another group coordinator.
+pub const NOT_FOUND: ErrorCode = ErrorCode::CoordinatorLoadInProgress;
 /// How often a transaction's coordinator is asked for one offset commit, at the most.
 const VERIFICATIONS_MAX: u32 = 3;
 

@@ -4,10 +4,10 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use semel_group::{
-    Config, Error, GroupRole, Reply, Request, StreamsConfig, consumer,
+    Config, GroupRole, Request, StreamsConfig, consumer,
     offsets::{
         commit::Committer,
-        joining::{Joining, Next, verification_error},
+        joining::{Joining, NOT_FOUND, Next, PATIENCE, verification_error},
         transaction::EndTransaction,
     },
     streams,
@@ -27,9 +27,6 @@ use crate::{
     message::{self, Ask, Failure, Message, Question, Told},
     world::{StreamId, World},
 };
-
-/// How long a transaction's coordinator is looked for.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) fn config(world: &World) -> Config {
     let mut consumer = consumer::Config::default();
@@ -125,11 +122,9 @@ impl Serve for GroupRole {
 
     fn answered(hosting: &mut Hosting<Self>, front: u64, answer: Answer<Self>, world: &mut World) {
         let Some(Front { way, .. }) = hosting.fronts.get_mut(&front) else { return };
-        let answer = match answer {
-            Ok(Reply::Refused(error)) | Err(CallError::Refused(error)) => Err(error),
+        let answer = match Self::outcome(answer) {
             Ok(reply) => Ok(reply),
-            // A second JoinGroup or SyncGroup of a member ends the first.
-            Err(CallError::Unavailable(Unavailable::Superseded)) => Err(Error::RebalanceInProgress),
+            Err(CallError::Refused(error)) => Err(error),
             Err(CallError::Unavailable(why)) => {
                 return finish(hosting, front, Err(Failure::Unavailable(why)), world);
             }
@@ -246,8 +241,7 @@ fn agree(hosting: &mut Hosting<GroupRole>, front: u64, world: &mut World) {
     let image = hosting.controllers.session.image();
     let Some(Front { shard, way: Way::Joining(membership), .. }) = hosting.fronts.get(&front) else { return };
     if world.now >= membership.until {
-        let later = Failure::Code(ErrorCode::CoordinatorLoadInProgress);
-        return finish(hosting, front, Err(later), world);
+        return finish(hosting, front, Err(Failure::Code(NOT_FOUND)), world);
     }
     let kind = CoordinatorKind::Transaction;
     let partitions = image.topic_by_name(kind.topic()).map_or(0, semel_metadata::Topic::partition_count);

@@ -14,8 +14,9 @@ use semel_record::{EndTransactionMarker, Outcome};
 use semel_shard::{Answer, CallError, Unavailable};
 use semel_store::Ending;
 use semel_txn::{
-    Config, Error, Marker, MarkerResults, Reply, Request, TransactionRole, TransactionVersion,
-    placing::{Place, Writer, is_settled, place_of},
+    Config, Marker, MarkerResults, Reply, Request, TransactionRole, TransactionVersion,
+    asking::{Next, PATIENCE},
+    placing::{Place, WRITE_TIMEOUT, Writer, is_settled, place_of},
 };
 
 use super::{Errand, From, Heard, Hosting, Serve};
@@ -25,11 +26,6 @@ use crate::{
     message::{self, Ask, Failure, Message, Question, Told},
     world::{StreamId, World},
 };
-
-/// How long a request may wait for the last transaction's markers.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// How long one node may take over markers.
-const MARKED_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) fn config(world: &World) -> Config {
     Config { guard: !world.has(Flaw::LateRequestsTaken), ..Config::default() }
@@ -84,17 +80,17 @@ impl Serve for TransactionRole {
     }
 
     fn answered(hosting: &mut Hosting<Self>, front: u64, answer: Answer<Self>, world: &mut World) {
-        let told = match answer {
-            Ok(Reply::AskAgain) => return ask(hosting, front, world),
-            Err(CallError::Refused(Error::ProducerIdNeeded)) => {
+        let Some(Front { request, .. }) = hosting.fronts.get(&front) else { return };
+        let told = match Next::after(answer) {
+            Next::Repeat => return ask(hosting, front, world),
+            Next::RepeatWithProducerId => {
                 hosting.own.without_id.push(front);
                 return give_ids(hosting, world);
             }
-            // Every client answers this one with the same request, which is all that is wanted.
-            Ok(Reply::Unproven) => Err(Failure::Code(ErrorCode::CoordinatorLoadInProgress)),
-            Ok(reply) => Ok(Told::Transaction(reply)),
-            Err(CallError::Refused(error)) => Err(Failure::Transaction(error)),
-            Err(CallError::Unavailable(why)) => Err(Failure::Unavailable(why)),
+            Next::Done(Ok(Reply::Unproven)) => Err(Failure::Code(request.unproven_error())),
+            Next::Done(Ok(reply)) => Ok(Told::Transaction(reply)),
+            Next::Done(Err(CallError::Refused(error))) => Err(Failure::Transaction(error)),
+            Next::Done(Err(CallError::Unavailable(why))) => Err(Failure::Unavailable(why)),
         };
         finish(hosting, front, told, world);
     }
@@ -102,16 +98,13 @@ impl Serve for TransactionRole {
     fn perform(hosting: &mut Hosting<Self>, errand: Errand, owed: Vec<Marker>, world: &mut World) {
         let image = hosting.controllers.session.image().clone();
         let number = world.number();
-        let until = world.now + MARKED_WITHIN;
+        let until = world.now + WRITE_TIMEOUT;
         let mut marking = Marking { errand, left: 0, results: MarkerResults::default(), until };
         for marker in owed {
             let (writer, address) = match place_of(&image, &marker.partition) {
                 Place::Writer(writer, address) => (writer, address),
-                Place::Nobody => continue,
-                Place::UnknownTopic => {
-                    marking.results.unknown_topic.push(marker);
-                    continue;
-                }
+                // No topic is deleted here, so one that is unknown has yet to be heard of.
+                Place::Nobody | Place::UnknownTopic => continue,
             };
             let to = match writer {
                 Writer::Broker(broker) => Some(world.broker(broker)),
@@ -186,10 +179,8 @@ impl Serve for TransactionRole {
         let is_due = |front: &Front| front.deadline.is_some_and(|deadline| deadline <= world.now);
         let due = hosting.fronts.iter().filter(|(_, front)| is_due(front)).map(|(number, _)| *number);
         for front in due.collect::<Vec<_>>() {
-            let id = hosting.fronts.get(&front).and_then(|front| front.request.waits_for().cloned());
-            if let Some(id) = id {
-                let waits = Failure::Transaction(Error::ConcurrentTransactions(id));
-                finish(hosting, front, Err(waits), world);
+            if let Some(late) = hosting.fronts.get(&front).and_then(|front| front.request.timeout_error()) {
+                finish(hosting, front, Err(Failure::Transaction(late)), world);
             }
         }
         let errands = &mut hosting.own.errands;

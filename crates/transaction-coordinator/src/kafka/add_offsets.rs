@@ -7,7 +7,7 @@ use semel_kafka_wire::{
 };
 use semel_metadata::CoordinatorKind;
 use semel_model::{ProducerEpoch, ProducerId};
-use semel_txn::{AddOffsets, Producer, Reply, Request, TransactionVersion};
+use semel_txn::{AddOffsets, Producer, Reply, Request, TransactionVersion, asking::UNPROVEN_ADD};
 
 use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards, partitions_of};
@@ -33,7 +33,7 @@ pub(super) async fn answer<S: Shards>(
     };
     let error_code = match front.ask(asked.shard, Request::AddOffsets(add)).await {
         Ok(Reply::Done) => ErrorCode::None,
-        Ok(Reply::Unproven) => ErrorCode::ConcurrentTransactions,
+        Ok(Reply::Unproven) => UNPROVEN_ADD,
         Ok(reply) => unexpected(&reply),
         Err(failure) => refusal(failure, asked.version, FENCED_FROM)?,
     };

@@ -1,12 +1,9 @@
 //! EndTxn.
 
 use semel_coordinator_runtime::Unavailable;
-use semel_kafka_wire::{
-    ErrorCode,
-    messages::end_txn::{EndTxnRequest, EndTxnResponse},
-};
+use semel_kafka_wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 use semel_model::{ProducerEpoch, ProducerId};
-use semel_txn::{EndTransaction, Producer, Reply, Request, TransactionVersion};
+use semel_txn::{EndTransaction, Producer, Reply, Request, TransactionVersion, asking::UNPROVEN_END};
 
 use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
@@ -40,8 +37,7 @@ pub(super) async fn answer<S: Shards>(
             producer_epoch: producer.epoch.0,
             ..Default::default()
         },
-        // Every client answers this one with the same request, which is all that is wanted.
-        Ok(Reply::Unproven) => refused(ErrorCode::CoordinatorLoadInProgress),
+        Ok(Reply::Unproven) => refused(UNPROVEN_END),
         Ok(reply) => refused(unexpected(&reply)),
         Err(failure) => refused(refusal(failure, asked.version, FENCED_FROM)?),
     })
