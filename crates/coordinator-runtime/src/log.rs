@@ -17,30 +17,18 @@ use semel_proto::{
 use semel_shard::{
     Append, AppendError, Appended,
     location::{Origin, leader},
+    reading::Read,
 };
 use tokio::sync::{mpsc, watch};
 
 use crate::{checkpoints::Checkpoints, nodes::Nodes};
 
-/// How long the leader may take with an append before it is sent again.
-const APPENDED_WITHIN: Duration = Duration::from_secs(15);
 /// No older checkpoint is used, whatever the topic's retention is.
 const AGE_MAX: Millis = Millis::from_secs(3600);
 /// Before a stream that ended is opened again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Bytes of log in one message.
 const READ_BYTES: i32 = 4 << 20;
-
-/// What is read.
-#[derive(Debug)]
-pub(crate) enum Read {
-    /// Reading begins here, after the records of a checkpoint.
-    From { position: Offset, checkpoint: Vec<Bytes>, origin: Option<Origin> },
-    /// Whole batches, in order.
-    Batches { batches: Bytes, high_watermark: Offset },
-    /// Nothing lies before this offset that was not sent.
-    End(Offset),
-}
 
 /// One shard's log. Cheap to clone.
 #[derive(Clone)]
@@ -56,24 +44,17 @@ impl ShardLog {
     /// Appends at the leader.
     ///
     /// Errors: the leader's own; any other means that nobody knows whether it was appended.
-    pub(crate) async fn append(self, append: Append) -> Result<Appended, AppendError> {
-        self.append_once(append).await.map_err(|error| {
-            let code = i16::try_from(error.code).ok().and_then(KafkaCode::from_code);
-            AppendError::new(code.unwrap_or(KafkaCode::UnknownServerError), error.message)
-        })
-    }
-
-    async fn append_once(mut self, append: Append) -> Result<Appended, Error> {
+    pub(crate) async fn append(mut self, append: Append) -> Result<Appended, AppendError> {
         let Append { pause, lease, place, batches } = append;
         if !pause.is_zero() {
             let leader = self.leader();
             let _ = tokio::time::timeout(pause, self.not_led_by(leader)).await;
         }
         let leader = self.leader();
-        let broker = leader.ok_or_else(|| self.no_leader())?;
+        let broker = leader.ok_or_else(|| AppendError::no_leader(self.shard))?;
         let appends = {
             let image = self.image.borrow();
-            self.nodes.appends(&image, broker)?
+            self.nodes.appends(&image, broker).map_err(append_error)?
         };
         let request = ShardAppendRequest {
             kind: CoordinatorKind::from(self.shard.kind).into(),
@@ -84,16 +65,14 @@ impl ShardLog {
             batches,
         };
         tokio::select! {
-            answer = tokio::time::timeout(APPENDED_WITHIN, appends.call(&request)) => match answer {
+            answer = tokio::time::timeout(AppendError::TIMEOUT, appends.call(&request)) => match answer {
                 Ok(Ok(ShardAppendResponse { end_offset, begun_at })) => {
                     Ok(Appended { end: Offset(end_offset), begun_at: Offset(begun_at.unwrap_or(end_offset)) })
                 }
-                Ok(Err(error)) => Err(error.into()),
-                Err(_) => Err(Error::new(ErrorCode::RequestTimedOut, format!("broker {broker} does not answer"))),
+                Ok(Err(error)) => Err(append_error(error.into())),
+                Err(_) => Err(AppendError::timed_out(broker)),
             },
-            () = self.not_led_by(leader) => {
-                Err(Error::new(ErrorCode::NotLeaderOrFollower, "the partition has another leader"))
-            }
+            () = self.not_led_by(leader) => Err(AppendError::leader_changed()),
         }
     }
 
@@ -236,7 +215,11 @@ impl ShardLog {
     }
 
     fn no_leader(&self) -> Error {
-        let what = format!("partition {} of {} has no leader", self.shard.index, self.shard.kind.topic());
-        Error::new(ErrorCode::LeaderNotAvailable, what)
+        Error::new(ErrorCode::LeaderNotAvailable, AppendError::no_leader(self.shard).message)
     }
+}
+
+fn append_error(error: Error) -> AppendError {
+    let code = i16::try_from(error.code).ok().and_then(KafkaCode::from_code);
+    AppendError::new(code.unwrap_or(KafkaCode::UnknownServerError), error.message)
 }

@@ -13,7 +13,8 @@ use semel_service::controllers::Proofs;
 use semel_service::shutdown::{ShutdownTracker, Watcher};
 use semel_shard::{
     Action, Answer, Append, AppendError, Appended, Effect, Moment, Phase, Request, Role, Shard, Standing,
-    location::LastCheckpoint, snapshot,
+    reading::{Read, Reader},
+    snapshot,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -24,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     checkpoints::Checkpoint,
-    log::{Read, ShardLog},
+    log::ShardLog,
     membership::{self, Standings},
     metrics::{Gauge, Metrics},
     perform::{Perform, Tenure},
@@ -92,9 +93,7 @@ struct Errands<R: Role> {
     proof: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// When the lease came.
     load_began: Option<Duration>,
-    /// When a checkpoint was last considered.
-    checkpoint_at: Duration,
-    checkpoint: LastCheckpoint,
+    reader: Reader,
     standing: Standing,
     /// These are waited for at every turn. They are kept, as to begin and end a wait takes locks that all shards share.
     stop: Watcher,
@@ -122,8 +121,7 @@ impl<R: Role> Worker<R> {
             performs: JoinSet::new(),
             proof: None,
             load_began: None,
-            checkpoint_at: now,
-            checkpoint: LastCheckpoint::NONE,
+            reader: Reader::new(now),
             standing: Standing::Silent,
             stop: Watcher::new(self.ended.clone()),
             images: stream::unfold(self.image.clone(), |mut image| async {
@@ -263,29 +261,12 @@ impl<R: Role> Worker<R> {
 
     fn read(&mut self, at: Moment, read: Read, errands: &mut Errands<R>) {
         let index = self.log.shard.index;
-        let result = match read {
-            Read::From { position, checkpoint, origin } => {
-                let restarted = self.shard.restarted(position, checkpoint);
-                if restarted.is_err()
-                    && let Some(checkpoints) = self.log.checkpoints.clone()
-                {
-                    tokio::task::spawn_blocking(move || checkpoints.remove(index));
-                }
-                (errands.checkpoint_at, errands.checkpoint) =
-                    (at.monotonic, LastCheckpoint::new(origin, position));
-                restarted
+        let is_start = matches!(read, Read::From { .. });
+        if let Err(error) = errands.reader.tell(&mut self.shard, at, read) {
+            if is_start && let Some(checkpoints) = self.log.checkpoints.clone() {
+                tokio::task::spawn_blocking(move || checkpoints.remove(index));
             }
-            Read::Batches { batches, high_watermark } => {
-                let read = self.shard.read(at, batches);
-                self.shard.log_end(at, high_watermark);
-                read
-            }
-            Read::End(end) => {
-                self.shard.log_end(at, end);
-                Ok(())
-            }
-        };
-        if let Err(error) = result {
+
             tracing::error!(%error, shard = %index, topic = self.log.shard.kind.topic(), "cannot read the shard's log");
             errands.reads = Some(self.reader(READ_AGAIN));
         }
@@ -389,8 +370,7 @@ impl<R: Role> Worker<R> {
                 }
             });
         }
-        if at.monotonic.saturating_sub(errands.checkpoint_at) >= CHECKPOINT_EVERY {
-            errands.checkpoint_at = at.monotonic;
+        if errands.reader.is_checkpoint_due(at.monotonic, CHECKPOINT_EVERY) {
             self.keep(at, errands, CHECKPOINT_RECORDS);
         }
     }
@@ -398,8 +378,11 @@ impl<R: Role> Worker<R> {
     /// Writes a checkpoint if the log has gone on by `records` since the last one.
     fn keep(&self, at: Moment, errands: &mut Errands<R>, records: i64) {
         let Some(checkpoints) = self.log.checkpoints.clone() else { return };
-        let Some((state, position)) = self.shard.committed() else { return };
-        let Some(origin) = errands.checkpoint.advance(self.log.origin(), position, records) else { return };
+        let Some((state, position, origin)) =
+            errands.reader.checkpoint(&self.shard, self.log.origin(), records)
+        else {
+            return;
+        };
         let index = self.log.shard.index;
         // A stop waits for it: the next life opens the same folder.
         let running = self.running.track("checkpoint");

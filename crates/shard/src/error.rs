@@ -1,6 +1,9 @@
 //! Why a call to a shard brought no reply, and what a shard's log says when it does not take an append.
 
+use std::time::Duration;
+
 use semel_kafka_wire::ErrorCode;
+use semel_model::BrokerId;
 
 /// Why a request to a shard was not answered with a reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,6 +69,30 @@ pub struct AppendError {
 }
 
 impl AppendError {
+    /// How long the leader may take with an append before it is sent again.
+    pub const TIMEOUT: Duration = Duration::from_secs(15);
+
+    /// The shard's partition has no leader: nothing was sent.
+    #[must_use]
+    pub fn no_leader(shard: semel_metadata::Shard) -> Self {
+        Self::new(
+            ErrorCode::LeaderNotAvailable,
+            format!("partition {} of {} has no leader", shard.index, shard.kind.topic()),
+        )
+    }
+
+    /// Its leader changed before the answer came.
+    #[must_use]
+    pub fn leader_changed() -> Self {
+        Self::new(ErrorCode::NotLeaderOrFollower, "the partition has another leader")
+    }
+
+    /// No answer came within [`TIMEOUT`](Self::TIMEOUT).
+    #[must_use]
+    pub fn timed_out(leader: BrokerId) -> Self {
+        Self::new(ErrorCode::RequestTimedOut, format!("broker {leader} does not answer"))
+    }
+
     /// With a text for people.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {

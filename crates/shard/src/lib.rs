@@ -19,6 +19,7 @@ mod error;
 mod limits;
 pub mod location;
 mod outbox;
+pub mod reading;
 mod role;
 pub mod route;
 pub mod sent;

@@ -10,7 +10,8 @@ use semel_partition::{Isolation, Lease};
 use semel_rsm::Stored as _;
 use semel_shard::{
     Append, AppendError, Appended, Phase,
-    location::{LastCheckpoint, Origin, leader},
+    location::{Origin, leader},
+    reading::Read,
     snapshot,
 };
 
@@ -21,8 +22,6 @@ use crate::{
     world::{StreamId, World},
 };
 
-/// How long the leader may take with an append before it is sent again.
-const APPENDED_WITHIN: Duration = Duration::from_secs(15);
 /// Before a read that failed is tried again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Between two reads that find nothing: the shell is told at once.
@@ -97,7 +96,7 @@ impl<R: Serve> Hosting<R> {
     }
 
     fn begin_reading(&mut self, number: u64, checkpoints: &Checkpoints, world: &mut World) -> bool {
-        let image = self.controllers.session.image();
+        let (at, image) = (self.moment(world), self.controllers.session.image());
         let Some(worker) = self.workers.get_mut(&number) else { return false };
         let id = worker.id();
         let Some(reading) = worker.reading.as_mut().filter(|reading| !reading.has_begun) else {
@@ -106,14 +105,16 @@ impl<R: Serve> Hosting<R> {
         reading.has_begun = true;
         let origin = Origin::of(image, id);
         let found = checkpoints.get(&id.index).filter(|(of, ..)| Some(*of) == origin);
-        let (position, batches) =
+        let (position, checkpoint) =
             found.map_or((Offset::ZERO, Vec::new()), |(_, position, batches)| (*position, batches.clone()));
         reading.position = position;
-        (worker.checkpoint_at, worker.checkpoint) = (world.now, LastCheckpoint::new(origin, position));
+
         world.history.note(world.now, Some(self.me), partition_of(image, id), || {
             format!("reads {:?} shard {} from {position}", id.kind, id.index)
         });
-        if let Err(error) = worker.shard.restarted(position, batches) {
+        if let Err(error) =
+            worker.reader.tell(&mut worker.shard, at, Read::From { position, checkpoint, origin })
+        {
             world.truth.fail("a checkpoint can be read", partition_of(image, id), error.to_string());
         }
         true
@@ -174,28 +175,33 @@ impl<R: Serve> Hosting<R> {
         self.woken.insert(*number);
         let Some(reading) = &mut worker.reading else { return };
         reading.out = None;
-        match answer {
+        let image = self.controllers.session.image();
+        let read = match answer {
             Ok(Fetched { batches, next_offset, high_watermark, .. }) => {
-                let is_loading = worker.shard.phase() == Phase::Loading;
-                let poll = if is_loading { POLL_LOADING } else { POLL_FOLLOWING };
+                let poll = if worker.shard.phase() == Phase::Loading { POLL_LOADING } else { POLL_FOLLOWING };
                 reading.again_at = if batches.is_empty() { world.now + poll } else { world.now };
                 reading.position = next_offset;
-                let end = if batches.is_empty() { next_offset } else { high_watermark };
-                let read = worker.shard.read(at, batches);
-                worker.shard.log_end(at, end);
-                if let Err(error) = read {
-                    let id = partition_of(self.controllers.session.image(), worker.id());
-                    world.truth.fail("a shard's log can be read", id, error.to_string());
+                if batches.is_empty() {
+                    Read::End(next_offset)
+                } else {
+                    Read::Batches { batches, high_watermark }
                 }
             }
-            Err(semel_partition::Error::OffsetOutOfRange { log_start_offset, .. }) => {
-                *reading = Reading { has_begun: true, position: log_start_offset, ..Reading::new() };
-                let origin = Origin::of(self.controllers.session.image(), worker.id());
-                worker.checkpoint = LastCheckpoint::new(origin, log_start_offset);
-                // Without a checkpoint there is nothing to be refused.
-                let _ = worker.shard.restarted(log_start_offset, Vec::new());
+            Err(semel_partition::Error::OffsetOutOfRange { log_start_offset: position, .. }) => {
+                *reading = Reading { has_begun: true, position, ..Reading::new() };
+                Read::From { position, checkpoint: Vec::new(), origin: Origin::of(image, worker.id()) }
             }
-            Err(_) => reading.again_at = world.now + PAUSE,
+            Err(_) => {
+                reading.again_at = world.now + PAUSE;
+                return;
+            }
+        };
+        if let Err(error) = worker.reader.tell(&mut worker.shard, at, read) {
+            world.truth.fail(
+                "a shard's log can be read",
+                partition_of(image, worker.id()),
+                error.to_string(),
+            );
         }
     }
 
@@ -209,9 +215,9 @@ impl<R: Serve> Hosting<R> {
         let appending = worker.appending.as_mut()?;
         if appending.out.is_some() {
             return if appending.leader != now_leads {
-                Some(AppendError::new(ErrorCode::NotLeaderOrFollower, "the partition has another leader"))
+                Some(AppendError::leader_changed())
             } else if appending.until <= world.now {
-                Some(AppendError::new(ErrorCode::RequestTimedOut, "the leader does not answer"))
+                now_leads.map(AppendError::timed_out)
             } else {
                 None
             };
@@ -220,11 +226,11 @@ impl<R: Serve> Hosting<R> {
             return None;
         }
         let (Some(partition), Some(leader)) = (partition, now_leads) else {
-            return Some(AppendError::new(ErrorCode::LeaderNotAvailable, "the partition has no leader"));
+            return Some(AppendError::no_leader(id));
         };
         let call = world.number();
         appending.leader = now_leads;
-        appending.until = world.now + APPENDED_WITHIN;
+        appending.until = world.now + AppendError::TIMEOUT;
         let lease = &appending.append.lease;
         let append = message::Append {
             call,
@@ -304,13 +310,15 @@ impl<R: Serve> Hosting<R> {
     pub(super) fn keep(&mut self, checkpoints: &mut Checkpoints, world: &mut World) {
         let (image, now) = (self.controllers.session.image(), world.wall(self.me));
         for worker in self.workers.values_mut() {
-            if world.now < worker.checkpoint_at + CHECKPOINT_EVERY {
+            if !worker.reader.is_checkpoint_due(world.now, CHECKPOINT_EVERY) {
                 continue;
             }
-            worker.checkpoint_at = world.now;
-            let Some((state, position)) = worker.shard.committed() else { continue };
             let current = Origin::of(image, worker.id());
-            let Some(of) = worker.checkpoint.advance(current, position, CHECKPOINT_RECORDS) else { continue };
+            let Some((state, position, of)) =
+                worker.reader.checkpoint(&worker.shard, current, CHECKPOINT_RECORDS)
+            else {
+                continue;
+            };
             match snapshot::<R::Machine>(&state.snapshot(), CHECKPOINT_BATCH_BYTES, now) {
                 Ok(batches) => drop(checkpoints.insert(worker.index, (of, position, batches))),
                 Err(error) => world.truth.fail("a checkpoint can be made", None, error.to_string()),

@@ -19,7 +19,8 @@ use semel_metadata::{self as metadata, CoordinatorId, CoordinatorKind, ReadIndex
 use semel_model::{CoordinatorEpoch, MetadataIndex, Offset, PartitionIndex, TopicPartition};
 use semel_shard::{
     Action, Answer, Effect, Limits, Moment, Phase, Request, Role, Shard, Standing,
-    location::{LastCheckpoint, Origin, hosted_by},
+    location::{Origin, hosted_by},
+    reading::Reader,
 };
 use semel_store::Ending;
 use semel_txn::TransactionRole;
@@ -153,8 +154,7 @@ struct Worker<R: Serve> {
     has_left: bool,
     /// What was owed when its log had been read.
     inherited: Option<BTreeSet<Effect<R>>>,
-    checkpoint_at: Duration,
-    checkpoint: LastCheckpoint,
+    reader: Reader,
 }
 
 impl Coordinator {
@@ -583,8 +583,7 @@ impl<R: Serve> Worker<R> {
             wakes_at: None,
             has_left: false,
             inherited: None,
-            checkpoint_at: world.now,
-            checkpoint: LastCheckpoint::NONE,
+            reader: Reader::new(world.now),
         }
     }
 }
