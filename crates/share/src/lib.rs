@@ -17,7 +17,9 @@
 mod progress;
 mod queue;
 mod sessions;
+mod writes;
 
 pub use progress::{Progress, Run};
 pub use queue::{Acknowledgement, Acquired, Batch, Limits, Queue, Refused, Verdict, Wanted};
 pub use sessions::{Member, SessionError, Sessions, Ticket};
+pub use writes::Writes;

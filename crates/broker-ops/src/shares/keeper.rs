@@ -15,7 +15,7 @@ use semel_kafka_wire::{
 };
 use semel_metadata::config::ShareReset;
 use semel_model::{Millis, Offset};
-use semel_share::{Progress, Queue, Run};
+use semel_share::{Progress, Queue, Run, Writes};
 use tokio::sync::watch;
 
 use super::{Shared, Shares, limits};
@@ -54,7 +54,8 @@ pub(super) async fn keep(shares: Weak<Shares>, shared: Arc<Shared>, stored: watc
 async fn run(shares: &Weak<Shares>, shared: &Shared, stored: &watch::Sender<u64>) -> Result<(), Failure> {
     let here =
         || shares.upgrade().ok_or_else(|| Failure::new(ErrorCode::NotLeaderOrFollower, "the broker stops"));
-    let (mut state_epoch, queue) = load(&*here()?, shared).await?;
+    let (state_epoch, queue) = load(&*here()?, shared).await?;
+    let mut writes = Writes::after(state_epoch);
     shared.state.lock().queue = Some(queue);
     shared.waiters.changed();
     let mut confirm_at = here()?.clock.monotonic() + CONFIRM;
@@ -71,24 +72,23 @@ async fn run(shares: &Weak<Shares>, shared: &Shared, stored: &watch::Sender<u64>
             if queue.expire(now) {
                 shared.waiters.changed();
             }
-            let (unstored, next) = (queue.unstored(), queue.next_expiry().unwrap_or(last_used + IDLE));
+            let (unstored, next) = (writes.begin(queue), queue.next_expiry().unwrap_or(last_used + IDLE));
             if unstored.is_none() && next <= now {
                 state.queue = None;
                 return Ok(());
             }
             (unstored, next)
         };
-        let Some((version, progress)) = unstored else {
+        let Some((state_epoch, progress)) = unstored else {
             drop(shares);
             // Either way there is something to look at.
             let _ = tokio::time::timeout((next - now).min(CONFIRM), shared.work.notified()).await;
             continue;
         };
-        state_epoch = state_epoch.wrapping_add(1);
+
         store(&shares, shared, state_epoch, &progress).await?;
-        if let Some(queue) = &mut shared.state.lock().queue {
-            queue.stored(version);
-        }
+        let version = shared.state.lock().queue.as_mut().and_then(|queue| writes.stored(queue));
+        let Some(version) = version else { return Ok(()) };
         confirm_at = shares.clock.monotonic() + CONFIRM;
         stored.send_replace(version);
         shared.waiters.changed();

@@ -8,7 +8,7 @@ use semel_group::share::{
 };
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 use semel_record::Batches;
-use semel_share::{Acknowledgement, Acquired, Batch, Limits, Queue, Verdict, Wanted};
+use semel_share::{Acknowledgement, Acquired, Batch, Limits, Queue, Verdict, Wanted, Writes};
 
 use super::{FETCH_BYTES, Running, carry::Asker};
 use crate::{
@@ -25,10 +25,8 @@ const WANTED: Wanted = Wanted { records: 200, is_exact: false, run: 200, has_oth
 pub(super) struct Shared {
     number: u64,
     leader_epoch: LeaderEpoch,
-    /// With the state epoch of its last write; `None` until the progress is loaded.
-    queue: Option<(Queue, i32)>,
-    /// The version that is on its way to the coordinator.
-    writing: Option<u64>,
+    /// `None` until the progress is loaded.
+    queue: Option<(Queue, Writes)>,
     /// What members have accepted, with the version in which that counts.
     accepted: Vec<(u64, Acknowledgement)>,
 }
@@ -45,10 +43,7 @@ impl Running {
         };
         if self.queues.get(&id).is_none_or(|shared| shared.leader_epoch != leader_epoch) {
             let number = world.number();
-            self.queues.insert(
-                id,
-                Shared { number, leader_epoch, queue: None, writing: None, accepted: Vec::new() },
-            );
+            self.queues.insert(id, Shared { number, leader_epoch, queue: None, accepted: Vec::new() });
             self.carry(Asker::Queue(id, number), share_question(Request::Take(id, leader_epoch)), world);
         }
         let acquired = self.take_records(id, member, world.now).unwrap_or_default();
@@ -95,14 +90,11 @@ impl Running {
     pub(super) fn tend_queues(&mut self, world: &mut World) {
         let mut writes = Vec::new();
         for (id, shared) in &mut self.queues {
-            let Some((queue, state_epoch)) = &mut shared.queue else { continue };
+            let Some((queue, writing)) = &mut shared.queue else { continue };
             queue.expire(world.now);
-            let Some((version, progress)) = queue.unstored().filter(|_| shared.writing.is_none()) else {
-                continue;
-            };
+            let Some((state_epoch, progress)) = writing.begin(queue) else { continue };
             world.truth.share_group_is_at(*id, &progress);
-            (*state_epoch, shared.writing) = (state_epoch.wrapping_add(1), Some(version));
-            let kept = Kept { state_epoch: *state_epoch, leader_epoch: shared.leader_epoch, progress };
+            let kept = Kept { state_epoch, leader_epoch: shared.leader_epoch, progress };
             writes.push((Asker::Queue(*id, shared.number), Request::Write(*id, Arc::new(kept))));
         }
         for (asker, request) in writes {
@@ -122,18 +114,18 @@ impl Running {
         world
             .history
             .note(world.now, Some(self.me), Some(id), || format!("the share group's progress: {answer:?}"));
-        match (answer, &mut shared.queue, shared.writing.take(), self.partitions.get(&id)) {
-            (Ok(Told::Group(Share(share::Reply::Progress(taken)))), None, _, Some(hosted))
+        match (answer, &mut shared.queue, self.partitions.get(&id)) {
+            (Ok(Told::Group(Share(share::Reply::Progress(taken)))), None, Some(hosted))
                 if taken.len() == 1 =>
             {
                 let Kept { state_epoch, progress, .. } = Kept::clone(&taken[0].1);
                 let earliest = || Ok::<_, Infallible>(Offset::ZERO);
                 let Ok(queue) =
                     Queue::load(LIMITS, progress, hosted.store.replica.log_end_offset(), earliest);
-                shared.queue = Some((queue, state_epoch));
+                shared.queue = Some((queue, Writes::after(state_epoch)));
             }
-            (Ok(Told::Group(Done)), Some((queue, _)), Some(version), _) => {
-                queue.stored(version);
+            (Ok(Told::Group(Done)), Some((queue, writing)), _) => {
+                let Some(version) = writing.stored(queue) else { return };
                 for (_, one) in shared.accepted.extract_if(.., |(counts_in, _)| *counts_in <= version) {
                     world.truth.acceptance_stored(id, shared.leader_epoch, one);
                 }
