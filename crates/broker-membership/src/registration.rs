@@ -1,5 +1,6 @@
 //! The broker's registration with the controllers, and the broker epoch that it gets for it.
 
+use semel_metadata::registration::previous_epoch;
 use std::{
     sync::{
         Arc,
@@ -135,11 +136,7 @@ pub(crate) async fn register(
         {
             return Err(NotRegistered::Stopped);
         }
-        // A process that lives has lost nothing, whatever the controller forgot.
-        let previous = match registration.epoch() {
-            BrokerEpoch::NONE => identity.ended_by,
-            current => current,
-        };
+        let previous = previous_epoch(registration.epoch(), identity.ended_by);
         let request = RegisterBrokerRequest {
             broker_id: id.get(),
             incarnation_id: identity.incarnation_id.to_vec().into(),

@@ -7,8 +7,9 @@ use std::sync::{
 
 use parking_lot::{Condvar, Mutex};
 use semel_env::RealDisk;
-use semel_log::{LogDir, Offsets, Opened, PartitionName, Reach, StorageError};
-use semel_model::{MetadataIndex, causes::one_line};
+use semel_log::{LogDir, Reach, StorageError};
+use semel_model::causes::one_line;
+use semel_store::Checkpoints;
 
 use crate::{disk_monitor::DiskMonitor, flusher::Flusher};
 
@@ -72,12 +73,7 @@ impl Directory {
     /// A sync failed, or something as bad: nothing in the directory can be trusted to become durable any more,
     /// whatever the error says, since the system reports a lost page once.
     pub(crate) fn fail(&self, error: &StorageError) {
-        if self.dir.mark_failed() {
-            tracing::error!(
-                directory = %self.dir.path().display(), error = one_line(error),
-                "log directory failed, its partitions go offline"
-            );
-        }
+        self.dir.fail(error);
         // Not here: the caller may hold the lock of one of the partitions.
         self.attention.call(Call::Heal);
     }
@@ -97,63 +93,6 @@ impl Directory {
     /// Something that is only in the checkpoints changed.
     pub(crate) fn checkpoint_soon(&self) {
         self.attention.call(Call::Checkpoint);
-    }
-}
-
-/// A directory's checkpoint files.
-#[derive(Default)]
-pub(crate) struct Checkpoints {
-    /// Whether a write failed, so that the files may say something older.
-    unsure: bool,
-    pub(crate) recovery_points: Offsets,
-    pub(crate) log_starts: Offsets,
-    pub(crate) high_watermarks: Offsets,
-    pub(crate) cleaned: Offsets,
-    /// The newest metadata that the broker has seen; 0 if it is not known.
-    pub(crate) metadata_index: u64,
-}
-
-impl Checkpoints {
-    /// As they were found at the start.
-    pub(crate) fn found(opened: &Opened) -> Self {
-        Self {
-            unsure: false,
-            recovery_points: opened.recovery_points.clone(),
-            log_starts: opened.log_starts.clone(),
-            high_watermarks: opened.high_watermarks.clone(),
-            cleaned: opened.cleaned.clone(),
-            metadata_index: 0,
-        }
-    }
-
-    /// Whether the files may speak of this partition. While they do, no other of its name may be made: a start after a
-    /// crash would take the earlier one's offsets for promises of the new one.
-    pub(crate) fn may_name(&self, name: &PartitionName) -> bool {
-        self.unsure || self.recovery_points.contains_key(name) || self.log_starts.contains_key(name)
-    }
-
-    /// Writes the files whose content differs from `written`, the last that was.
-    pub(crate) fn write(self, dir: &LogDir<RealDisk>, written: &mut Self) -> Result<(), StorageError> {
-        let unsure = std::mem::replace(&mut written.unsure, true);
-        // The log's start goes first: a start that is behind only keeps what could go, a recovery point that is
-        // ahead of nothing costs nothing.
-        if unsure || self.log_starts != written.log_starts {
-            dir.write_log_starts(&self.log_starts)?;
-        }
-        if unsure || self.recovery_points != written.recovery_points {
-            dir.write_recovery_points(&self.recovery_points)?;
-        }
-        if unsure || self.high_watermarks != written.high_watermarks {
-            dir.write_high_watermarks(&self.high_watermarks)?;
-        }
-        if unsure || self.cleaned != written.cleaned {
-            dir.write_cleaned(&self.cleaned)?;
-        }
-        if unsure || self.metadata_index != written.metadata_index {
-            dir.write_metadata_index(MetadataIndex(self.metadata_index))?;
-        }
-        *written = self;
-        Ok(())
     }
 }
 

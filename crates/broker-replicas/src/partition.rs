@@ -29,7 +29,7 @@ use semel_model::{
 };
 use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange};
 use semel_record::ProducerSnapshotEntry;
-use semel_store::{Store, produced::Work, read::FetchError, read_error_code};
+use semel_store::{Health, Store, produced::Work, read::FetchError, read_error_code};
 
 use self::append::Waiter;
 use crate::{
@@ -206,12 +206,17 @@ impl Partition {
         }
     }
 
-    /// Checks the invariants, as each read and write does: for a replica that has none of those.
-    pub(crate) fn enforce_invariants(&self) {
-        let mut state = self.state.lock();
-        if !state.retired && state.store.enforce_invariants().is_err() {
-            self.note_if_broken(&state.store);
+    /// See [`Store::check_health`]; `None` if the partition is no longer this broker's.
+    pub(crate) fn check_health(&self) -> Option<Health> {
+        let health = self.with_store(|store| {
+            let health = store.check_health(self.directory().dir.has_failed());
+            self.note_if_broken(store);
+            health
+        })?;
+        if health == Health::Offline {
+            self.waiters.fail(WaitError::Storage);
         }
+        Some(health)
     }
 
     /// Whether it serves nothing until the broker restarts: its directory has failed, or an invariant is broken.
@@ -383,13 +388,11 @@ impl Partition {
         if state.retired {
             return Ok(());
         }
-        if let Err(error) = synced {
-            state.store.log.mark_failed();
-            drop(state);
-            self.directory().fail(&error);
-            return Err(error);
-        }
-        let moved = state.store.flushed(&ticket);
+        let directory = self.directory();
+        let moved = state
+            .store
+            .synced(&directory.dir, &ticket, synced)
+            .inspect_err(|_| directory.attention.call(Call::Heal))?;
         self.note_if_broken(&state.store);
         state.unflushed_from = None;
         drop(state);
@@ -418,15 +421,6 @@ impl Partition {
         }
         let from = *state.unflushed_from.get_or_insert(now);
         now.since(from) >= span
-    }
-
-    /// The directory failed, or the log: nothing more is appended or read here, and nobody waits any longer.
-    pub(crate) fn go_offline(&self) {
-        let mut state = self.state.lock();
-        state.store.log.mark_failed();
-        state.store.replica.go_offline();
-        drop(state);
-        self.waiters.fail(WaitError::Storage);
     }
 
     /// The partition is not this broker's any more. To be called before anything happens to its directory.

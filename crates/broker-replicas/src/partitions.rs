@@ -13,6 +13,7 @@ mod removal;
 
 pub use self::describe::{DirectoryInfo, ReplicaInfo};
 
+use semel_store::{Checkpoints, ClosedLog};
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -28,13 +29,13 @@ use parking_lot::Mutex;
 use semel_broker_membership::{LiveSettings, Membership, MetadataCache, Registration};
 use semel_env::{Clock, Entropy, RealDisk};
 use semel_kafka_wire::ErrorCode;
-use semel_log::{Known, LogDir, LogDirError, Opened, PartitionDir, PartitionName};
+use semel_log::{LogDir, LogDirError, Opened, PartitionName};
 use semel_metadata::{ClusterImage, Topic};
-use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use self::hosted::Hosted;
 use crate::{
-    directory::{Attention, Checkpoints, Directory},
+    directory::{Attention, Directory},
     failure::Failure,
     flusher::Flusher,
     given_up::GivenUp,
@@ -46,10 +47,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct FoundLog {
     directory: Arc<Directory>,
-    at: PartitionDir,
-    known: Known,
-    high_watermark: Offset,
-    cleaned_to: Offset,
+    log: ClosedLog,
 }
 
 /// What the partitions of a broker have in common.
@@ -141,23 +139,12 @@ impl Partitions {
             let flusher = Flusher::start(number, &parts.metrics.fsync_seconds)?;
             let directory =
                 Arc::new(Directory::new(dir, flusher, attention.clone(), Checkpoints::found(&opened)));
-            for at in opened.partitions {
-                let name = at.name.clone();
-                let noted_start = || directory.dir.noted_known(&name).log_start_offset;
-                let log = FoundLog {
-                    directory: directory.clone(),
-                    known: Known {
-                        recovery_point: opened.recovery_points.get(&name).copied(),
-                        log_start_offset: opened.log_starts.get(&name).copied().unwrap_or_else(noted_start),
-                        clean: opened.clean,
-                    },
-                    high_watermark: opened.high_watermarks.get(&name).copied().unwrap_or(Offset::ZERO),
-                    cleaned_to: opened.cleaned.get(&name).copied().unwrap_or(Offset::ZERO),
-                    at,
-                };
-                if let Some(other) = found.insert(name, log) {
+            for (name, log) in ClosedLog::found(&directory.dir, &opened) {
+                if let Some(other) =
+                    found.insert(name.clone(), FoundLog { directory: directory.clone(), log })
+                {
                     tracing::error!(
-                        partition = %other.at.name, left_alone = %other.at.path.display(),
+                        partition = %name, left_alone = %other.directory.dir.path().join(name.to_string()).display(),
                         "partition is in two log directories, the later one is used"
                     );
                 }

@@ -176,8 +176,9 @@ fn relocate(
         partition.flush().map_err(SwitchError::Stayed)?;
         // Only the directory's checkpoint says where a log starts: deleted records must not come back with a crash.
         let mut written = to.checkpoints.lock();
-        written.log_starts.insert(name.clone(), partition.watermarks().log_start_offset);
-        to.dir.write_log_starts(&written.log_starts).map_err(SwitchError::Stayed)?;
+        written
+            .write_log_start(&to.dir, &name, partition.watermarks().log_start_offset)
+            .map_err(SwitchError::Stayed)?;
         partition.switch(&mut relocation, to, partitions.entropy.uuid().as_u128(), partitions.clock.now())
     };
     let mut switched = Ok(None);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use semel_env::{Disk, Space};
-use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId};
+use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId, causes::one_line};
 use thiserror::Error;
 
 use crate::{
@@ -337,6 +337,16 @@ impl<D: Disk> LogDir<D> {
     /// Marks it as failed, for good; whether this is news.
     pub fn mark_failed(&self) -> bool {
         !self.failed.swap(true, Ordering::AcqRel)
+    }
+
+    /// [Marks](Self::mark_failed) it as failed, and logs the first cause.
+    pub fn fail(&self, cause: &StorageError) {
+        if self.mark_failed() {
+            tracing::error!(
+                directory = %self.path.display(), error = one_line(cause),
+                "log directory failed, its partitions go offline"
+            );
+        }
     }
 
     /// Room on its file system.

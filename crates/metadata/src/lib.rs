@@ -22,6 +22,7 @@ pub mod feature;
 pub mod image;
 pub mod read_index;
 pub mod record;
+pub mod registration;
 pub mod session;
 pub mod trash;
 pub mod version;

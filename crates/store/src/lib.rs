@@ -11,10 +11,12 @@
 //! - what readers of committed records must be told of an aborted transaction is noted before anybody can read it;
 //! - a follower's log is its leader's up to its end, or is cut until it is, before a batch is taken.
 //!
-//! Start with [`Store::open`], then [`Store::write`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
+//! Start with [`ClosedLog::open`], then [`Store::write`] (a leader's) and [`follow`] (a follower's). What leads to a write is in
 //! [`produced`] (clients' batches) and [`coordinated`] (those of coordinators); [`read`] is a consumer's fetch. Reads and writes check
 //! the [`invariants`] of offsets, in production too.
 
+mod checkpoints;
+mod closed;
 mod compaction;
 pub mod coordinated;
 mod delete_records;
@@ -31,18 +33,21 @@ mod testing;
 
 use semel_env::Disk;
 use semel_log::{
-    AbortedTransaction, AppendError, FlushTicket, PartitionLog, ProducersAt, ReadError, StorageError,
+    AbortedTransaction, AppendError, FlushTicket, LogDir, PartitionLog, ProducersAt, ReadError, StorageError,
 };
 use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
-use semel_partition::{Applied, Config, RecoveredLog, Replica};
+use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
 use semel_record::{Batch, ControlRecord, EndTransactionMarker};
 
+pub use checkpoints::Checkpoints;
+pub use closed::{ClosedLog, OpenError, Opening};
 pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
 pub use delete_records::DeleteRecordsError;
 pub use error_code::{append_error_code, batch_error_code, read_error_code};
 pub use feed::Fed;
 pub use first_copy::Standing;
 pub use follow::FollowError;
+pub use lifecycle::Health;
 pub use produced::{Claim, Protocol};
 
 /// How far back before a producer snapshot batches are looked at, so that the retry of any of a producer's last five
@@ -77,6 +82,26 @@ pub enum WriteError {
     /// until the log is opened again, which builds the index from the marker.
     #[error("cannot note an aborted transaction")]
     Aborted(#[source] StorageError),
+}
+
+impl WriteError {
+    /// The disk's error, if it refused.
+    #[must_use]
+    pub const fn storage(&self) -> Option<&StorageError> {
+        match self {
+            Self::Append(AppendError::Storage(cause)) | Self::Aborted(cause) => Some(cause),
+            Self::Append(_) => None,
+        }
+    }
+
+    /// The error for appends that wait for the high watermark, if they can't be acknowledged any more.
+    #[must_use]
+    pub const fn pending_acks(&self) -> Option<WaitError> {
+        match self {
+            Self::Aborted(_) => Some(WaitError::Storage),
+            Self::Append(_) => None,
+        }
+    }
 }
 
 impl<D: Disk> Store<D> {
@@ -162,6 +187,23 @@ impl<D: Disk> Store<D> {
     #[must_use]
     pub fn flush_ticket(&self) -> Option<FlushTicket<D>> {
         (!self.log.has_failed() && self.log.needs_flush()).then(|| self.log.flush_ticket())
+    }
+
+    /// Takes note of how the sync of a ticket ended; `Some` if the high watermark moved with it.
+    ///
+    /// Errors: that of the sync. The log has failed then, and so has `dir`: the system reports a lost page once.
+    pub fn synced(
+        &mut self,
+        dir: &LogDir<D>,
+        ticket: &FlushTicket<D>,
+        outcome: Result<(), StorageError>,
+    ) -> Result<Option<Offset>, StorageError> {
+        if let Err(error) = outcome {
+            self.log.mark_failed();
+            dir.fail(&error);
+            return Err(error);
+        }
+        Ok(self.flushed(ticket))
     }
 
     /// Takes note of a ticket that was synced, unless the log has failed meanwhile; `Some` if the high watermark moved with it.

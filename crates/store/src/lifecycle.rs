@@ -6,7 +6,18 @@ use semel_metadata::Partition;
 use semel_model::Offset;
 use semel_partition::RoleKind;
 
-use crate::{Standing, Store};
+use crate::{ClosedLog, Standing, Store};
+
+/// What a replica needs after trouble with its disk or its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// Nothing.
+    Sound,
+    /// Its log is to be opened again, from [`Store::after_failure`].
+    Failed,
+    /// It serves nothing until the broker restarts: its directory has failed, or an invariant is broken.
+    Offline,
+}
 
 impl<D: Disk> Store<D> {
     /// Whether it was opened with damage, and has had no role since.
@@ -31,6 +42,31 @@ impl<D: Disk> Store<D> {
             recovery_point: Some(self.log.flushed_end()),
             log_start_offset: self.log.log_start_offset(),
             clean: false,
+        }
+    }
+
+    /// The log as it is to be opened again without having been closed.
+    #[must_use]
+    pub fn after_failure(&self) -> ClosedLog {
+        ClosedLog {
+            topic_id: None,
+            known: self.known_after_failure(),
+            high_watermark: self.replica.high_watermark(),
+            cleaned_to: self.log.cleaned_to(),
+        }
+    }
+
+    /// Checks the invariants, as reads and writes do, and takes the replica offline if one is broken or its directory has failed.
+    pub fn check_health(&mut self, has_directory_failed: bool) -> Health {
+        let is_broken = self.replica.broken_invariant().is_some() || self.enforce_invariants().is_err();
+        if is_broken || has_directory_failed {
+            self.log.mark_failed();
+            self.replica.go_offline();
+            Health::Offline
+        } else if self.log.has_failed() {
+            Health::Failed
+        } else {
+            Health::Sound
         }
     }
 

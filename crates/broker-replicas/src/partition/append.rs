@@ -10,12 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use semel_kafka_wire::ErrorCode;
-use semel_log::AppendError;
 use semel_model::{Offset, Timestamp};
-use semel_partition::{Acks, acks::WaitError};
+use semel_partition::Acks;
 use semel_record::{Batch, refused_records, validate_produced_with};
 use semel_store::{
-    ToWrite, WriteError,
+    ToWrite,
     produced::{self, Produced, Taken, Verified},
 };
 use tokio::sync::oneshot;
@@ -198,13 +197,12 @@ impl Partition {
     pub(super) fn write(&self, store: &mut DiskStore, to: ToWrite<'_>) -> Result<(), Failure> {
         let ToWrite { batch, marker, base_offset, leader_epoch, now } = to;
         let written = store.write(batch, marker, base_offset, leader_epoch, now).map_err(|error| {
-            match &error {
-                WriteError::Append(AppendError::Storage(cause)) => self.directory().trouble(cause),
-                WriteError::Append(_) => self.note_if_broken(store),
-                WriteError::Aborted(cause) => {
-                    self.waiters.fail(WaitError::Storage);
-                    self.directory().trouble(cause);
-                }
+            if let Some(error) = error.pending_acks() {
+                self.waiters.fail(error);
+            }
+            match error.storage() {
+                Some(cause) => self.directory().trouble(cause),
+                None => self.note_if_broken(store),
             }
             Failure::new(error.code(), one_line(&error))
         })?;

@@ -62,7 +62,7 @@ impl Partitions {
         }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.
-        let current = after.broker(self.me).is_some_and(|broker| broker.epoch == self.registration.epoch());
+        let current = after.has_registration(self.me, self.registration.epoch());
         let is_first = current && !self.is_up_to_date.swap(true, Ordering::Relaxed);
         let has_left_trash = |change: &Change| match change {
             Change::TopicCreated(id) => before.trashed(*id).is_some(),

@@ -1,5 +1,6 @@
 //! The checkpoint files of the log directories, and the clean shutdown.
 
+use semel_store::Checkpoints;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
@@ -7,7 +8,7 @@ use semel_log::PartitionName;
 use semel_model::causes::one_line;
 
 use super::Partitions;
-use crate::directory::{Checkpoints, Directory};
+use crate::directory::Directory;
 
 /// Threads that close logs at a stop. Each log ends with syncs of its own, and one commit of the file system's journal serves
 /// all that wait for it.
@@ -21,16 +22,10 @@ impl Partitions {
             return;
         }
         let mut written = directory.checkpoints.lock();
-        let mut points = Checkpoints::default();
-        points.metadata_index = self.registration.metadata_seen().get();
-        for (name, log) in &*self.found.lock() {
-            if Arc::ptr_eq(&log.directory, directory) {
-                if let Some(point) = log.known.recovery_point {
-                    points.recovery_points.insert(name.clone(), point);
-                }
-                points.log_starts.insert(name.clone(), log.known.log_start_offset);
-                points.high_watermarks.insert(name.clone(), log.high_watermark);
-                points.cleaned.insert(name.clone(), log.cleaned_to);
+        let mut points = Checkpoints::new(self.registration.metadata_seen());
+        for (name, found) in &*self.found.lock() {
+            if Arc::ptr_eq(&found.directory, directory) {
+                points.add_closed(name, &found.log);
             }
         }
         let mut open = self.all();
@@ -38,12 +33,9 @@ impl Partitions {
         let mut starts = Vec::with_capacity(open.len());
         for partition in &open {
             let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
-            partition.tend(|replica, log| {
-                starts.push((partition, log.log_start_offset()));
-                points.recovery_points.insert(name.clone(), log.flushed_end());
-                points.log_starts.insert(name.clone(), log.log_start_offset());
-                points.high_watermarks.insert(name.clone(), replica.high_watermark());
-                points.cleaned.insert(name, log.cleaned_to());
+            partition.with_store(|store| {
+                starts.push((partition, store.log.log_start_offset()));
+                points.add_open(&name, store);
             });
         }
         if let Err(error) = directory.health.timed(|| points.write(&directory.dir, &mut written)) {
@@ -107,8 +99,8 @@ impl Partitions {
         dirty.extend(
             unrecovered
                 .values()
-                .filter(|log| !log.known.clean)
-                .map(|log| log.directory.dir.path().to_owned()),
+                .filter(|found| found.log.needs_recovery())
+                .map(|found| found.directory.dir.path().to_owned()),
         );
         drop(unrecovered);
         for directory in &self.directories {

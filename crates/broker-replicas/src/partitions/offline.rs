@@ -1,8 +1,9 @@
 //! Replicas whose log or directory has failed: taken offline, and opened again when that is possible.
 
+use semel_store::{ClosedLog, Health};
 use std::sync::Arc;
 
-use semel_log::{PartitionDir, PartitionName};
+use semel_log::PartitionName;
 use semel_metadata::ClusterImage;
 use semel_model::{BrokerEpoch, Offset, TopicPartition};
 use semel_partition::OfflineReport;
@@ -20,17 +21,14 @@ impl Partitions {
         self.directories.iter().for_each(|directory| directory.dir.recount_strays());
         self.count_damaged();
         for partition in self.all() {
-            // First: a log that fails for a broken invariant after the look below must not be opened again.
-            let has_failed = partition.has_failed();
-            partition.enforce_invariants();
-            if partition.is_offline() {
-                partition.go_offline();
-                self.given_up.look();
-            } else if has_failed && !partition.is_retired() {
-                tracing::warn!(partition = partition.name(), "log has failed and is opened again");
-                self.give_up(&partition);
-            } else if self.is_to_step_out(&partition, image) {
-                self.give_up(&partition);
+            match partition.check_health() {
+                Some(Health::Offline) => self.given_up.look(),
+                Some(Health::Failed) => {
+                    tracing::warn!(partition = partition.name(), "log has failed and is opened again");
+                    self.give_up(&partition);
+                }
+                Some(Health::Sound) if self.is_to_step_out(&partition, image) => self.give_up(&partition),
+                Some(Health::Sound) | None => {}
             }
         }
         let again: Vec<TopicPartition> = self.unopened.lock().iter().copied().collect();
@@ -48,14 +46,7 @@ impl Partitions {
         let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
         let log = partition.with_store(|store| FoundLog {
             directory: Arc::clone(&partition.directory()),
-            at: PartitionDir {
-                name: name.clone(),
-                path: store.log.dir().to_owned(),
-                topic_id: Some(partition.id.topic),
-            },
-            known: store.known_after_failure(),
-            high_watermark: store.replica.high_watermark(),
-            cleaned_to: store.log.cleaned_to(),
+            log: ClosedLog { topic_id: Some(partition.id.topic), ..store.after_failure() },
         });
         let Some(log) = log else { return };
         self.given_up.log_failed(partition.id);

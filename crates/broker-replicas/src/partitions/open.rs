@@ -6,15 +6,15 @@ use std::{
 };
 
 use semel_env::Disk as _;
-use semel_log::{Known, LogDirError, PartitionLog, PartitionName};
+use semel_log::{LogDirError, PartitionName};
 use semel_metadata::{
     ClusterImage, Topic,
     config::{broker, resolve_topic},
 };
-use semel_model::{Millis, Offset, TopicId, TopicName, TopicPartition};
-use semel_store::Store;
+use semel_model::{Millis, TopicId, TopicName, TopicPartition};
+use semel_store::{ClosedLog, OpenError, Opening};
 
-use super::{Partitions, hosted::Hosted};
+use super::{FoundLog, Partitions, hosted::Hosted};
 use crate::{directory::Directory, partition::Partition, topic_settings::TopicSettings};
 
 /// Threads that open logs at a start (Kafka's `num.recovery.threads.per.data.dir`).
@@ -99,62 +99,56 @@ impl Partitions {
         let found = self.found.lock().get(&name).cloned();
         let found = match found {
             // Deleted and created again while this broker was away.
-            Some(old) if old.at.topic_id.is_some_and(|found| found != id.topic) => {
-                self.discard(&old.directory, &name, old.at.topic_id, Some(old.known), image)?;
+            Some(FoundLog { directory, log }) if log.topic_id.is_some_and(|found| found != id.topic) => {
+                self.discard(&directory, &name, log.topic_id, Some(log.known), image)?;
                 self.found.lock().remove(&name);
-                self.forget_name(&old.directory, &name)?;
+                self.forget_name(&directory, &name)?;
                 None
             }
             other => other,
         };
         let mut is_back = self.restored.lock().contains(&id);
-        let (directory, known, high_watermark, cleaned_to) = match found {
+        let FoundLog { directory, log } = match found {
             // Not somewhere else: there it would begin empty.
             Some(found) if found.directory.dir.has_failed() => anyhow::bail!("its log directory has failed"),
-            Some(found) => (found.directory, found.known, found.high_watermark, found.cleaned_to),
+            Some(found) => found,
             None => {
                 is_back |= self.take_back(&name, id.topic)?;
                 let directory = self.place(&name)?;
-                let exists =
-                    directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok();
-                anyhow::ensure!(
-                    exists || !self.may_be_missing(id),
-                    "it may lie in a log directory that could not be opened"
-                );
-                // Nothing is in a new one, so nothing has to be recovered. One that is there was left by a failure.
-                let known = if exists {
-                    let noted = directory.dir.noted_known(&name);
-                    Known { recovery_point: noted.recovery_point.filter(|_| is_back), ..noted }
-                } else {
+                let unlisted = ClosedLog::unlisted(&directory.dir, &name, is_back);
+                if unlisted.is_none() {
+                    anyhow::ensure!(
+                        !self.may_be_missing(id),
+                        "it may lie in a log directory that could not be opened"
+                    );
                     self.forget_name(&directory, &name)?;
-                    Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true }
-                };
-                (directory, known, Offset::ZERO, Offset::ZERO)
+                }
+                FoundLog { directory, log: unlisted.unwrap_or(ClosedLog::NEW) }
             }
         };
-        let at = match directory.dir.create_partition(&name, id.topic) {
-            Err(LogDirError::InconsistentTopicId { found, .. }) => {
+        let opening = Opening {
+            broker: self.me,
+            name: &name,
+            topic_id: id.topic,
+            log: settings.log_of(id),
+            replica: self.partition_config(&settings),
+        };
+        let (mut store, recovery) = match log.open(&directory.dir, opening, now) {
+            Ok(opened) => opened,
+            Err(OpenError::Directory(LogDirError::InconsistentTopicId { found, .. })) => {
                 self.discard(&directory, &name, Some(found), None, image)?;
                 self.forget_name(&directory, &name)?;
                 // From the top: this topic's own log may be waiting for the name.
                 return self.open(id, topic, settings, image);
             }
-            other => other?,
-        };
-        let opened = PartitionLog::open(*directory.dir.disk(), at.path, settings.log_of(id), known, now);
-        let (mut log, recovery) = match opened {
-            Ok(opened) => opened,
             Err(error) => {
-                if let semel_log::ReadError::Storage(cause) = &error {
-                    directory.trouble(cause);
-                }
+                error.storage().into_iter().for_each(|cause| directory.trouble(cause));
                 return Err(error.into());
             }
         };
-        log.set_cleaned_to(cleaned_to);
         if recovery.truncated_bytes > 0 {
             tracing::warn!(
-                partition = %name, bytes = recovery.truncated_bytes, log_end_offset = %log.log_end_offset(),
+                partition = %name, bytes = recovery.truncated_bytes, log_end_offset = %store.log.log_end_offset(),
                 "truncated an incomplete write that was never acknowledged"
             );
         }
@@ -170,9 +164,7 @@ impl Partitions {
         if recovery.rebuilt_indexes > 0 {
             tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
         }
-        log.set_awaits_checkpoint(true);
-        let config = self.partition_config(&settings);
-        let mut store = Store::open(self.me, config, log, high_watermark, now)?;
+
         if is_back {
             store.replica.doubt_open_transactions();
             self.restored.lock().remove(&id);

@@ -7,7 +7,7 @@ use semel_log::{Known, PartitionName, StorageError};
 use semel_metadata::ClusterImage;
 use semel_model::{Millis, TopicId, TopicPartition, causes::one_line};
 
-use super::Partitions;
+use super::{FoundLog, Partitions};
 use crate::directory::Directory;
 
 impl Partitions {
@@ -78,16 +78,15 @@ impl Partitions {
     /// Deals with the logs that were found at the start and that the metadata has not given to this broker.
     pub(super) fn drop_strays(&self, image: &ClusterImage) {
         let found = std::mem::take(&mut *self.found.lock());
-        for (name, log) in found {
-            let topic = match log.at.topic_id {
+        for (name, FoundLog { directory, log }) in found {
+            let topic = match log.topic_id {
                 Some(id) => image.topic(id),
                 None => image.topic_by_name(name.topic.as_str()),
             };
             if topic.is_some_and(|topic| topic.partition(name.partition).is_some()) {
-                tracing::warn!(partition = %name, path = %log.at.path.display(), "log is not in use, left alone");
-            } else if let Err(error) =
-                self.discard(&log.directory, &name, log.at.topic_id, Some(log.known), image)
-            {
+                let path = directory.dir.path().join(name.to_string());
+                tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
+            } else if let Err(error) = self.discard(&directory, &name, log.topic_id, Some(log.known), image) {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
         }

@@ -63,11 +63,7 @@ impl Running {
             directories: [DirectoryId(self.dir.meta().directory_id.to_bytes())].into(),
         };
         let cluster_id = Some(self.dir.meta().cluster_id.clone()).filter(|id| !id.is_empty());
-        // A process that lives has lost nothing, whatever the controller forgot.
-        let previous_epoch = match self.registration.epoch {
-            BrokerEpoch::NONE => self.ended_by,
-            current => current,
-        };
+        let previous_epoch = metadata::registration::previous_epoch(self.registration.epoch, self.ended_by);
         let request = RegisterBroker {
             broker,
             cluster_id,
@@ -167,9 +163,7 @@ impl Running {
         self.given_up
             .unopened
             .retain(|id| image.partition(*id).is_some_and(|state| state.replicas.contains(&self.id)));
-        if !self.is_current
-            && image.broker(self.id).is_some_and(|known| known.epoch == self.registration.epoch)
-        {
+        if !self.is_current && image.has_registration(self.id, self.registration.epoch) {
             self.is_current = true;
             let damaged = self.partitions.iter().filter(|(_, hosted)| hosted.store.was_opened_damaged());
             for id in damaged.map(|(id, _)| *id).collect::<Vec<_>>() {

@@ -146,7 +146,7 @@ impl Running {
         let from = hosted.store.replica.log_end_offset();
         if matches!(body, Body::Diverges(_) | Body::StartOver(_)) {
             // A sync that is under way is waited for: it would be of what is truncated.
-            self.has_ended |= hosted.finish_flush(world).is_err();
+            hosted.finish_flush(&self.dir, world);
         }
         let taken = match body {
             Body::Batches(batches, offsets) => hosted.store.take_replicated(&batches, offsets, now).map(drop),

@@ -1,13 +1,14 @@
 //! Logs that failed while the process lived: closed as by a crash, opened again, and not led before the controllers
 //! know (the shell's `partitions::heal` and `replication::given_up`).
 
+use semel_store::Health;
 use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{Request, ops::give_up_replicas::GiveUpReplicas};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
 use semel_partition::{FailedLogs, OfflineReport, acks::WaitError};
 
-use super::{Running, partition};
+use super::Running;
 use crate::world::World;
 
 /// How often logs that could not be opened are tried again.
@@ -33,7 +34,7 @@ impl Running {
     }
 
     pub(super) fn tend_given_up(&mut self, world: &mut World) {
-        if world.now >= self.given_up.heal_at {
+        if world.now >= self.given_up.heal_at || self.dir.has_failed() {
             self.given_up.heal_at = world.now + HEAL;
             self.heal(world);
         }
@@ -44,11 +45,16 @@ impl Running {
     }
 
     fn heal(&mut self, world: &mut World) {
-        let has_failed = |hosted: &partition::Hosted| hosted.store.log.has_failed();
-        let failed: Vec<TopicPartition> =
-            self.partitions.iter().filter(|(_, hosted)| has_failed(hosted)).map(|(id, _)| *id).collect();
-        for id in failed {
-            self.give_up(id, world);
+        for id in self.partitions.keys().copied().collect::<Vec<_>>() {
+            let Some(hosted) = self.partitions.get_mut(&id) else { continue };
+            match hosted.store.check_health(self.dir.has_failed()) {
+                Health::Sound => {}
+                Health::Failed => self.give_up(id, world),
+                Health::Offline => {
+                    hosted.fail_waiting(WaitError::Storage, &mut self.answers, self.me, world);
+                    self.wake_readers(id, world);
+                }
+            }
         }
         let image = self.controllers.session.image().clone();
         for id in self.given_up.unopened.clone() {
@@ -60,15 +66,11 @@ impl Running {
     fn give_up(&mut self, id: TopicPartition, world: &mut World) {
         let Some(mut hosted) = self.partitions.remove(&id) else { return };
         hosted.check_invariants(id, world);
-        let known = hosted.store.known_after_failure();
+
         world
             .history
             .note(world.now, Some(self.me), Some(id), || "log has failed and is opened again".to_owned());
-        let name = hosted.name();
-        self.found.recovery_points.extend(known.recovery_point.map(|point| (name.clone(), point)));
-        self.found.log_starts.insert(name.clone(), known.log_start_offset);
-        self.found.high_watermarks.insert(name, hosted.store.replica.high_watermark());
-        self.found.clean = known.clean;
+        self.found.insert(hosted.name(), hosted.store.after_failure());
         self.given_up.failed.insert(id);
         self.given_up.unopened.insert(id);
         self.given_up.look_at = Duration::ZERO;
@@ -84,13 +86,9 @@ impl Running {
                 .get(&id)
                 .is_some_and(|hosted| hosted.store.replica.log_end_offset() == Offset::ZERO)
         };
-        let report = self.given_up.failed.offline_report(
-            self.id,
-            epoch,
-            image,
-            self.given_up.unopened.clone(),
-            is_empty,
-        );
+        let mut unavailable = self.given_up.unopened.clone();
+        unavailable.extend(self.partitions.keys().filter(|_| self.dir.has_failed()));
+        let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable, is_empty);
         let Some(OfflineReport { offline, returned }) = report else { return };
         let request = GiveUpReplicas { broker: self.id, epoch, partitions: offline, returned };
         world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));

@@ -15,16 +15,13 @@ mod produce;
 mod read;
 mod shares;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    time::Duration,
-};
+use semel_store::{Checkpoints, ClosedLog};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use semel_env::sim::SimDisk;
-use semel_log::{DirectoryId, Identity, LogDir, Opened, PartitionName, Reach, StorageError};
+use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Reach, StorageError};
 use semel_metadata::IncarnationId;
-use semel_model::{BrokerEpoch, BrokerId, ProducerId, TopicPartition};
+use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, ProducerId, TopicPartition};
 
 pub(crate) use self::read::FETCH_BYTES;
 use self::{
@@ -44,6 +41,8 @@ const TEND: Duration = Duration::from_millis(50);
 const START_PAUSE: Duration = Duration::from_secs(1);
 /// How long a stopping broker waits for the controller to move its leaderships away.
 const HANDOVER_WAIT: Duration = Duration::from_secs(5);
+/// How long a broker runs on with a failed log directory.
+const REPAIR: Duration = Duration::from_secs(5);
 /// `replica.high.watermark.checkpoint.interval.ms`.
 const CHECKPOINT: Duration = Duration::from_secs(5);
 
@@ -64,10 +63,10 @@ pub(crate) struct Running {
     id: BrokerId,
     incarnation: IncarnationId,
     dir: LogDir<SimDisk>,
-    /// What the directory's checkpoints said at the start.
-    found: Opened,
-    /// Partitions that are not here any more, and that the checkpoints on disk may still speak of.
-    gone: BTreeSet<PartitionName>,
+    /// The logs in it that are not open.
+    found: BTreeMap<PartitionName, ClosedLog>,
+    /// What its checkpoint files say.
+    checkpoints: Checkpoints,
     /// The earlier life that ended the directory in order.
     ended_by: BrokerEpoch,
     controllers: Controllers,
@@ -90,8 +89,10 @@ pub(crate) struct Running {
     given_up: GivenUp,
     /// It was asked to stop: until when it waits for the controller to move its leaderships away.
     stops_at: Option<Duration>,
-    /// It has closed its logs, or its disk cannot be trusted any more: the process ends itself.
+    /// It has closed its logs, or could not start: the process ends itself.
     has_ended: bool,
+    /// Its log directory has failed: when an operator restarts it.
+    restarts_at: Option<Duration>,
 }
 
 impl Broker {
@@ -112,7 +113,7 @@ impl Broker {
             new_directory_id: DirectoryId::from_bytes(draw()),
         };
         let incarnation = IncarnationId(draw());
-        let (dir, mut found) = match LogDir::open(self.disk.clone(), PathBuf::from("/data"), &identity) {
+        let (dir, opened) = match LogDir::open(self.disk.clone(), PathBuf::from("/data"), &identity) {
             Ok(opened) => opened,
             Err(error) => {
                 // The process ends, and whoever looks after it starts it again.
@@ -120,22 +121,16 @@ impl Broker {
                 return world.timer(self.me, START_PAUSE, Timer::Start);
             }
         };
-        // What the checkpoints say of partitions that are gone is no promise of others with their names.
-        let is_there = |name: &PartitionName| found.partitions.iter().any(|found| found.name == *name);
-        let gone: BTreeSet<PartitionName> =
-            found.recovery_points.keys().filter(|name| !is_there(name)).cloned().collect();
-        for offsets in [&mut found.recovery_points, &mut found.log_starts, &mut found.high_watermarks] {
-            offsets.retain(|name, _| !gone.contains(name));
-        }
         world.machines[self.me.at()].is_up = true;
         world.history.note(world.now, Some(self.me), None, || format!("broker {} starts", self.id));
         self.running = Some(Running {
             me: self.me,
             id: self.id,
             incarnation,
+            found: ClosedLog::found(&dir, &opened).collect(),
+            checkpoints: Checkpoints::found(&opened),
             dir,
-            ended_by: found.broker_epoch.filter(|_| found.clean).unwrap_or(BrokerEpoch::NONE),
-            found,
+            ended_by: opened.broker_epoch.unwrap_or(BrokerEpoch::NONE),
             controllers: Controllers::new(self.me, world),
             registration: Registration::default(),
             is_current: false,
@@ -148,11 +143,11 @@ impl Broker {
             feeds: BTreeMap::new(),
             fetchers: BTreeMap::new(),
             isr: AlterPartitionManager::default(),
-            gone,
             checkpoint_at: world.now + CHECKPOINT,
             given_up: GivenUp::default(),
             stops_at: None,
             has_ended: false,
+            restarts_at: None,
         });
         self.timer(Timer::Tend, world);
     }
@@ -283,6 +278,9 @@ impl Running {
         self.tend_queues(world);
         self.tend_cleaning(world);
         self.answers.tend(self.me, world);
+        if self.dir.has_failed() && world.now >= *self.restarts_at.get_or_insert(world.now + REPAIR) {
+            self.stops_at.get_or_insert(world.now);
+        }
         if self.stops_at.is_some_and(|at| world.now >= at) {
             self.close(world);
         }
@@ -301,28 +299,16 @@ impl Running {
         self.readers.forget(stream, None);
     }
 
-    /// What a start must know and can't read from the logs.
     fn checkpoint(&mut self) {
-        let (mut recovery_points, mut log_starts, mut high_watermarks) = (
-            self.found.recovery_points.clone(),
-            self.found.log_starts.clone(),
-            self.found.high_watermarks.clone(),
-        );
-        for hosted in self.partitions.values() {
-            let (name, store) = (hosted.name(), &hosted.store);
-            recovery_points.insert(name.clone(), store.log.flushed_end());
-            log_starts.insert(name.clone(), store.log.log_start_offset());
-            high_watermarks.insert(name, store.replica.high_watermark());
+        if self.dir.has_failed() {
+            return;
         }
-        let written = self
-            .dir
-            .write_log_starts(&log_starts)
-            .and_then(|()| self.dir.write_recovery_points(&recovery_points))
-            .and_then(|()| self.dir.write_high_watermarks(&high_watermarks));
-        match written {
+        let mut points = Checkpoints::new(MetadataIndex::ZERO);
+        self.found.iter().for_each(|(name, log)| points.add_closed(name, log));
+        self.partitions.values().for_each(|hosted| points.add_open(&hosted.name(), &hosted.store));
+        match points.write(&self.dir, &mut self.checkpoints) {
             Ok(()) => {
-                self.gone.clear();
-                self.partitions.values_mut().for_each(|hosted| hosted.store.log.set_awaits_checkpoint(false));
+                self.partitions.values_mut().for_each(|hosted| hosted.store.log.set_awaits_checkpoint(false))
             }
             Err(error) => self.trouble(&error),
         }
@@ -330,22 +316,21 @@ impl Running {
 
     /// The disk refused: what that spoils is told by the error's reach.
     fn trouble(&mut self, error: &StorageError) {
-        self.has_ended |= error.reach() == Reach::Directory;
+        if error.reach() == Reach::Directory {
+            self.dir.mark_failed();
+        }
         self.attention();
     }
 
     /// Ends every log in order, so that the next start reads nothing.
     fn close(&mut self, world: &mut World) {
-        // What was not closed properly before this start, and not opened since, is still to be recovered.
-        let is_open = |name| self.partitions.values().any(|hosted| hosted.name() == name);
-        let mut is_clean =
-            self.found.clean || self.found.partitions.iter().all(|found| is_open(found.name.clone()));
+        let mut is_clean = !self.found.values().any(ClosedLog::needs_recovery);
         for hosted in self.partitions.values_mut() {
-            let closed = hosted.finish_flush(world).and_then(|()| hosted.store.close());
-            is_clean &= closed.is_ok();
+            hosted.finish_flush(&self.dir, world);
+            is_clean &= hosted.store.close().is_ok();
         }
         self.checkpoint();
-        if is_clean && self.given_up.unopened.is_empty() {
+        if is_clean && !self.dir.has_failed() {
             // Without the mark the next start recovers.
             let _ = self.dir.mark_clean(self.registration.epoch);
         }

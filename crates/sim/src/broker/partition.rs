@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use semel_env::{Disk as _, sim::SimDisk};
-use semel_log::{FlushTicket, Known, PartitionLog, PartitionName};
+use semel_env::sim::SimDisk;
+use semel_log::{FlushTicket, LogDir, PartitionName};
 use semel_metadata::ClusterImage;
-use semel_model::{Offset, Regression, TopicPartition};
+use semel_model::{Offset, TopicPartition};
 use semel_partition::{
     Config, Durability, Error, RoleKind, Verifications,
     acks::{PendingAcks, WaitError},
 };
 use semel_record::Batches;
 use semel_shard::Appended;
-use semel_store::{FollowError, Store, produced::Work};
+use semel_store::{ClosedLog, FollowError, Opening, Store, produced::Work};
 
 use super::{Running, answers::Answers, cleaner};
 use crate::{
@@ -83,28 +83,15 @@ impl Running {
         let Some(name) = name(image, id) else { return };
         let config = config(image, name.topic.as_str(), world);
         let now = world.wall(self.me);
-        let was_there = self.found.recovery_points.contains_key(&name)
-            || self.found.partitions.iter().any(|found| found.name == name);
-        let known = if was_there {
-            Known {
-                recovery_point: self.found.recovery_points.get(&name).copied(),
-                log_start_offset: self.found.log_starts.get(&name).copied().unwrap_or(Offset::ZERO),
-                clean: self.found.clean,
-            }
-        } else if self.dir.disk().read_dir(&self.dir.path().join(name.to_string())).is_ok() {
-            // Left by a failure.
-            Known::default()
-        } else {
-            if self.gone.contains(&name) {
-                self.checkpoint();
-            }
-            if self.gone.contains(&name) {
-                self.given_up.unopened.insert(id);
-                return;
-            }
-            Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true }
-        };
-        let high_watermark = self.found.high_watermarks.get(&name).copied().unwrap_or(Offset::ZERO);
+        let closed = self.found.get(&name).copied().or_else(|| ClosedLog::unlisted(&self.dir, &name, false));
+        if closed.is_none() && self.checkpoints.may_name(&name) {
+            self.checkpoint();
+        }
+        if self.dir.has_failed() || (closed.is_none() && self.checkpoints.may_name(&name)) {
+            self.given_up.unopened.insert(id);
+            return;
+        }
+        let closed = closed.unwrap_or(ClosedLog::NEW);
         let mut log_config = semel_log::Config {
             segment_bytes: world.settings.segment_bytes,
             retention_ms: None,
@@ -113,22 +100,18 @@ impl Running {
         if name.topic.as_str() == TABLE {
             log_config = cleaner::compacted(log_config);
         }
-        let opened = self.dir.create_partition(&name, id.topic).map_err(|error| error.to_string());
-        let opened = opened.and_then(|at| {
-            PartitionLog::open(self.dir.disk().clone(), at.path, log_config, known, now)
-                .and_then(|(mut log, recovery)| {
-                    log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
-                    let store = Store::open(self.id, config, log, high_watermark, now)?;
-                    Ok((store, recovery))
-                })
-                .map_err(|error| error.to_string())
-        });
-        match opened {
+        let opening =
+            Opening { broker: self.id, name: &name, topic_id: id.topic, log: log_config, replica: config };
+        match closed.open(&self.dir, opening, now) {
             Ok((store, recovery)) => {
                 let (compared, end) = (store.replica.log_start_offset(), store.replica.log_end_offset());
                 world.history.note(world.now, Some(self.me), Some(id), || {
-                    format!("opened {compared}..{end}, high watermark {high_watermark}, {recovery:?}")
+                    format!(
+                        "opened {compared}..{end}, high watermark {}, {recovery:?}",
+                        closed.high_watermark
+                    )
                 });
+                self.found.remove(&name);
                 let hosted = Hosted {
                     life: world.number(),
                     name,
@@ -145,6 +128,7 @@ impl Running {
                 world
                     .history
                     .note(world.now, Some(self.me), Some(id), || format!("cannot open log: {error}"));
+                error.storage().into_iter().for_each(|cause| self.trouble(cause));
                 self.given_up.unopened.insert(id);
             }
         }
@@ -187,7 +171,7 @@ impl Running {
             }
         }
         let first_copy = store.first_copy_due(state).map(|standing| {
-            self.has_ended |= hosted.finish_flush(world).is_err();
+            hosted.finish_flush(&self.dir, world);
             hosted.store.go_on_copying(standing, now)
         });
         for dropped in [damage, first_copy].into_iter().flatten() {
@@ -219,11 +203,7 @@ impl Running {
             self.trouble(&error);
         }
         // The checkpoints must not speak of what is gone when its name is used again.
-        self.found.recovery_points.remove(&name);
-        self.found.log_starts.remove(&name);
-        self.found.high_watermarks.remove(&name);
-        self.found.partitions.retain(|found| found.name != name);
-        self.gone.insert(name);
+
         self.checkpoint();
     }
 
@@ -253,7 +233,7 @@ impl Running {
     /// A sync has ended.
     pub(super) fn flushed(&mut self, id: TopicPartition, world: &mut World) {
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
-        self.has_ended |= hosted.finish_flush(world).is_err();
+        hosted.finish_flush(&self.dir, world);
         self.moved(id, world);
     }
 }
@@ -331,14 +311,12 @@ impl Hosted {
         }
     }
 
-    /// Ends the sync that is under way, if one is.
-    pub(super) fn finish_flush(&mut self, world: &World) -> Result<(), semel_log::StorageError> {
-        let Some(ticket) = self.flushing.take() else { return Ok(()) };
-        if !world.has(Flaw::SyncSkipped) {
-            ticket.sync().inspect_err(|_| self.store.log.mark_failed())?;
-        }
-        self.store.flushed(&ticket);
-        Ok(())
+    /// Ends the sync that is under way, if one is. One that fails takes the directory with it.
+    pub(super) fn finish_flush(&mut self, dir: &LogDir<SimDisk>, world: &World) {
+        let Some(ticket) = self.flushing.take() else { return };
+        let synced = if world.has(Flaw::SyncSkipped) { Ok(()) } else { ticket.sync() };
+        // The caller looks at the high watermark, and housekeeping at the directory.
+        let _ = self.store.synced(dir, &ticket, synced);
     }
 }
 

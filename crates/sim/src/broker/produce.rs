@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use semel_env::sim::SimDisk;
 use semel_kafka_wire::ErrorCode;
-use semel_log::AppendError;
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_partition::Acks;
 use semel_record::{BatchErrorKind, DecodeLimits, Limits, validate_produced};
@@ -55,7 +54,10 @@ impl Running {
     pub(super) fn not_written(&mut self, id: TopicPartition, trouble: Option<WriteError>, world: &mut World) {
         let Some(error) = trouble else { return };
         world.history.note(world.now, Some(self.me), Some(id), || format!("not appended: {error:?}"));
-        if let WriteError::Append(AppendError::Storage(cause)) | WriteError::Aborted(cause) = &error {
+        if let (Some(error), Some(hosted)) = (error.pending_acks(), self.partitions.get_mut(&id)) {
+            hosted.fail_waiting(error, &mut self.answers, self.me, world);
+        }
+        if let Some(cause) = error.storage() {
             self.trouble(cause);
         }
     }
