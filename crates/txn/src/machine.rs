@@ -1,5 +1,6 @@
 //! The transaction coordinator as a state machine over one shard.
 
+use semel_model::Timestamp;
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
@@ -153,8 +154,8 @@ pub struct Wait {
 /// What a timer is for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// A transaction has been open for long.
-    Timeout(TransactionalId),
+    /// The transaction with this start has been open for as long as it may.
+    Timeout(TransactionalId, Timestamp),
     /// Ids may have expired.
     Expiry,
 }
@@ -181,7 +182,7 @@ impl StateMachine for Transactions {
             Request::Count => Ok(Outcome::read(Reply::Totals(self.totals))),
             Request::MarkerResults(request) => Ok(self.marker_results(ctx, request)),
             Request::Abandoned(wait) => Ok(Outcome::write(vec![Record::Gone(wait)], Reply::Done)),
-            Request::Fired(Timer::Timeout(id)) => Ok(self.time_out(ctx, &id)),
+            Request::Fired(Timer::Timeout(id, start)) => Ok(self.time_out(ctx, &id, start)),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Activated => Ok(self.activated(ctx)),
             Request::Configured(config) => {
@@ -384,13 +385,16 @@ impl Transactions {
 }
 
 /// The timer that ends a transaction if its client doesn't; none in a two-phase commit.
+///
+/// It runs on the monotonic clock. The wall clock only tells a new owner how much is left, and never more than the whole timeout: a start
+/// may lie in the future, as starts only grow.
 pub(crate) fn timeout_of(
     ctx: &Ctx,
     id: &TransactionalId,
     transaction: &Transaction,
 ) -> Option<TimerOp<Timer>> {
     (transaction.timeout != NO_TIMEOUT).then(|| {
-        let end = transaction.start.plus(transaction.timeout);
-        TimerOp::Set(Timer::Timeout(id.clone()), semel_model::Millis(end.since(ctx.now).0.max(0)))
+        let left = transaction.start.plus(transaction.timeout).since(ctx.now).min(transaction.timeout);
+        TimerOp::Set(Timer::Timeout(id.clone(), transaction.start), left.max(semel_model::Millis(0)))
     })
 }

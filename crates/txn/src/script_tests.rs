@@ -150,7 +150,13 @@ impl Script {
                     MarkerResults { unknown_topic: markers, ..Default::default() }
                 })
             }
-            "timeout" => Request::Fired(Timer::Timeout(id())),
+            "timeout" => {
+                let start = self.state.by_id[&id()].start;
+                Request::Fired(Timer::Timeout(
+                    id(),
+                    start.plus(Millis(-i64::from(words.contains(&"earlier")))),
+                ))
+            }
             "expire" => Request::Fired(Timer::Expiry),
             "list" => Request::List(List {
                 states: words.get(1).and_then(|name| State::parse(name)).into_iter().collect(),
@@ -204,7 +210,7 @@ impl Script {
         }
         for timer in outcome.timers {
             match timer {
-                TimerOp::Set(Timer::Timeout(_), Millis(ms)) => write!(answer, ", timeout in {ms}").unwrap(),
+                TimerOp::Set(Timer::Timeout(..), Millis(ms)) => write!(answer, ", timeout in {ms}").unwrap(),
                 TimerOp::Set(Timer::Expiry, Millis(ms)) => write!(answer, ", look in {ms}").unwrap(),
                 TimerOp::Cancel(_) => answer.push_str(", no timeout"),
             }
@@ -288,7 +294,7 @@ fn a_producer_of_the_newer_protocol() {
             marked t                             Done                               1000/1 last 0 CompleteCommit
             end t 1000/0 commit                  1000/1                             1000/1 last 0 CompleteCommit
             add t 1000/0 a-0                     ProducerFenced                     1000/1 last 0 CompleteCommit
-            add t 1000/1 a-0                     Done, timeout in 60001             1000/1 last 0 Ongoing a-0
+            add t 1000/1 a-0                     Done, timeout in 60000             1000/1 last 0 Ongoing a-0
             end t 1000/0 commit                  ProducerFenced                     1000/1 last 0 Ongoing a-0
             end t 1000/1 abort                   1000/2, no timeout                 1000/2 last 1 PrepareAbort a-0 owes a-0@1000/2
             marked t                             Done                               1000/2 last 1 CompleteAbort
@@ -327,7 +333,7 @@ fn a_producer_of_the_older_protocol() {
             verify t 1000/0 a-0                  has                                1000/0 last -1 PrepareCommit __consumer_offsets-47,a-0 owes __consumer_offsets-47@1000/0,a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteCommit
             end t 1000/0 commit v0               1000/0                             1000/0 last -1 CompleteCommit
-            add t 1000/0 a-0 v0                  Done, timeout in 60001             1000/0 last -1 Ongoing a-0
+            add t 1000/0 a-0 v0                  Done, timeout in 60000             1000/0 last -1 Ongoing a-0
             end t 1000/0 abort v0                1000/0, no timeout                 1000/0 last -1 PrepareAbort a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteAbort
         "#]],
@@ -405,13 +411,40 @@ fn a_newer_producer_takes_over() {
 }
 
 #[test]
+fn a_timeout_is_a_span_whatever_the_wall_clock_does() {
+    check(
+        Config::default(),
+        "init t timeout=3000
+         wait 3600000
+         add t 1000/0 a-0
+         end t 1000/0 commit
+         marked t
+         wait -3600000
+         add t 1000/1 a-0
+         reload
+         timeout t",
+        expect![[r#"
+            init t timeout=3000                  1000/0                             1000/0 last -1 Empty
+            wait 3600000
+            add t 1000/0 a-0                     Done, timeout in 3000              1000/0 last -1 Ongoing a-0
+            end t 1000/0 commit                  1000/1, no timeout                 1000/1 last 0 PrepareCommit a-0 owes a-0@1000/1
+            marked t                             Done                               1000/1 last 0 CompleteCommit
+            wait -3600000
+            add t 1000/1 a-0                     Done, timeout in 3000              1000/1 last 0 Ongoing a-0
+            reload                               Done, look in 3600000, timeout in 3000
+            timeout t                            Aborted(true)                      1000/2 last 1 PrepareAbort a-0 owes a-0@1000/2
+        "#]],
+    );
+}
+
+#[test]
 fn a_transaction_times_out_and_its_producer_goes_on() {
     check(
         Config::default(),
         "init t timeout=5000
          add t 1000/0 a-0
          wait 3000
-         timeout t
+         timeout t earlier
          reload
          wait 2000
          timeout t
@@ -431,7 +464,7 @@ fn a_transaction_times_out_and_its_producer_goes_on() {
             init t timeout=5000                  1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0                     Done, timeout in 5000              1000/0 last -1 Ongoing a-0
             wait 3000
-            timeout t                            Aborted(false), timeout in 2000    1000/0 last -1 Ongoing a-0
+            timeout t earlier                    Aborted(false)                     1000/0 last -1 Ongoing a-0
             reload                               Done, look in 3600000, timeout in 2000
             wait 2000
             timeout t                            Aborted(true)                      1000/1 last 0 PrepareAbort a-0 owes a-0@1000/1
@@ -487,7 +520,7 @@ fn epochs_run_out() {
         marked t                   Done, wakes 1            1001/0 last 32766 CompleteCommit
         end t 1000/32766 commit    1001/0                   1001/0 last 32766 CompleteCommit
         init t as=1000/32766       1001/0                   1001/0 last 32766 Empty
-        add t 1001/0 a-0           Done, timeout in 60001   1001/0 last 32766 Ongoing a-0
+        add t 1001/0 a-0           Done, timeout in 60000   1001/0 last 32766 Ongoing a-0
         end t 1000/32766 commit    ProducerFenced           1001/0 last 32766 Ongoing a-0
     "#]].assert_eq(&out);
 }
@@ -583,16 +616,16 @@ fn late_requests_of_older_clients_are_refused() {
             end t 1000/0 commit v0 at=2.1        1000/0, no timeout                 1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
             end t 1000/0 commit v0 at=2.2        1000/0                             1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteCommit
-            add t 1000/0 a-0 v0 at=2.3           Done, timeout in 60001             1000/0 last -1 Ongoing a-0
+            add t 1000/0 a-0 v0 at=2.3           Done, timeout in 60000             1000/0 last -1 Ongoing a-0
             end t 1000/0 commit v0 at=1.3        Unproven                           1000/0 last -1 Ongoing a-0
             end t 1000/0 commit v0 at=2.1        Unproven                           1000/0 last -1 Ongoing a-0
-            reload                               Done, look in 3600000, timeout in 60001
+            reload                               Done, look in 3600000, timeout in 60000
             end t 1000/0 commit v0 at=1.3        Unproven                           1000/0 last -1 Ongoing a-0
             end t 1000/0 abort v0 at=2.4         1000/0, no timeout                 1000/0 last -1 PrepareAbort a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteAbort
             add t 1000/0 a-0 v0 at=1.3           Unproven                           1000/0 last -1 CompleteAbort
             add t 1000/0 a-0 v0 at=3.2           Unproven                           1000/0 last -1 CompleteAbort
-            add t 1000/0 a-0 v0 at=3.3           Done, timeout in 60002             1000/0 last -1 Ongoing a-0
+            add t 1000/0 a-0 v0 at=3.3           Done, timeout in 60000             1000/0 last -1 Ongoing a-0
             end t 1000/0 commit v0 at=5.1        1000/0, no timeout                 1000/0 last -1 PrepareCommit a-0 owes a-0@1000/0
             marked t                             Done                               1000/0 last -1 CompleteCommit
             add t 1000/0 a-0 v0 at=4.1           Unproven                           1000/0 last -1 CompleteCommit

@@ -1,15 +1,16 @@
 //! The coordinator ends a transaction by itself: for an operator, or because it was open for too long.
 
+use semel_model::Timestamp;
 use std::sync::Arc;
 
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
     error::Error,
-    machine::{Reply, Transactions, timeout_of},
+    machine::{Reply, Transactions},
     ops::end::no_timeout,
     record::Record,
-    transaction::{NO_TIMEOUT, State, TransactionalId},
+    transaction::{State, TransactionalId},
 };
 
 /// Aborts what a transactional id has open; its producer is fenced.
@@ -30,19 +31,17 @@ impl Transactions {
             return Ok(Outcome::read(Reply::Aborted(false)));
         }
         let record = Record::Put { id: id.clone(), transaction: Arc::new(known.aborted(ctx.now)) };
-        Ok(Outcome::write(vec![record], Reply::Aborted(true)).timing(no_timeout(id)))
+        Ok(Outcome::write(vec![record], Reply::Aborted(true)).timing(no_timeout(id, known.start)))
     }
 
-    /// Aborts a transaction whose time is over. The timer may be of an earlier one: the state decides.
-    pub(crate) fn time_out(&self, ctx: &Ctx, id: &TransactionalId) -> Outcome<Self> {
-        let Some(known) = self.by_id.get(id).filter(|known| known.state == State::Ongoing) else {
+    /// Aborts a transaction whose time is over. The timer may be of an earlier one, with another `start`.
+    pub(crate) fn time_out(&self, ctx: &Ctx, id: &TransactionalId, start: Timestamp) -> Outcome<Self> {
+        let Some(known) =
+            self.by_id.get(id).filter(|known| known.state == State::Ongoing && known.start == start)
+        else {
             return Outcome::read(Reply::Aborted(false));
         };
-        if known.timeout == NO_TIMEOUT || ctx.now.since(known.start) < known.timeout {
-            let mut outcome = Outcome::read(Reply::Aborted(false));
-            outcome.timers.extend(timeout_of(ctx, id, known));
-            return outcome;
-        }
+
         let record = Record::Put { id: id.clone(), transaction: Arc::new(known.aborted(ctx.now)) };
         Outcome::write(vec![record, Record::TimedOut], Reply::Aborted(true))
     }

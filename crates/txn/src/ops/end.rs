@@ -148,14 +148,13 @@ impl Transaction {
 }
 
 fn written(id: &TransactionalId, ended: Transaction) -> Outcome<Transactions> {
-    let reply = Reply::Producer(ended.client());
-    Outcome::write(vec![Record::Put { id: id.clone(), transaction: Arc::new(ended) }], reply)
-        .timing(no_timeout(id))
+    let (reply, timer) = (Reply::Producer(ended.client()), no_timeout(id, ended.start));
+    Outcome::write(vec![Record::Put { id: id.clone(), transaction: Arc::new(ended) }], reply).timing(timer)
 }
 
 /// Takes back the timer of an open transaction.
-pub(crate) fn no_timeout(id: &TransactionalId) -> TimerOp<Timer> {
-    TimerOp::Cancel(Timer::Timeout(id.clone()))
+pub(crate) fn no_timeout(id: &TransactionalId, start: Timestamp) -> TimerOp<Timer> {
+    TimerOp::Cancel(Timer::Timeout(id.clone(), start))
 }
 
 fn invalid_state(id: &TransactionalId, commit: bool, state: State) -> Error {

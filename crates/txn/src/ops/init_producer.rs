@@ -121,7 +121,7 @@ impl Transactions {
             aborted.last_epoch = ProducerEpoch::NONE;
         }
         let aborted = Record::Put { id: id.clone(), transaction: Arc::new(aborted) };
-        Ok(self.wait(ctx, id, vec![aborted])?.timing(super::end::no_timeout(id)))
+        Ok(self.wait(ctx, id, vec![aborted])?.timing(super::end::no_timeout(id, known.start)))
     }
 }
 
