@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Shard};
+use semel_metadata::{
+    ClusterImage, CoordinatorId, CoordinatorKind, Shard,
+    config::{FileOwner, broker::MESSAGE_MAX_BYTES, resolve::given, topic::MAX_MESSAGE_BYTES},
+};
 use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
 
 /// The shards that a coordinator owns or is to take over.
@@ -17,6 +20,17 @@ pub fn hosted_by(image: &ClusterImage, kind: CoordinatorKind, me: CoordinatorId)
 pub fn leader(image: &ClusterImage, shard: Shard) -> Option<BrokerId> {
     let partition = image.topic_by_name(shard.kind.topic())?.partition(shard.index)?;
     partition.leader.filter(|leader| image.is_alive(*leader))
+}
+
+/// `max.message.bytes` of a shard's topic, or else `message.max.bytes` of its leader, if either is given.
+pub(crate) fn batch_bytes_max(image: &ClusterImage, shard: Shard) -> Option<usize> {
+    let topic = image.topic_by_name(shard.kind.topic())?;
+    let own = topic.configs.get(MAX_MESSAGE_BYTES.name()).and_then(|bytes| bytes.trim().parse().ok());
+    own.or_else(|| {
+        let state = topic.partition(shard.index)?;
+        let broker = state.leader.or(state.replicas.first().copied())?;
+        given(image, FileOwner::Broker(broker), None, MESSAGE_MAX_BYTES)?.try_into().ok()
+    })
 }
 
 /// The log that a state was read from. A log may lose its end with its leader, so another leadership's is another log.

@@ -14,6 +14,7 @@
 mod appends;
 mod invariants;
 
+use crate::location::batch_bytes_max;
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -41,7 +42,7 @@ const LOADED_SOON: Duration = Duration::from_millis(500);
 const PROVEN_WITHIN: Duration = Duration::from_secs(2);
 /// How often callers that have gone are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
-/// Kafka's `max.message.bytes`, where the topic says nothing.
+/// Kafka's `max.message.bytes`, where neither the topic nor its leader says anything.
 const BATCH_BYTES_MAX: usize = 1_048_588;
 
 /// When something happened.
@@ -341,6 +342,7 @@ impl<R: Role, T> Shard<R, T> {
         }
         let mine = lease.filter(|lease| lease.owner == Some(self.me));
         if let Some(lease) = mine {
+            self.bytes_max = batch_bytes_max(image, self.id).unwrap_or(BATCH_BYTES_MAX);
             self.own_lease(at, lease, image);
         } else if matches!(self.stage, Stage::Active(_) | Stage::Draining(_)) {
             self.told = image.clone();
@@ -368,11 +370,7 @@ impl<R: Role, T> Shard<R, T> {
                 if !self.reads_for(lease) {
                     self.read_again();
                 }
-                let topic = image.topic_configs(self.id.kind.topic());
-                self.bytes_max = topic
-                    .get(semel_metadata::config::topic::MAX_MESSAGE_BYTES.name())
-                    .and_then(|bytes| bytes.trim().parse().ok())
-                    .unwrap_or(BATCH_BYTES_MAX);
+
                 self.told = image.clone();
                 let lease = Arc::new(lease.clone());
                 self.stage = Stage::loading(lease, at);
