@@ -34,7 +34,8 @@ pub async fn check_health(
     for server in servers {
         let (cluster, address) = (cluster.clone(), server.as_ref().trim().to_owned());
         calls.spawn(async move {
-            let mut client = HealthServiceClient::new(cluster.channel(&address)?);
+            let mut client = HealthServiceClient::new(cluster.channel(&address)?)
+                .max_decoding_message_size(cluster.config().message_bytes_max);
             cluster.settle(&address, client.check_health(request)).await
         });
     }
