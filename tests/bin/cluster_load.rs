@@ -80,7 +80,7 @@ enum Task {
 #[derive(Args)]
 struct Target {
     /// 127.0.0.1:PORT,... of all brokers
-    #[arg(value_delimiter = ',')]
+    #[arg(required = true, value_delimiter = ',')]
     brokers: Vec<SocketAddr>,
     /// The topic, or what the names of several begin with
     topic: String,
