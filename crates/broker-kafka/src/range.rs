@@ -1,5 +1,6 @@
 //! Batches that leave by `sendfile`.
 
+use std::{fs::File, sync::Arc};
 use std::{io, os::fd::BorrowedFd};
 
 use semel_broker_ops::Slice;
@@ -29,7 +30,11 @@ impl FileRange for Range {
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.0.file.as_fd()
+        None
+    }
+
+    fn descriptor(&self) -> Option<Arc<File>> {
+        self.0.file.descriptor()
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {

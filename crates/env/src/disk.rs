@@ -2,9 +2,11 @@
 
 use std::{
     fmt,
+    fs::File,
     io::{self, IoSlice},
     os::fd::BorrowedFd,
     path::Path,
+    sync::Arc,
 };
 
 use semel_model::Timestamp;
@@ -87,8 +89,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Makes the file look as if its bytes last changed at `time`.
     fn set_modified(&self, time: Timestamp) -> io::Result<()>;
 
-    /// The descriptor, for `sendfile`; a simulated file has none.
+    /// The descriptor, which then stays open as long as the file does; a simulated file has none.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
+
+    /// The descriptor for `sendfile`, which stays open while it is held; `None` for a simulated file, or if none can be had now.
+    fn descriptor(&self) -> Option<Arc<File>> {
+        None
+    }
 
     /// The `len` bytes from `offset` on; [`io::ErrorKind::UnexpectedEof`] if the file ends before.
     fn read_vec_at(&self, len: usize, offset: u64) -> io::Result<Vec<u8>> {
@@ -126,6 +133,17 @@ pub trait Disk: fmt::Debug + Clone + Send + Sync + 'static {
 
     /// Opens a file. The name of a new file survives a crash only after [`sync_dir`](Self::sync_dir) of its directory.
     fn open(&self, path: &Path, how: Open) -> io::Result<Self::File>;
+
+    /// As [`open`](Self::open), for a file that is kept: it has a descriptor only while the process's budget allows. It must be
+    /// renamed and removed through this disk alone.
+    fn open_cached(&self, path: &Path, how: Open) -> io::Result<Self::File> {
+        self.open(path, how)
+    }
+
+    /// [Syncs](DiskFile::sync_data) many files, side by side where that is faster.
+    fn sync_files(&self, files: &[Self::File]) -> io::Result<()> {
+        files.iter().try_for_each(DiskFile::sync_data)
+    }
 
     /// Makes a directory and those above it; no error if it is there.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;

@@ -15,13 +15,16 @@
 //! [`sim::SimDisk`] (a disk that loses what was not synced, tears writes and fails on demand).
 
 mod clock;
+mod descriptors;
 mod disk;
 mod entropy;
+mod inode_pin;
 mod memory;
 mod real;
 pub mod sim;
 
 pub use clock::{Clock, RealClock};
+pub use descriptors::DescriptorUse;
 pub use disk::{DirEntry, Disk, DiskFile, Open, Space};
 pub use entropy::{Entropy, RealEntropy};
 pub use memory::keep_freed_memory;

@@ -8,6 +8,7 @@ use std::{
         unix::fs::FileExt,
     },
     path::Path,
+    sync::{Arc, OnceLock},
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -15,6 +16,7 @@ use semel_model::Timestamp;
 
 use crate::{
     clock::timestamp,
+    descriptors::{CACHE, CachedFile},
     disk::{DirEntry, Disk, DiskFile, Open, Space},
 };
 
@@ -24,7 +26,26 @@ pub struct RealDisk;
 
 /// A file of the operating system.
 #[derive(Debug)]
-pub struct RealFile(File);
+pub struct RealFile(Handle);
+
+#[derive(Debug)]
+enum Handle {
+    Own(Arc<File>),
+    /// With the descriptor that [`DiskFile::as_fd`] has lent.
+    Cached(Arc<CachedFile>, OnceLock<Arc<File>>),
+}
+
+/// Threads of [`Disk::sync_files`]: a file system merges the syncs that several files ask for at once.
+const SYNC_THREADS: usize = 16;
+
+impl RealFile {
+    fn file(&self) -> io::Result<Arc<File>> {
+        match &self.0 {
+            Handle::Own(file) => Ok(file.clone()),
+            Handle::Cached(cached, _) => cached.descriptor(),
+        }
+    }
+}
 
 /// An advisory lock (`flock`) on a file, given back when it is dropped.
 #[derive(Debug)]
@@ -39,17 +60,39 @@ fn retry<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     }
 }
 
+fn open(path: &Path, how: Open) -> io::Result<File> {
+    let mut options = File::options();
+    options.read(true);
+    match how {
+        Open::Read => {}
+        Open::Write => {
+            options.write(true);
+        }
+        Open::Create => {
+            options.write(true).create(true).truncate(false);
+        }
+        Open::CreateNew => {
+            options.write(true).create_new(true);
+        }
+        Open::Truncate => {
+            options.write(true).create(true).truncate(true);
+        }
+    }
+    CACHE.with_room(|| options.open(path))
+}
+
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        retry(|| self.0.read_at(buffer, offset))
+        let file = self.file()?;
+        retry(|| file.read_at(buffer, offset))
     }
 
     /// Straight into new memory: filling a megabyte with zeros first would cost more than the call.
     fn read_vec_at(&self, len: usize, offset: u64) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(len);
+        let (file, mut bytes) = (self.file()?, Vec::with_capacity(len));
         while bytes.len() < len {
             let at = offset + bytes.len() as u64;
-            match rustix::io::pread(&self.0, rustix::buffer::spare_capacity(&mut bytes), at) {
+            match rustix::io::pread(&file, rustix::buffer::spare_capacity(&mut bytes), at) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(cause) => return Err(cause.into()),
@@ -62,10 +105,10 @@ impl DiskFile for RealFile {
 
     fn write_all_vectored_at(&self, parts: &mut [IoSlice<'_>], mut offset: u64) -> io::Result<()> {
         // Drop leading empty parts, so that 0 written bytes can only mean a disk that takes no more.
-        let mut parts = parts;
+        let (file, mut parts) = (self.file()?, parts);
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            match rustix::io::pwritev(&self.0, parts, offset) {
+            match rustix::io::pwritev(&file, parts, offset) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => {
                     offset += written as u64;
@@ -79,39 +122,49 @@ impl DiskFile for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file()?.set_len(len)
     }
 
     // Elsewhere `fallocate` also changes the length, so the hint is not taken.
     #[cfg(target_os = "linux")]
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?)
+        Ok(rustix::fs::fallocate(self.file()?, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len)?)
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file()?.metadata()?.len())
     }
 
     // On macOS the standard library makes both syncs `F_FULLFSYNC`; `fsync` there leaves the bytes in the drive's cache.
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file()?.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.0.sync_all()
+        self.file()?.sync_all()
     }
 
     fn modified(&self) -> io::Result<Timestamp> {
-        Ok(timestamp(self.0.metadata()?.modified()?))
+        Ok(timestamp(self.file()?.metadata()?.modified()?))
     }
 
     fn set_modified(&self, time: Timestamp) -> io::Result<()> {
         let since = Duration::from_millis(u64::try_from(time.get()).unwrap_or(0));
-        self.0.set_modified(UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH))
+        self.file()?.set_modified(UNIX_EPOCH.checked_add(since).unwrap_or(UNIX_EPOCH))
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        match &self.0 {
+            Handle::Own(file) => Some(file.as_fd()),
+            Handle::Cached(cached, lent) => {
+                let file = cached.descriptor().ok()?;
+                Some(lent.get_or_init(|| file).as_fd())
+            }
+        }
+    }
+
+    fn descriptor(&self) -> Option<Arc<File>> {
+        self.file().ok()
     }
 }
 
@@ -120,24 +173,25 @@ impl Disk for RealDisk {
     type Lock = RealLock;
 
     fn open(&self, path: &Path, how: Open) -> io::Result<RealFile> {
-        let mut options = File::options();
-        options.read(true);
-        match how {
-            Open::Read => {}
-            Open::Write => {
-                options.write(true);
-            }
-            Open::Create => {
-                options.write(true).create(true).truncate(false);
-            }
-            Open::CreateNew => {
-                options.write(true).create_new(true);
-            }
-            Open::Truncate => {
-                options.write(true).create(true).truncate(true);
-            }
-        }
-        options.open(path).map(RealFile)
+        open(path, how).map(|file| RealFile(Handle::Own(Arc::new(file))))
+    }
+
+    fn open_cached(&self, path: &Path, how: Open) -> io::Result<RealFile> {
+        let cached = CACHE.adopt(open(path, how)?, path, how != Open::Read);
+        Ok(RealFile(Handle::Cached(cached, OnceLock::new())))
+    }
+
+    fn sync_files(&self, files: &[RealFile]) -> io::Result<()> {
+        let sync = |share: &[RealFile]| share.iter().try_for_each(DiskFile::sync_data);
+        std::thread::scope(|scope| {
+            let shares = files.chunks(files.len().div_ceil(SYNC_THREADS).max(1));
+            let threads: Vec<_> = shares
+                .map(|share| std::thread::Builder::new().spawn_scoped(scope, move || sync(share)))
+                .collect();
+            threads
+                .into_iter()
+                .try_for_each(|thread| thread?.join().map_err(|_| io::Error::other("a sync has panicked"))?)
+        })
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -146,7 +200,7 @@ impl Disk for RealDisk {
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = Vec::new();
-        for entry in fs::read_dir(path)? {
+        for entry in CACHE.with_room(|| fs::read_dir(path))? {
             let entry = entry?;
             if let Ok(name) = entry.file_name().into_string() {
                 // A log directory may be a link to another volume: what counts is what it leads to.
@@ -160,19 +214,21 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        CACHE.unlinking(path)?;
         fs::remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        CACHE.unlinking(path)?;
+        CACHE.with_room(|| fs::remove_dir_all(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        CACHE.rename(from, to)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        File::open(path)?.sync_all()
+        open(path, Open::Read)?.sync_all()
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

@@ -151,6 +151,11 @@ pub trait FileRange: Send + 'static {
     /// The open file for `sendfile`; `None` if it has no descriptor, and then `read_at` is used.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 
+    /// As [`as_fd`](Self::as_fd) and preferred to it, for a file that has a descriptor only while somebody holds one.
+    fn descriptor(&self) -> Option<std::sync::Arc<std::fs::File>> {
+        None
+    }
+
     /// Reads at `position` of the file (not of the range); 0 only at the file's end. Errors: the file's.
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
-    os::fd::BorrowedFd,
+    os::fd::{AsFd, BorrowedFd},
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -139,10 +139,11 @@ impl<R: FileRange> Outbound<R> {
                 Some(Piece::File { range, position, remaining }) => {
                     if *remaining == 0 {
                         self.pieces.pop_front();
-                    } else if let Some(stream) =
-                        stream.plain().filter(|_| HAS_SENDFILE && range.as_fd().is_some())
+                    } else if let Some(stream) = stream.plain().filter(|_| HAS_SENDFILE)
+                        && let held = range.descriptor()
+                        && let Some(file) = held.as_deref().map(AsFd::as_fd).or_else(|| range.as_fd())
                     {
-                        let count = ready!(poll_sendfile(stream, cx, range, *position, *remaining))?;
+                        let count = ready!(poll_sendfile(stream, cx, file, *position, *remaining))?;
                         *position += count as u64;
                         *remaining -= count as u64;
                         sent.bytes += count;
@@ -216,11 +217,10 @@ impl<R: FileRange> Outbound<R> {
 fn poll_sendfile(
     stream: &TcpStream,
     cx: &mut Context<'_>,
-    range: &impl FileRange,
+    file: BorrowedFd<'_>,
     position: u64,
     remaining: u64,
 ) -> Poll<io::Result<usize>> {
-    let Some(file) = range.as_fd() else { return Poll::Ready(Err(io::ErrorKind::Unsupported.into())) };
     loop {
         ready!(stream.poll_write_ready(cx))?;
         let result = stream.try_io(Interest::WRITABLE, || {

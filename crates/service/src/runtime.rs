@@ -25,6 +25,8 @@ pub const BLOCKING_THREADS_MAX: usize = 32;
 /// Errors: the system refused the threads or the poller.
 pub fn build(threads: Option<NonZeroUsize>, name: &str) -> io::Result<Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    // Every role serves connections, and the cache of descriptors is sized by the limit.
+    raise_open_files();
     let workers = threads.map_or(cores, |threads| threads.get().min(cores));
     Builder::new_multi_thread()
         .worker_threads(workers)
