@@ -6,10 +6,10 @@ use std::ops::Range;
 use anyhow::Result;
 use semel_client::{ProducerRecord, Timestamp};
 use semel_sql::{enqueue, sqlx::AnyPool};
-use semel_tests::disk::SmallDisk;
+use semel_tests::{disk::SmallDisk, wait};
 
 use super::worker::{self, ends_with};
-use super::{Stage, on_both};
+use super::{LIMIT, Stage, on_both};
 
 on_both!(killed_at_every_step, zombies_send_nothing, rows_count_when_they_are_committed, mistakes_are_named);
 
@@ -47,7 +47,11 @@ fn a_power_cut_under_sqlite_sends_no_row_twice() -> Result<()> {
         stage.pool = stage.runtime.block_on(AnyPool::connect(&stage.url))?;
         stage.runtime.block_on(semel_sql::create_tables(&stage.pool))?;
         stage.enqueue(0..30)?;
-        stage.runtime.block_on(stage.pool.close());
+        // sqlx's `close` leaves a connection open that is just on its way back to the pool, and the disk would stay in use.
+        wait::until("every connection is closed", LIMIT, || {
+            stage.runtime.block_on(stage.pool.close());
+            Ok((stage.pool.size() == 0).then_some(()))
+        })?;
         File::open(&dir)?.sync_all()?;
         for step in STEPS {
             stage.kill_at("relay", step, 2)?;
