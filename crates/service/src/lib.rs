@@ -22,6 +22,7 @@ pub mod grpc;
 pub mod health;
 pub mod http;
 mod log_format;
+mod log_limit;
 pub mod metrics;
 pub mod net;
 pub mod runtime;

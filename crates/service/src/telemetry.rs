@@ -10,10 +10,16 @@ use opentelemetry_sdk::{
 };
 use serde::Deserialize;
 use tracing_subscriber::{
-    EnvFilter, Layer as _, filter::LevelFilter, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+    EnvFilter, Layer as _,
+    filter::{FilterExt as _, LevelFilter},
+    layer::SubscriberExt as _,
+    util::SubscriberInitExt as _,
 };
 
-use crate::log_format::{EscapedFields, EscapedJson};
+use crate::{
+    log_format::{EscapedFields, EscapedJson},
+    log_limit::LogLimit,
+};
 
 /// The variable that OpenTelemetry defines for the collector's address.
 const OTLP_ENDPOINT_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
@@ -110,6 +116,7 @@ pub enum TelemetryError {
 /// With a collector it must be called within a runtime (`runtime.enter()` is enough). Errors: [`TelemetryError`].
 pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
     let (log_filter, warning) = log_filter(config)?;
+    let log_filter = log_filter.and(LogLimit::default());
     let format = tracing_subscriber::fmt::layer();
     let log = match config.log_format {
         LogFormat::Text => format

@@ -1,0 +1,116 @@
+//! A bound on repeated log lines: ten thousand partitions with one trouble must not fill the disk, or hide the next line.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{Event, Level, Metadata, level_filters::LevelFilter, subscriber::Interest};
+use tracing_subscriber::layer::{Context, Filter};
+
+/// Lines that one place in the code may log in a [`PERIOD`].
+const LINES: u64 = 100;
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Leaves out the lines of INFO and above that are too many, and says how many at the end of their period.
+#[derive(Clone, Default)]
+pub(crate) struct LogLimit(Arc<Mutex<BTreeMap<&'static str, Period>>>);
+
+struct Period {
+    began: Instant,
+    lines: u64,
+    /// Since they were last reported.
+    omitted: u64,
+}
+
+/// What becomes of a line.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Logged,
+    /// The first one to be left out, so long before the period ends.
+    FirstOmitted(Duration),
+    Omitted,
+}
+
+impl LogLimit {
+    fn count(&self, source: &'static str, now: Instant) -> Verdict {
+        let mut periods = self.0.lock();
+        let period = periods.entry(source).or_insert(Period { began: now, lines: 0, omitted: 0 });
+        if now >= period.began + PERIOD {
+            (period.began, period.lines) = (now, 0);
+        }
+        period.lines += 1;
+        if period.lines <= LINES {
+            return Verdict::Logged;
+        }
+        period.omitted += 1;
+        if period.omitted == 1 {
+            Verdict::FirstOmitted(period.began + PERIOD - now)
+        } else {
+            Verdict::Omitted
+        }
+    }
+
+    /// On a thread of its own: nothing can be logged while a line is being filtered.
+    fn report_later(&self, source: &'static str, wait: Duration) {
+        let limit = self.clone();
+        let report = move || {
+            std::thread::sleep(wait);
+            let lines = limit.take_omitted(source);
+            tracing::warn!(
+                lines,
+                source = source.trim_start_matches("event "),
+                "repeated log lines were left out"
+            );
+        };
+        if std::thread::Builder::new().name("log-limit".to_owned()).spawn(report).is_err() {
+            self.take_omitted(source);
+        }
+    }
+
+    fn take_omitted(&self, source: &str) -> u64 {
+        self.0.lock().get_mut(source).map_or(0, |period| std::mem::take(&mut period.omitted))
+    }
+}
+
+impl<S> Filter<S> for LogLimit {
+    fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
+        true
+    }
+
+    fn callsite_enabled(&self, _: &'static Metadata<'static>) -> Interest {
+        Interest::always()
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(LevelFilter::TRACE)
+    }
+
+    fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
+        let metadata = event.metadata();
+        // Whoever asks for more than INFO wants all of it.
+        if *metadata.level() > Level::INFO {
+            return true;
+        }
+        let verdict = self.count(metadata.name(), Instant::now());
+        if let Verdict::FirstOmitted(wait) = verdict {
+            self.report_later(metadata.name(), wait);
+        }
+        verdict == Verdict::Logged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_source_has_its_lines_in_each_period() {
+        let (limit, start) = (LogLimit::default(), Instant::now());
+        assert!((0..LINES).all(|_| limit.count("a", start) == Verdict::Logged));
+        let later = start + Duration::from_secs(4);
+        assert_eq!(limit.count("a", later), Verdict::FirstOmitted(Duration::from_secs(6)));
+        assert_eq!((limit.count("a", later), limit.count("b", later)), (Verdict::Omitted, Verdict::Logged));
+        assert_eq!(limit.count("a", start + PERIOD), Verdict::Logged);
+        assert_eq!((limit.take_omitted("a"), limit.take_omitted("b")), (2, 0));
+    }
+}
