@@ -1,4 +1,4 @@
-//! Brokers whose disk is full: whoever can still write goes on, and space is all that is needed to have everybody back.
+//! Brokers whose disk is full or stalled: whoever can still write goes on, and everybody is back when the disk is.
 
 use std::time::Duration;
 
@@ -40,5 +40,39 @@ fn a_full_disk_stops_only_who_needs_it() -> Result<()> {
         println!("{} records; errors on the way: {:?}", record.check(&cluster.addresses())?, record.met());
     }
     // The disk goes before the folder in which it is mounted.
+    cluster.halt()
+}
+
+/// The third broker's file system lies in a file on another one, which is frozen: writes reach the page cache, and syncs never return.
+#[test]
+fn replicas_on_a_stalled_disk_step_aside_and_return() -> Result<()> {
+    let mut cluster =
+        Cluster::of(1, 2, &[("semel.disk.stall.timeout.ms", "2000"), ("replica.lag.time.max.ms", "600000")])?;
+    let Some(device) = SmallDisk::mount(&cluster.path("device"), 96)?.filter(SmallDisk::can_be_slow) else {
+        return Ok(());
+    };
+    let _disk = SmallDisk::mount(&cluster.path("device/log"), 48)?;
+    std::os::unix::fs::symlink(cluster.path("device/log"), cluster.path("b3"))?;
+    cluster.add_broker()?;
+    for (topic, brokers) in [("follows", "0=1,2,3"), ("leads", "0=3,1,2"), ("alone", "0=3")] {
+        cluster.semel(30, &["topic", "create", topic, "--assign", brokers])?.ok()?;
+    }
+    let loads = ["follows", "leads"].map(|topic| set::Load::start(&cluster.addresses(), topic, 1));
+    loads.iter().try_for_each(|load| load.await_more(20, LIMIT))?;
+
+    let frozen = device.freeze()?;
+    for topic in ["follows", "leads"] {
+        cluster.await_in_sync(topic, 2).context("the stalled replica is out")?;
+    }
+    ensure!(cluster.leader_of("leads", 0)? != 2 && cluster.leader_of("alone", 0)? == 2);
+    loads.iter().try_for_each(|load| load.await_more(20, LIMIT)).context("the others go on")?;
+
+    drop(frozen);
+    for topic in ["follows", "leads"] {
+        cluster.await_in_sync(topic, 3).context("it returns")?;
+    }
+    for load in loads {
+        load.finish()?.check(&cluster.addresses())?;
+    }
     cluster.halt()
 }

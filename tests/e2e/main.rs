@@ -7,6 +7,7 @@
 mod bad_input;
 mod bank;
 mod both_protocols;
+mod budgets;
 mod cli;
 mod cli_input;
 mod clients;
@@ -33,6 +34,7 @@ mod health;
 mod histories;
 mod import;
 mod java_eos;
+mod journal;
 mod kill;
 mod lifecycle;
 mod log_dirs;

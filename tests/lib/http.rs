@@ -19,3 +19,13 @@ pub fn get(address: SocketAddr, path: &str) -> Result<(u16, String)> {
     let (head, body) = text.split_once("\r\n\r\n").context("an HTTP response")?;
     Ok((head.split(' ').nth(1).context("an HTTP status")?.parse()?, body.to_owned()))
 }
+
+/// The value of a metric without labels.
+///
+/// # Errors
+/// The node does not answer, or has no such metric.
+pub fn metric(address: SocketAddr, name: &str) -> Result<f64> {
+    let (_, text) = get(address, "/metrics")?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+    value.ok_or_else(|| anyhow::anyhow!("there is no metric {name}"))
+}

@@ -3,6 +3,7 @@
 
 pub mod append;
 pub mod set;
+pub mod spread;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -14,13 +14,20 @@ pub struct Programs {
     /// `None`: the build under test.
     dir: Option<PathBuf>,
     environment: Vec<(&'static str, OsString)>,
+    open_files: Option<u32>,
 }
 
 impl Programs {
     /// The released commit's, as `scripts/tools released` builds them.
     #[must_use]
     pub fn released() -> Self {
-        Self { dir: Some(tools::root().join(".tools/released/bin")), environment: Vec::new() }
+        Self { dir: Some(tools::root().join(".tools/released/bin")), ..Self::default() }
+    }
+
+    /// With this soft and hard limit of open files.
+    #[must_use]
+    pub fn with_open_files(self, limit: u32) -> Self {
+        Self { open_files: Some(limit), ..self }
     }
 
     /// The same programs with a wall clock that reads `unix_ms` now and runs on from there.
@@ -62,7 +69,14 @@ impl Programs {
     /// # Errors
     /// As [`Programs::path`].
     pub fn command(&self, name: &str) -> Result<Command> {
-        let mut command = Command::new(self.path(name)?);
+        let mut command = match self.open_files {
+            Some(limit) => {
+                let mut shell = Command::new("sh");
+                shell.arg("-c").arg(format!("ulimit -n {limit} && exec \"$0\" \"$@\"")).arg(self.path(name)?);
+                shell
+            }
+            None => Command::new(self.path(name)?),
+        };
         command.envs(self.environment.iter().cloned());
         Ok(command)
     }

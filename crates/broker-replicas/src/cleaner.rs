@@ -154,7 +154,7 @@ fn clean_one(
             return true;
         }
     };
-    let installed = partition.with_store(|store| store.install_compacted(cleaned, expires_below));
+    let installed = partition.with_store_at_rest(|store| store.install_compacted(cleaned, expires_below));
     match installed {
         None => true,
         Some(Ok(stats)) => {

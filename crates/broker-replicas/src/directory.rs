@@ -18,20 +18,26 @@ pub struct Directory {
     /// Its files and its lock.
     pub dir: LogDir<RealDisk>,
     pub(crate) flusher: Flusher,
+    /// Wakes the broker's housekeeping thread.
     pub(crate) attention: Arc<Attention>,
     /// What the checkpoint files say. The lock is held while they are collected and written: two writers at once would
     /// tear them, and the later one might say the older thing.
     pub(crate) checkpoints: Mutex<Checkpoints>,
     /// Whether the last write found the disk full: told once when it begins and once when it ends.
     full: AtomicBool,
+    /// As last logged.
+    stalled: AtomicBool,
     /// How long its disk takes.
-    pub health: DiskMonitor,
+    pub health: Arc<DiskMonitor>,
+    /// Wakes its own housekeeping thread.
+    pub(crate) upkeep: Attention,
 }
 
 impl Directory {
     pub(crate) fn new(
         dir: LogDir<RealDisk>,
         flusher: Flusher,
+        health: Arc<DiskMonitor>,
         attention: Arc<Attention>,
         found: Checkpoints,
     ) -> Self {
@@ -41,7 +47,9 @@ impl Directory {
             attention,
             checkpoints: Mutex::new(found),
             full: AtomicBool::new(false),
-            health: DiskMonitor::default(),
+            stalled: AtomicBool::new(false),
+            health,
+            upkeep: Attention::default(),
         }
     }
 
@@ -78,6 +86,20 @@ impl Directory {
         self.attention.call(Call::Heal);
     }
 
+    /// Whether a sync that appends wait for has lasted `timeout`, now or lately. Logs when that begins and ends.
+    pub(crate) fn is_stalled(&self, timeout: std::time::Duration) -> bool {
+        let is_stalled = self.flusher.longest_wait() >= timeout;
+        if self.stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
+            let directory = self.dir.path().display();
+            if is_stalled {
+                tracing::warn!(%directory, ?timeout, "disk has stalled, its replicas step aside where enough others are in sync");
+            } else {
+                tracing::info!(%directory, "disk keeps up again, its replicas return");
+            }
+        }
+        is_stalled
+    }
+
     /// Whether the last write found the disk full.
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
@@ -92,7 +114,7 @@ impl Directory {
 
     /// Something that is only in the checkpoints changed.
     pub(crate) fn checkpoint_soon(&self) {
-        self.attention.call(Call::Checkpoint);
+        self.upkeep.call(Call::Checkpoint);
     }
 }
 

@@ -1,5 +1,6 @@
 //! The gauges of partitions and log directories.
 
+use semel_env::DescriptorUse;
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
@@ -40,6 +41,15 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         "Free space of the file system that a log directory is on",
         &["directory"],
     );
+    let files_open = registry.gauge("log_files_open", "Files of logs that have a descriptor");
+    let files_max = registry.gauge(
+        "log_files_open_max",
+        "Descriptors that the files of logs may have: 3/8 of the limit of open files",
+    );
+    let reopened = registry.counter(
+        "log_files_reopened_total",
+        "Files of logs that were opened again after they had lost their descriptor",
+    );
     let index = registry.gauge("metadata_index", "Index of the metadata applied by this broker");
     let (me, metadata, replicas) = (membership.id, membership.metadata.clone(), Arc::downgrade(replicas));
     registry.on_scrape(move || {
@@ -66,6 +76,10 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
             end.with_label_values(labels).set(watermarks.log_end_offset.get());
             size.with_label_values(labels).set(i64::try_from(partition.size_in_bytes()).unwrap_or(i64::MAX));
         }
+        let descriptors = DescriptorUse::now();
+        files_open.set(i64::try_from(descriptors.open).unwrap_or(i64::MAX));
+        files_max.set(i64::try_from(descriptors.budget).unwrap_or(i64::MAX));
+        reopened.inc_by(descriptors.reopened.saturating_sub(reopened.get()));
         led.set(leads);
         under_replicated.set(lacks);
         under_min_isr.set(refuses);

@@ -1,15 +1,21 @@
-//! What a broker does by the clock: checkpoints, retention, expiry of producers, syncs by time, and taking the
-//! partitions of a failed directory offline. One thread, woken early when something calls for it.
+//! What a broker does by the clock. Each log directory has a thread for what waits for its disk: checkpoints, retention, syncs by time
+//! and for the journal. One more expires producers and takes failed replicas offline. Each is woken early when something calls for it.
 
-use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    thread::JoinHandle,
+    time::Duration,
+};
 
 use semel_log::RetentionError;
 use semel_metadata::config::broker::*;
-use semel_model::{Millis, Timestamp, causes::one_line};
+use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 use semel_partition::RoleKind;
 
 use crate::{
-    directory::{Attention, Call},
+    directory::{Call, Directory},
+    flusher::Flush as _,
     metrics::PartitionMetrics,
     partition::Partition,
     partitions::Partitions,
@@ -27,6 +33,9 @@ const ROLLED: Duration = Duration::from_secs(5);
 /// How often the files of deleted segments and topics are looked for.
 const REMOVAL: Duration = Duration::from_secs(1);
 
+/// Few enough that the journal's commits hardly notice them.
+const SYNCS_PER_CHECKPOINT: usize = 16;
+
 /// A job that comes round again.
 struct Periodic {
     last: Duration,
@@ -43,33 +52,51 @@ impl Periodic {
     }
 }
 
-/// The thread that does it.
+/// The threads that do it.
 pub struct Housekeeping {
-    attention: Arc<Attention>,
-    thread: JoinHandle<()>,
+    partitions: Arc<Partitions>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 impl Housekeeping {
     /// Errors: the system refused a thread.
     pub fn start(partitions: Arc<Partitions>) -> io::Result<Self> {
-        let attention = partitions.attention.clone();
-        let thread =
-            std::thread::Builder::new().name("housekeeping".to_owned()).spawn(move || run(&partitions))?;
-        Ok(Self { attention, thread })
+        let mut started = Self { partitions, threads: Vec::new() };
+        match started.spawn() {
+            Ok(()) => Ok(started),
+            Err(error) => {
+                started.stop();
+                Err(error)
+            }
+        }
     }
 
-    /// Ends the thread after the job it is at.
+    fn spawn(&mut self) -> io::Result<()> {
+        let (named, all) = (|name| std::thread::Builder::new().name(name), self.partitions.clone());
+        self.threads.push(named("housekeeping".to_owned()).spawn(move || run(&all))?);
+        for (number, directory) in self.partitions.directories().iter().cloned().enumerate() {
+            let all = self.partitions.clone();
+            self.threads
+                .push(named(format!("upkeep-{number}")).spawn(move || run_directory(&all, &directory))?);
+        }
+        Ok(())
+    }
+
+    /// Ends the threads after the jobs they are at.
     pub fn stop(self) {
-        self.attention.call(Call::Stop);
-        if self.thread.join().is_err() {
-            tracing::error!("the housekeeping thread had panicked");
+        self.partitions.attention.call(Call::Stop);
+        self.partitions.directories().iter().for_each(|directory| directory.upkeep.call(Call::Stop));
+        for thread in self.threads {
+            if thread.join().is_err() {
+                tracing::error!("a housekeeping thread had panicked");
+            }
         }
     }
 }
 
 fn run(partitions: &Partitions) {
     let Partitions { settings, metrics, attention, .. } = partitions;
-    let [mut checkpoints, mut heal, mut rolled, mut retention, mut expiry, mut removal] =
+    let [mut heal, mut expiry, mut removal] =
         std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
     loop {
         let calls = attention.wait(TICK);
@@ -80,52 +107,85 @@ fn run(partitions: &Partitions) {
         if calls.heal || heal.due(HEAL, now) {
             partitions.heal();
         }
-        if rolled.due(ROLLED, now) {
-            // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
-            // of more than the last one.
-            for partition in partitions.all() {
-                let behind = partition
-                    .tend(|_, log| log.segments().last().is_some_and(|active| log.flushed_end() < active));
-                if behind == Some(true) {
-                    partition.directory().flusher.enqueue(&partition);
-                }
-            }
-        }
-        if checkpoints.due(settings.duration(REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS), now)
-            || calls.checkpoint
-        {
-            for directory in partitions.directories() {
-                partitions.checkpoint(directory);
-            }
-        }
-        let wall = partitions.clock.now();
-        let hosted = partitions.all();
-        for partition in &hosted {
-            flush_by_time(partition, wall);
-        }
-        if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
-            let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
-            // Retention may roll, and write a snapshot of producers from a state that is broken.
-            for partition in hosted.iter().filter(|partition| !partition.is_offline()) {
-                enforce_retention(partition, wall, late, metrics);
-            }
-        }
         if expiry.due(settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS), now) {
-            for partition in &hosted {
+            let wall = partitions.clock.now();
+            for partition in partitions.all() {
                 partition.tend(|replica, _| replica.expire_producers(wall));
             }
         }
         if removal.due(REMOVAL, now) {
-            let producers =
-                hosted.iter().filter_map(|one| one.tend(|replica, _| replica.active_producers().len()));
+            let producers = partitions
+                .all()
+                .into_iter()
+                .filter_map(|one| one.tend(|replica, _| replica.active_producers().len()));
             metrics.producers.recount(producers.sum());
-            for partition in &hosted {
-                if let Some(Err(error)) = partition.tend(|_, log| log.remove_due(wall)) {
-                    partition.directory().trouble(&error);
-                }
-            }
             partitions.remove_doomed();
         }
+    }
+}
+
+fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
+    let Partitions { settings, metrics, .. } = partitions;
+    let [mut checkpoints, mut rolled, mut retention, mut removal] =
+        std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
+    let mut unsynced = Vec::new();
+    loop {
+        let calls = directory.upkeep.wait(TICK);
+        if calls.stop {
+            return;
+        }
+        let (now, wall) = (partitions.clock.monotonic(), partitions.clock.now());
+        for partition in directory.dir.journal().due().into_iter().flat_map(|id| partitions.by_id(id)) {
+            directory.flusher.enqueue_in_background(&partition);
+        }
+        if rolled.due(ROLLED, now) {
+            // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
+            // of more than the last one.
+            for partition in partitions.all_in(directory) {
+                let behind = partition
+                    .tend(|_, log| log.segments().last().is_some_and(|active| log.flushed_end() < active));
+                if behind == Some(true) {
+                    directory.flusher.enqueue_in_background(&partition);
+                }
+            }
+        }
+        if checkpoints.due(settings.duration(REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS), now) {
+            sync_some(partitions, directory, &mut unsynced);
+            partitions.checkpoint(directory);
+        } else if calls.checkpoint {
+            partitions.checkpoint(directory);
+        }
+        if partitions.syncs_by_time.load(Ordering::Relaxed) {
+            partitions.all_in(directory).iter().for_each(|partition| flush_by_time(partition, wall));
+        }
+        if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
+            let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
+            // Retention may roll, and write a snapshot of producers from a state that is broken.
+            for partition in partitions.all_in(directory).iter().filter(|partition| !partition.is_offline()) {
+                enforce_retention(partition, wall, late, metrics);
+            }
+        }
+        if removal.due(REMOVAL, now) {
+            for partition in partitions.all_in(directory) {
+                if let Some(Err(error)) = partition.tend(|_, log| log.remove_due(wall)) {
+                    directory.trouble(&error);
+                }
+            }
+        }
+    }
+}
+
+/// Syncs the next few of the journaled logs, so that recovery points move also where the journal never fills. `left` are those whose
+/// turn is still to come.
+fn sync_some(partitions: &Partitions, directory: &Directory, left: &mut Vec<TopicPartition>) {
+    if left.is_empty() {
+        *left = directory.dir.journal().unsynced();
+    }
+    for partition in
+        left.drain(left.len().saturating_sub(SYNCS_PER_CHECKPOINT)..).flat_map(|id| partitions.by_id(id))
+    {
+        // The directory has failed with it, or it is tried again in the next round.
+        let _ = partition.release_journal();
     }
 }
 

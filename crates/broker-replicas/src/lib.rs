@@ -27,6 +27,7 @@ mod partitions;
 mod producer_budget;
 mod relocations;
 mod scrubber;
+mod sync_queue;
 mod topic_settings;
 mod waiters;
 

@@ -11,6 +11,9 @@ pub struct PartitionMetrics {
     records_in: IntCounter,
     batches_in: IntCounter,
     pub(crate) fsync_seconds: Histogram,
+    pub(crate) journal_commits: IntCounter,
+    pub(crate) journal_bytes: IntCounter,
+    pub(crate) journal_bypasses: IntCounter,
     pub(crate) compacted_bytes: IntCounter,
     pub(crate) deleted_bytes: IntCounter,
     /// Bytes of batches that came from leaders.
@@ -43,8 +46,16 @@ impl PartitionMetrics {
             batches_in: registry.counter("log_append_batches_total", "Batches appended"),
             fsync_seconds: registry.histogram(
                 "log_fsync_seconds",
-                "One sync of one partition",
+                "One sync of a partition or of a journal",
                 LATENCY_BUCKETS,
+            ),
+            journal_commits: registry
+                .counter("log_journal_commits_total", "Syncs of the log directories' journals"),
+            journal_bytes: registry
+                .counter("log_journal_bytes_total", "Bytes of batches written to journals"),
+            journal_bypasses: registry.counter(
+                "log_journal_full_total",
+                "Partitions that were synced by themselves because a journal had no room",
             ),
             compacted_bytes: registry.counter("log_compacted_bytes_total", "Bytes that compaction removed"),
             deleted_bytes: registry.counter("log_deleted_bytes_total", "Bytes that retention removed"),

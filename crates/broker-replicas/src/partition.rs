@@ -3,12 +3,13 @@
 //! The lock is held for a header's check and one write to the page cache, never across an await and never while
 //! something is synced. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
-//! Here are reads, roles and durability; [`append`] has what producers send, [`coordinated`] what coordinators do,
+//! Here are reads and roles; [`append`] has what producers send, [`durable`] syncs, [`coordinated`] what coordinators do,
 //! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
 
 mod append;
 mod coordinated;
 mod deleted;
+mod durable;
 mod offsets;
 mod relocated;
 mod replicated;
@@ -24,7 +25,7 @@ use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
 use semel_model::{
-    BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
+    BrokerId, EpochEnd, LeaderEpoch, Offset, OffsetRange, Timestamp, TopicName, TopicPartition,
     causes::one_line,
 };
 use semel_partition::{Replica, Verifications, acks::WaitError, role::RoleChange};
@@ -35,7 +36,7 @@ use self::append::Waiter;
 use crate::{
     directory::{Call, Directory},
     failure::{Failure, partition_failure},
-    flusher::{Flush, Turn},
+    flusher::Turns,
     metrics::PartitionMetrics,
     news::Subscribers,
     topic_settings::TopicSettings,
@@ -75,7 +76,7 @@ pub struct Partition {
     /// Followers' streams, or this broker's own following.
     subscribers: Subscribers,
     /// For the directory's flusher.
-    flush_turn: Turn,
+    turns: Turns,
     /// Held from a flush ticket to the note of its end. The system reports a lost page to one sync only: a second
     /// sync beside it would come back with success.
     flushing: Mutex<()>,
@@ -129,7 +130,7 @@ impl Partition {
             settings: ArcSwap::new(settings),
             waiters: Arc::default(),
             subscribers: Subscribers::default(),
-            flush_turn: Turn::default(),
+            turns: Turns::default(),
             flushing: Mutex::new(()),
             last_fed: Mutex::default(),
             is_damage_told: AtomicBool::new(false),
@@ -375,35 +376,6 @@ impl Partition {
         self.high_watermark_moved(moved);
     }
 
-    /// Syncs what was appended and lets the high watermark follow. Called by the directory's flusher; appends go on
-    /// meanwhile.
-    ///
-    /// On an error the directory has failed, and this partition's log with it.
-    pub(crate) fn flush(&self) -> Result<(), StorageError> {
-        let _flushing = self.flushing.lock();
-        let Some(ticket) = self.state.lock().store.flush_ticket() else { return Ok(()) };
-        let synced = self.directory.load_full().health.timed(|| ticket.sync());
-        let mut state = self.state.lock();
-        // Renamed meanwhile, and perhaps somebody else's name by now: whatever the sync says is about nothing.
-        if state.retired {
-            return Ok(());
-        }
-        let directory = self.directory();
-        let moved = state
-            .store
-            .synced(&directory.dir, &ticket, synced)
-            .inspect_err(|_| directory.attention.call(Call::Heal))?;
-        self.note_if_broken(&state.store);
-        state.unflushed_from = None;
-        drop(state);
-        if let Some(high_watermark) = moved {
-            self.waiters.moved(high_watermark);
-        }
-        // Also if it did not: a follower tells its leader what is safe here.
-        self.subscribers.tell();
-        Ok(())
-    }
-
     /// Tells whoever waits, if the high watermark moved.
     fn high_watermark_moved(&self, to: Option<Offset>) {
         if let Some(high_watermark) = to {
@@ -412,19 +384,10 @@ impl Partition {
         }
     }
 
-    /// Whether something is not synced yet and was first seen so at least `span` ago.
-    pub(crate) fn unflushed_since(&self, now: Timestamp, span: Millis) -> bool {
-        let mut state = self.state.lock();
-        if !state.store.log.needs_flush() {
-            state.unflushed_from = None;
-            return false;
-        }
-        let from = *state.unflushed_from.get_or_insert(now);
-        now.since(from) >= span
-    }
-
     /// The partition is not this broker's any more. To be called before anything happens to its directory.
     pub(crate) fn retire(&self) {
+        // A sync that is under way writes files by path.
+        let _flushing = self.flushing.lock();
         let mut state = self.state.lock();
         state.retired = true;
         state.store.retire();
@@ -461,6 +424,12 @@ impl Partition {
         self.with_store(|store| tend(&mut store.replica, &mut store.log))
     }
 
+    /// As [`with_store`](Self::with_store), while no sync is under way: for an operation that syncs too.
+    pub(crate) fn with_store_at_rest<T>(&self, operation: impl FnOnce(&mut DiskStore) -> T) -> Option<T> {
+        let _flushing = self.flushing.lock();
+        self.with_store(operation)
+    }
+
     /// As [`tend`](Self::tend), for an operation of the store.
     pub(crate) fn with_store<T>(&self, operation: impl FnOnce(&mut DiskStore) -> T) -> Option<T> {
         let mut state = self.state.lock();
@@ -471,16 +440,4 @@ impl Partition {
 /// An I/O error met while bytes that are known to be there are read.
 pub fn storage_failure(error: &std::io::Error) -> Failure {
     Failure::new(ErrorCode::KafkaStorageError, one_line(error))
-}
-
-impl Flush for Partition {
-    fn turn(&self) -> &Turn {
-        &self.flush_turn
-    }
-
-    fn sync(&self) -> bool {
-        self.flush()
-            .inspect_err(|error| tracing::debug!(partition = self.name(), %error, "sync failed"))
-            .is_ok()
-    }
 }

@@ -36,6 +36,7 @@ use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition
 use self::hosted::Hosted;
 use crate::{
     directory::{Attention, Directory},
+    disk_monitor::DiskMonitor,
     failure::Failure,
     flusher::Flusher,
     given_up::GivenUp,
@@ -90,6 +91,8 @@ pub struct Partitions {
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
     batch_bytes_max: AtomicUsize,
+    /// Whether a topic here has had `semel.durability=interval` since the start.
+    pub(crate) syncs_by_time: AtomicBool,
 }
 
 /// The replication of the partitions that this broker follows.
@@ -136,9 +139,16 @@ impl Partitions {
         let mut found = BTreeMap::new();
         let mut directories = Vec::new();
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
-            let flusher = Flusher::start(number, &parts.metrics.fsync_seconds)?;
-            let directory =
-                Arc::new(Directory::new(dir, flusher, attention.clone(), Checkpoints::found(&opened)));
+            let health = Arc::new(DiskMonitor::default());
+            let flusher =
+                Flusher::start(number, dir.journal().clone(), health.clone(), parts.metrics.clone())?;
+            let directory = Arc::new(Directory::new(
+                dir,
+                flusher,
+                health,
+                attention.clone(),
+                Checkpoints::found(&opened),
+            ));
             for (name, log) in ClosedLog::found(&directory.dir, &opened) {
                 if let Some(other) =
                     found.insert(name.clone(), FoundLog { directory: directory.clone(), log })
@@ -177,6 +187,7 @@ impl Partitions {
             stepped_out: Mutex::default(),
             damaged: AtomicUsize::new(0),
             batch_bytes_max: AtomicUsize::new(0),
+            syncs_by_time: AtomicBool::new(false),
         })
     }
 
@@ -231,6 +242,17 @@ impl Partitions {
     /// Every open partition.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         self.hosted.load().by_id.values().cloned().collect()
+    }
+
+    /// The open partitions of one directory.
+    pub(crate) fn all_in(&self, directory: &Arc<Directory>) -> Vec<Arc<Partition>> {
+        let hosted = self.hosted.load();
+        hosted
+            .by_id
+            .values()
+            .filter(|partition| Arc::ptr_eq(&partition.directory(), directory))
+            .cloned()
+            .collect()
     }
 
     /// The log directories that this start could not open.

@@ -32,12 +32,17 @@ pub async fn report_offline_replicas(
         }
         let image = membership.metadata.image();
         let epoch = membership.registration.epoch();
-        let Some(report) = partitions.offline_report(epoch, &image) else { continue };
+        let (report, stalled) = (partitions.offline_report(epoch, &image), partitions.stalled(&image));
+        if report.is_none() && stalled.is_empty() {
+            continue;
+        }
+        let report = report.unwrap_or_default();
         let request = GiveUpReplicasRequest {
             broker_id: membership.id.get(),
             broker_epoch: epoch.get(),
             partitions: report.offline.iter().map(named).collect(),
             returned: report.returned.iter().map(named).collect(),
+            stalled: stalled.iter().map(named).collect(),
         };
         tokio::select! {
             () = tell(membership, request) => {}
@@ -48,7 +53,7 @@ pub async fn report_offline_replicas(
 
 /// One attempt; the next round makes another if it is needed.
 async fn tell(membership: &Membership, request: GiveUpReplicasRequest) {
-    let (given_up, returned) = (request.partitions.len(), request.returned.len());
+    let (given_up, returned) = (request.partitions.len() + request.stalled.len(), request.returned.len());
     let asked = membership.controller.call(ATTEMPT, Repeat::Safe, |mut client| {
         let request = request.clone();
         async move { client.give_up_replicas(request).await }

@@ -51,8 +51,11 @@ impl LogDirs {
                     "checkpoint is damaged, logs are read instead"
                 );
             }
+            if found.replayed.is_damaged {
+                tracing::error!(directory = %path.display(), "the journal is damaged: after a power cut, logs here may lack their last records until replicas refill them");
+            }
             if !found.clean && !found.partitions.is_empty() {
-                tracing::info!(directory = %path.display(), "was not closed properly, recovering");
+                tracing::info!(directory = %path.display(), journal_bytes = found.replayed.bytes, "was not closed properly, recovering");
             }
             dirs.opened.push((dir, found));
         }

@@ -72,6 +72,15 @@ impl Rules {
     }
 }
 
+/// Whether a partition takes writes without its replica on `broker`.
+pub(crate) fn can_spare(image: &ClusterImage, id: TopicPartition, broker: BrokerId) -> bool {
+    image.topic(id.topic).is_some_and(|topic| {
+        let isr = topic.partition(id.partition).into_iter().flat_map(|state| state.isr.iter());
+        isr.filter(|other| **other != broker && image.is_alive(**other)).count()
+            >= min_insync_replicas(image, topic)
+    })
+}
+
 /// The smallest number any leader may take for `min.insync.replicas`. Files are left out: a broker acts on its own before that
 /// is recorded, and none can say less than the default.
 fn min_insync_replicas(image: &ClusterImage, topic: &Topic) -> usize {

@@ -483,6 +483,7 @@ pub(crate) fn give_up_replicas(request: pb::GiveUpReplicasRequest) -> Result<Req
         epoch: BrokerEpoch(request.broker_epoch),
         partitions: ids(request.partitions)?,
         returned: ids(request.returned)?,
+        stalled: ids(request.stalled)?,
     }))
 }
 

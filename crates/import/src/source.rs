@@ -38,6 +38,7 @@ impl Source {
         let (mut dirs, mut locks, mut ids) = (Vec::new(), Vec::new(), BTreeMap::new());
         for path in paths {
             locks.extend(lock(path)?);
+            semel_log::survey::replay_journal(&RealDisk, path)?;
             let dir = Survey::of(&RealDisk, path)?;
             if let Some(other) = ids.insert(dir.meta.directory_id, path) {
                 bail!(

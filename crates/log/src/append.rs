@@ -32,8 +32,8 @@ impl<D: Disk> PartitionLog<D> {
     /// Appends `batch` as the leader of `leader_epoch`: its records get the offsets from `base_offset` on, which must
     /// be where the log ends.
     ///
-    /// One vectored write to the page cache, without copying the batch. When the epoch is new, it is on stable storage
-    /// before the batch is written. Rolls first if the batch does not fit the active segment or that is old or full.
+    /// One vectored write to the page cache, without copying the batch. Rolls first if the batch
+    /// does not fit the active segment or that is old or full.
     /// Errors: see [`AppendError`]; whatever the error, the log is as it was, or refuses everything from then on.
     pub fn append(
         &mut self,
@@ -115,8 +115,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         let mut latest = self.latest_epoch();
         if header.leader_epoch < latest && self.epochs.truncate_from_end(self.log_end_offset()) {
-            // An append failed after its epoch was noted. That leadership wrote nothing here, and a later one may still send
-            // what an earlier one wrote from here on.
+            // An epoch was assigned that wrote nothing here, and a later leader may still send what an earlier one wrote from here on.
             self.epochs_dirty = true;
             latest = self.latest_epoch();
         }
@@ -133,8 +132,7 @@ impl<D: Disk> PartitionLog<D> {
             }
             self.restart_active_at(header.base_offset, now)?;
         }
-        if header.leader_epoch > latest || self.epochs_dirty {
-            self.epochs.assign(header.leader_epoch, header.base_offset);
+        if self.epochs_dirty {
             self.write_epochs()?;
         }
         Ok(())
@@ -179,6 +177,9 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Takes note of a batch that now stands at the end of the active segment.
     fn written(&mut self, header: &BatchHeader) -> Appended {
+        if self.epochs.assign(header.leader_epoch, header.base_offset) {
+            self.epoch_file.changed();
+        }
         let active = &mut self.active;
         let position = active.size;
         if let Some(entry) = active.tally.add(position, header) {

@@ -54,6 +54,7 @@ impl<D: Disk> LogDir<D> {
         name: &PartitionName,
         topic_id: TopicId,
     ) -> Result<PathBuf, StorageError> {
+        self.journal().forget(name)?;
         let to = self.make_stray(&self.path_of(name), self.stray_paths(name, topic_id))?;
         self.partitions.fetch_sub(1, Ordering::Relaxed);
         Ok(to)
@@ -65,6 +66,7 @@ impl<D: Disk> LogDir<D> {
         if self.disk().read_dir(&to).is_ok() {
             return self.set_partition_aside(name, topic_id).map(drop);
         }
+        self.journal().forget(name)?;
         self.rename(&self.path_of(name), &to)?;
         self.partitions.fetch_sub(1, Ordering::Relaxed);
         Ok(())

@@ -9,6 +9,11 @@ use semel_model::{LeaderEpoch, Offset};
 use semel_record::BatchError;
 use thiserror::Error;
 
+// Linux's numbers; `io::ErrorKind` has no names for them.
+const ENFILE: i32 = 23;
+const EMFILE: i32 = 24;
+const ENOMEM: i32 = 12;
+
 /// The disk refused, or a file is not what it must be.
 #[derive(Debug, Error)]
 #[error("cannot {doing} {}", path.display())]
@@ -35,10 +40,6 @@ impl StorageError {
     /// How far the trouble reaches.
     #[must_use]
     pub fn reach(&self) -> Reach {
-        // Linux's numbers; `io::ErrorKind` has no names for them.
-        const ENFILE: i32 = 23;
-        const EMFILE: i32 = 24;
-        const ENOMEM: i32 = 12;
         if self.is_disk_full() {
             return Reach::DiskFull;
         }
@@ -50,6 +51,12 @@ impl StorageError {
                 _ => Reach::Directory,
             },
         }
+    }
+
+    /// Whether a file could not be opened for lack of descriptors, so that nothing was done to it.
+    #[must_use]
+    pub fn lacks_descriptors(&self) -> bool {
+        matches!(self.cause.raw_os_error(), Some(ENFILE | EMFILE))
     }
 
     /// Whether there was no room: worth a retry once some is freed, unlike a broken drive.

@@ -1,13 +1,22 @@
 //! Durability: what must be synced, without holding the log while it is.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use semel_env::{Disk, DiskFile};
 use semel_model::Offset;
 
 use crate::{
+    epoch_file::EpochWrite,
     error::{Doing, StorageError},
+    journal::{DurableEnd, Link},
     partition::PartitionLog,
+    snapshot,
 };
 
 /// A closed segment whose bytes may not be on stable storage.
@@ -31,6 +40,12 @@ pub struct FlushTicket<D: Disk> {
     truncations: u64,
     txn_count: u64,
     active_segment: Offset,
+    end: DurableEnd,
+    snapshots: Vec<Offset>,
+    epochs: Option<EpochWrite>,
+    /// Set if there was no room for them: the batches are safe all the same, and recovery finds their epochs.
+    lacks_epochs: AtomicBool,
+    journal: Option<Link<D>>,
 }
 
 impl<D: Disk> FlushTicket<D> {
@@ -40,22 +55,37 @@ impl<D: Disk> FlushTicket<D> {
         self.upto
     }
 
-    /// Syncs the files, and the directory if it has new ones.
+    /// Syncs the files, and the directory if it has new ones; writes the leader epochs if they have changed.
     ///
-    /// On an error the log must not be trusted to sync later: [`PartitionLog::mark_failed`], and its directory is failed.
+    /// On an error the log must not be trusted to sync later, unless only [descriptors](StorageError::lacks_descriptors) were lacking:
+    /// [`PartitionLog::mark_failed`], and its directory is failed.
     pub fn sync(&self) -> Result<(), StorageError> {
+        self.sync_files().inspect_err(|error| {
+            if let Some(journal) = self.journal.as_ref().filter(|_| !error.lacks_descriptors()) {
+                journal.sync_failed();
+            }
+        })
+    }
+
+    fn sync_files(&self) -> Result<(), StorageError> {
         for file in &self.files {
             file.sync_data().doing("sync a segment in", &self.dir)?;
         }
+        snapshot::sync(&self.disk, &self.dir, &self.snapshots)?;
         if self.sync_dir {
             self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
+        }
+        match self.epochs.as_ref().map(|epochs| epochs.store(&self.disk, &self.dir)) {
+            Some(Err(error)) if error.is_disk_full() => self.lacks_epochs.store(true, Ordering::Relaxed),
+            Some(Err(error)) => return Err(error),
+            Some(Ok(())) | None => {}
         }
         Ok(())
     }
 }
 
 impl<D: Disk> PartitionLog<D> {
-    /// How many offsets are not known to be on stable storage.
+    /// How many offsets are not known to be on stable storage in their segments.
     #[must_use]
     pub fn unflushed(&self) -> i64 {
         self.log_end_offset().since(self.flushed_end)
@@ -87,12 +117,17 @@ impl<D: Disk> PartitionLog<D> {
             files,
             disk: self.disk.clone(),
             dir: self.dir.clone(),
-            sync_dir: self.dir_changes != self.dir_synced,
+            sync_dir: self.dir_changes != self.dir_synced || !self.unsynced_snapshots.is_empty(),
             upto: self.log_end_offset(),
             dir_changes: self.dir_changes,
             truncations: self.truncations,
             txn_count: self.active.txn.count(),
             active_segment: self.active.base_offset,
+            end: self.end_now(),
+            snapshots: self.unsynced_snapshots.clone(),
+            epochs: self.epoch_file.pending(&self.epochs),
+            lacks_epochs: AtomicBool::new(false),
+            journal: self.journal.clone(),
         }
     }
 
@@ -101,7 +136,18 @@ impl<D: Disk> PartitionLog<D> {
         if ticket.truncations != self.truncations {
             return;
         }
-        self.flushed_end = self.flushed_end.max(ticket.upto);
+        self.advance_durable(ticket.end);
+        if let Some(journal) = &self.journal {
+            journal.synced(ticket.upto);
+        }
+        if !ticket.lacks_epochs.load(Ordering::Relaxed) {
+            ticket.epochs.iter().for_each(|epochs| self.epoch_file.stored(epochs));
+            self.flushed_end = self.flushed_end.max(ticket.upto);
+        }
+        if !ticket.snapshots.is_empty() {
+            self.unsynced_snapshots.retain(|offset| !ticket.snapshots.contains(offset));
+            self.remove_stray_snapshots();
+        }
         self.forget_truncation();
         self.dir_synced = self.dir_synced.max(ticket.dir_changes);
         if ticket.active_segment == self.active.base_offset && ticket.txn_count == self.active.txn.count() {
@@ -125,7 +171,7 @@ impl<D: Disk> PartitionLog<D> {
                 Ok(())
             }
             Err(error) => {
-                self.failed = true;
+                self.failed |= !error.lacks_descriptors();
                 Err(error)
             }
         }

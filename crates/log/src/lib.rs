@@ -9,6 +9,7 @@
 //!
 //! ```text
 //! <log dir>/.lock  meta.properties  .kafka_cleanshutdown  *-offset-checkpoint        LogDir
+//! <log dir>/semel-journal-0  semel-journal-1         only while in use, or after a crash   Journal
 //! <log dir>/<topic>-<partition>/                                                     PartitionLog
 //!     <base offset>.log        record batches                                        scan, append, read
 //!     <base offset>.index      offset → position, sparse                             index
@@ -25,7 +26,7 @@
 //!
 //! Invariants:
 //! - A batch is in the log as a whole or not at all, whatever fails; offsets only grow.
-//! - What [`FlushTicket::sync`] covered is there after a power cut. What a start serves is there after the next one.
+//! - What [`FlushTicket::sync`] or [`Journal::commit`] covered is there after a power cut. What a start serves is there after the next.
 //! - Below the recovery point nothing is ever cut: damage there is reported, kept, and answered with
 //!   [`ReadError::Corrupt`] up to the next whole batch that can be found; offsets go on behind it. From the recovery point on the log ends at the first batch that is
 //!   not whole and valid.
@@ -44,10 +45,12 @@ mod checkpoint;
 mod cleaner;
 mod config;
 mod copy_state;
+mod epoch_file;
 mod epochs;
 mod error;
 mod flush;
 mod index;
+mod journal;
 mod log_dir;
 mod lookup;
 mod names;
@@ -74,6 +77,7 @@ pub use copy_state::CopyState;
 pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
+pub use journal::{Journal, JournalTicket, Replayed, Routing};
 pub use log_dir::{
     DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, Opened, PartitionDir,
     pick,

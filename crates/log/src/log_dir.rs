@@ -4,7 +4,10 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
 };
 
 use semel_env::{Disk, Space};
@@ -15,6 +18,7 @@ use crate::{
     aside::count_strays,
     checkpoint::{self, Offsets},
     error::{Doing, StorageError},
+    journal::{self, Journal, Replayed},
     names::{LOG, PARTITION_METADATA, PartitionName, TEMPORARY, parse_segment_file},
 };
 
@@ -189,6 +193,8 @@ pub struct Opened {
     pub damaged_checkpoints: Vec<&'static str>,
     /// How many deleted partitions' directories were finished off.
     pub removed_partitions: usize,
+    /// What was taken from the journal.
+    pub replayed: Replayed,
 }
 
 /// One directory of partitions. Shared between threads; it holds no partition's log.
@@ -199,12 +205,13 @@ pub struct LogDir<D: Disk> {
     meta: MetaProperties,
     _lock: D::Lock,
     failed: AtomicBool,
+    journal: Arc<Journal<D>>,
     pub(crate) partitions: AtomicUsize,
     pub(crate) strays: AtomicUsize,
 }
 
 impl<D: Disk> LogDir<D> {
-    /// Takes the directory for this process, making it if it is missing, and reads all but the logs.
+    /// Takes the directory for this process, making it if it is missing, replays its journal, and reads all but the logs.
     ///
     /// Works on a full disk too, unless the directory is a new one.
     pub fn open(disk: D, path: PathBuf, identity: &Identity) -> Result<(Self, Opened), LogDirError> {
@@ -235,6 +242,8 @@ impl<D: Disk> LogDir<D> {
         opened.high_watermarks = read(HIGH_WATERMARKS)?;
         opened.cleaned = read(CLEANED)?;
         opened.damaged_checkpoints = damaged;
+        opened.replayed = journal::replay(&disk, &path, &opened.recovery_points)?;
+        let journal = Arc::new(Journal::new(disk.clone(), path.clone()));
         let entries = disk.read_dir(&path).doing("list", &path)?;
         let strays = AtomicUsize::new(count_strays(&entries));
         for entry in entries {
@@ -251,7 +260,16 @@ impl<D: Disk> LogDir<D> {
         }
         let partitions = AtomicUsize::new(opened.partitions.len());
         Ok((
-            Self { disk, path, meta, _lock: lock, failed: AtomicBool::new(false), partitions, strays },
+            Self {
+                disk,
+                path,
+                meta,
+                _lock: lock,
+                failed: AtomicBool::new(false),
+                journal,
+                partitions,
+                strays,
+            },
             opened,
         ))
     }
@@ -331,7 +349,13 @@ impl<D: Disk> LogDir<D> {
     /// Whether it failed; its partitions are offline then.
     #[must_use]
     pub fn has_failed(&self) -> bool {
-        self.failed.load(Ordering::Acquire)
+        self.failed.load(Ordering::Acquire) || self.journal.has_failed()
+    }
+
+    /// Its journal, which is not in use until it is [enabled](Journal::enable).
+    #[must_use]
+    pub fn journal(&self) -> &Arc<Journal<D>> {
+        &self.journal
     }
 
     /// Marks it as failed, for good; whether this is news.
@@ -412,6 +436,8 @@ impl<D: Disk> LogDir<D> {
         self.disk.rename(&from, &to).doing("rename", &from)?;
         self.disk.sync_dir(&self.path).doing("sync", &self.path)?;
         self.partitions.fetch_sub(1, Ordering::Relaxed);
+        // Afterwards: a replay passes over a log that is gone, so its segments need no sync.
+        self.journal.detach(name, false)?;
         Ok(to)
     }
 
@@ -459,8 +485,9 @@ impl<D: Disk> LogDir<D> {
         read_metadata_index(&self.disk, &self.path)
     }
 
-    /// Marks the directory as properly ended: after every log in it was closed and the checkpoints were written.
+    /// Removes the journal and marks the directory as properly ended: after every log in it was closed and the checkpoints were written.
     pub fn mark_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
+        self.journal.close()?;
         let path = self.path.join(CLEAN_SHUTDOWN);
         let text = format!("{{\"version\":\"0\",\"broker_epoch\":\"{broker_epoch}\"}}");
         self.disk.write_atomic(&path, text.as_bytes()).doing("write", &path)

@@ -17,11 +17,13 @@ use semel_record::ProducerSnapshotEntry;
 use crate::{
     checkpoint,
     config::Config,
+    epoch_file::EpochFile,
     epochs::LeaderEpochs,
     error::{Doing, StorageError},
     flush::Unsynced,
     index::{Growing, OffsetEntry, TimeEntry},
-    names::{self, CORRUPT_RANGES, DELETED, INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TIME_INDEX},
+    journal::{DurableEnd, Link},
+    names::{self, CORRUPT_RANGES, DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX},
     scan::{MaxTimestamp, Tally},
     snapshot,
     truncate::Truncated,
@@ -56,8 +58,14 @@ pub struct PartitionLog<D: Disk> {
     /// What was cut off on purpose below what the owner's checkpoint may still promise.
     pub(crate) truncated: Option<Truncated>,
     // In memory.
-    /// Whether `epochs` says more than its file.
+    /// Whether the file of `epochs` may say something that is not so, and has to be written before the next batch.
     pub(crate) epochs_dirty: bool,
+    /// Whether that file lacks the latest epochs, which a flush writes.
+    pub(crate) epoch_file: EpochFile,
+    /// Snapshots that are not known to be on stable storage.
+    pub(crate) unsynced_snapshots: Vec<Offset>,
+    pub(crate) durable: DurableEnd,
+    pub(crate) journal: Option<Link<D>>,
     /// Closed segments that are not known to be on stable storage, oldest first.
     pub(crate) unsynced: Vec<Unsynced<D>>,
     /// Counts names made or removed in the directory, and how many of these are known to be on stable storage.
@@ -118,7 +126,7 @@ impl<D: Disk> Active<D> {
     ) -> Result<Self, StorageError> {
         let create = |kind| {
             let path = names::segment_file(dir, base_offset, kind);
-            disk.open(&path, Open::Truncate).doing("create", &path)
+            disk.open_cached(&path, Open::Truncate).doing("create", &path)
         };
         let file = Arc::new(create(LOG)?);
         let txn = (|| {
@@ -318,9 +326,12 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     pub(crate) fn write_epochs(&mut self) -> Result<(), StorageError> {
-        let path = self.dir.join(LEADER_EPOCHS);
         self.epochs_dirty = true;
-        self.disk.write_atomic(&path, self.epochs.render().as_bytes()).doing("write", &path)?;
+        self.epoch_file.changed();
+        if let Some(write) = self.epoch_file.pending(&self.epochs) {
+            write.store(&self.disk, &self.dir)?;
+            self.epoch_file.stored(&write);
+        }
         self.epochs_dirty = false;
         Ok(())
     }
@@ -340,16 +351,32 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(());
         }
         if self.awaits_checkpoint {
-            self.flush_ticket().sync().inspect_err(|_| self.failed = true)?;
+            self.flush_ticket().sync().inspect_err(|error| self.failed |= !error.lacks_descriptors())?;
         }
         let next_base = self.log_end_offset();
         self.active.finish_indexes(&self.disk)?;
         self.active.release();
-        self.write_snapshot(next_base, &producers())?;
+        // An append must not wait for the disk. The next flush syncs it, and until then a start has the segments before it.
+        let path = self.file_path(next_base, SNAPSHOT);
+        if !self.snapshots.contains(&next_base) || snapshot::read(&self.disk, &path).is_none() {
+            snapshot::write_unsynced(&self.disk, &path, &producers())?;
+            self.snapshots.insert(next_base);
+            self.unsynced_snapshots.push(next_base);
+        }
         let next = Active::create(&self.disk, &self.dir, next_base, &self.config, now)?;
         self.dir_changes += 1;
         self.replace_active(next);
         self.remove_stray_snapshots();
+        Ok(())
+    }
+
+    /// Before batches go from which a start could build the producers' table.
+    pub(crate) fn sync_snapshots(&mut self) -> Result<(), StorageError> {
+        if !self.unsynced_snapshots.is_empty() {
+            snapshot::sync(&self.disk, &self.dir, &self.unsynced_snapshots)?;
+            self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
+            self.unsynced_snapshots.clear();
+        }
         Ok(())
     }
 
@@ -398,12 +425,16 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Removes snapshots that no segment begins with, but for the latest.
     pub(crate) fn remove_stray_snapshots(&mut self) {
-        let Some(latest) = self.snapshots.last().copied() else { return };
+        // The latest on stable storage, and those that are on their way there.
+        let Some(latest) = self.snapshots.iter().rfind(|at| !self.unsynced_snapshots.contains(at)).copied()
+        else {
+            return;
+        };
         let stray: Vec<Offset> = self
             .snapshots
             .iter()
             .copied()
-            .filter(|at| *at != latest && *at != self.active.base_offset && !self.closed.contains_key(at))
+            .filter(|at| *at < latest && *at != self.active.base_offset && !self.closed.contains_key(at))
             .collect();
         for offset in stray {
             self.remove_snapshot(offset);
@@ -412,6 +443,7 @@ impl<D: Disk> PartitionLog<D> {
 
     pub(crate) fn remove_snapshot(&mut self, offset: Offset) {
         self.snapshots.remove(&offset);
+        self.unsynced_snapshots.retain(|at| *at != offset);
         // One that stays is seen as stray by the next start.
         let _ = self.disk.remove_file(&self.file_path(offset, SNAPSHOT));
     }
@@ -461,6 +493,10 @@ impl<D: Disk> PartitionLog<D> {
         self.active.release();
         self.write_snapshot(self.log_end_offset(), producers)?;
         self.remove_stray_snapshots();
+        // A flush does without it on a full disk; a start after a clean stop does not look for epochs in the batches.
+        if self.epoch_file.is_behind() {
+            self.write_epochs()?;
+        }
         self.flush()
     }
 }

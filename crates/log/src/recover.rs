@@ -18,9 +18,11 @@ use semel_record::{BatchHeader, ProducerSnapshotEntry};
 use crate::{
     checkpoint, cleaner,
     config::Config,
+    epoch_file::EpochFile,
     epochs::LeaderEpochs,
     error::{Doing, ReadError, StorageError},
     index::{self, Growing, OffsetEntry, TimeEntry},
+    journal::DurableEnd,
     names::{self, CLEANED, DELETED, INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::{Active, Closed, PartitionLog, add_range, read_corrupt, write_corrupt},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop, crc_matches},
@@ -223,7 +225,7 @@ impl<D: Disk> Opening<D> {
 
     fn open_log(&self, base_offset: Offset) -> Result<Arc<D::File>, StorageError> {
         let path = self.path(base_offset, LOG);
-        self.disk.open(&path, Open::Write).doing("open", &path).map(Arc::new)
+        self.disk.open_cached(&path, Open::Write).doing("open", &path).map(Arc::new)
     }
 
     fn failed(&self, base_offset: Offset, cause: std::io::Error) -> ReadError {
@@ -594,8 +596,13 @@ impl<D: Disk> Opening<D> {
             truncated: self.truncated,
             epochs: std::mem::take(&mut self.epochs),
             epochs_dirty: self.epochs_dirty,
+            epoch_file: EpochFile::default(),
+            unsynced_snapshots: Vec::new(),
+            durable: DurableEnd { offset: log_end, place: None },
+            journal: None,
             unsynced: Vec::new(),
-            dir_changes: 0,
+            // The first segment of a new log.
+            dir_changes: u64::from(!was_there && !unclean),
             dir_synced: 0,
             truncations: 0,
             doomed: VecDeque::new(),
@@ -638,6 +645,7 @@ impl<D: Disk> Opening<D> {
         self.rebuild_closed(&log)?;
         self.recovery.corrupt = log.corrupt_ranges();
         log.active.txn.rest();
+        log.durable = log.end_now();
         Ok((log, self.recovery))
     }
 
@@ -813,6 +821,14 @@ impl<D: Disk> Opening<D> {
         if let Some(file) = active.txn.shared_file() {
             file.sync_all().doing("sync an index in", &self.dir)?;
         }
+        // That of a roll may have been in the page cache alone.
+        let promised = self.known.recovery_point.unwrap_or(active.base_offset);
+        let snapshots = self.names.iter().filter_map(|name| names::parse_segment_file(name, SNAPSHOT));
+        crate::snapshot::sync(
+            &self.disk,
+            &self.dir,
+            &snapshots.filter(|at| *at >= promised).collect::<Vec<_>>(),
+        )?;
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         Ok(())
     }
@@ -825,17 +841,24 @@ impl<D: Disk> Opening<D> {
         }
         let (start, end) = (log.log_start_offset, log.log_end_offset());
         let gone: Vec<Offset> = log.snapshots.range(end.next()..).copied().collect();
-        for snapshot in gone {
-            log.remove_snapshot(snapshot);
+        for snapshot in &gone {
+            log.remove_snapshot(*snapshot);
+        }
+        if !gone.is_empty() {
+            // Other batches will reach their offsets, and the journal makes those durable without this directory.
+            self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         }
         log.remove_stray_snapshots();
         let cut_end = log.epochs.truncate_from_end(end);
         let cut_start = log.epochs.truncate_from_start(start);
         if cut_end || cut_start || log.epochs_dirty {
             match log.write_epochs() {
-                // A full disk can still be read from; the history is written before it is next added to.
-                Err(error) if !error.is_disk_full() => return Err(error.into()),
-                _ => {}
+                // A full disk can still be read from. Until the history is written, a start must find the same batches again.
+                Err(error) if error.is_disk_full() => {
+                    log.flushed_end =
+                        log.flushed_end.min(self.known.recovery_point.unwrap_or(log.active.base_offset))
+                }
+                written => written?,
             }
         }
         log.trim_corrupt();
@@ -852,7 +875,10 @@ impl<D: Disk> Opening<D> {
                 let _ = store_index(&self.disk, &self.path(base, INDEX), &scanned.indexed.index);
                 let _ = store_index(&self.disk, &self.path(base, TIME_INDEX), &scanned.indexed.times);
                 let _ = closed.max.set(scanned.indexed.tally.max);
-                let _ = log.rebuild_txn_index(&scanned.file, base, closed.size)?;
+                // The recovery point is about to pass it, and an index that is too short would be believed.
+                if let Some(file) = log.rebuild_txn_index(&scanned.file, base, closed.size)?.shared_file() {
+                    file.sync_all().doing("sync an index in", &self.dir)?;
+                }
                 continue;
             }
             if !self.looks_indexed(base, closed.size) {

@@ -8,6 +8,7 @@
 //!
 //! So at every moment exactly one copy counts, and it is whole. Nothing may compact the log meanwhile.
 
+use crate::journal::Link;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -171,12 +172,19 @@ impl<'a, D: Disk> Relocation<'a, D> {
 
     fn open(&self, old: &PartitionLog<D>, clean: bool, now: Timestamp) -> Result<PartitionLog<D>, ReadError> {
         let (path, end) = (self.take_in()?, old.log_end_offset());
-        let known = Known { recovery_point: Some(end), log_start_offset: old.log_start_offset(), clean };
+        let known = Known {
+            recovery_point: Some(old.flushed_end()),
+            log_start_offset: old.log_start_offset(),
+            clean,
+        };
         let (mut log, _) = PartitionLog::open(self.to.disk().clone(), path, old.config.clone(), known, now)?;
         if log.log_end_offset() != end {
             return Err(StorageError::invalid("open", &log.dir, "the copy ends elsewhere").into());
         }
         (log.cleaned_to, log.awaits_checkpoint) = (old.cleaned_to, true);
+        if let Some(id) = old.journal.as_ref().map(Link::id) {
+            log.attach(self.to.journal(), id);
+        }
         Ok(log)
     }
 

@@ -144,6 +144,9 @@ impl<D: Disk> PartitionLog<D> {
             expired.segments.push(self.active.base_offset);
             self.roll(now, producers)?;
         }
+        if !expired.segments.is_empty() {
+            self.sync_snapshots()?;
+        }
         let mut deleted = Deleted::default();
         // The start moves first: if a crash comes between, it says no more than what is there.
         if let Some(last) = expired.segments.last() {

@@ -81,7 +81,7 @@ impl<D: Disk> PartitionLog<D> {
     pub fn scrub(&self, base_offset: Offset) -> Result<Option<Scrub<D>>, StorageError> {
         let Some(closed) = self.closed.get(&base_offset) else { return Ok(None) };
         let path = self.file_path(base_offset, LOG);
-        let file = Arc::new(self.disk.open(&path, Open::Read).doing("open", &path)?);
+        let file = Arc::new(self.disk.open_cached(&path, Open::Read).doing("open", &path)?);
         let end_offset = self.segment_end(base_offset);
         Ok(Some(Scrub {
             file,

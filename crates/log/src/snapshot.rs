@@ -8,11 +8,14 @@
 
 use std::path::Path;
 
-use semel_env::Disk;
+use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_record::ProducerSnapshotEntry;
 
-use crate::error::{Doing, StorageError};
+use crate::{
+    error::{Doing, StorageError},
+    names::{SNAPSHOT, segment_file},
+};
 
 const VERSION: i16 = 1;
 const HEAD: usize = 10;
@@ -82,6 +85,28 @@ pub(crate) fn write<D: Disk>(
     entries: &[ProducerSnapshotEntry],
 ) -> Result<(), StorageError> {
     disk.write_atomic(path, &encode(entries)).doing("write producer snapshot", path)
+}
+
+/// After a power cut it may be missing or damaged, until it is [synced](sync).
+pub(crate) fn write_unsynced<D: Disk>(
+    disk: &D,
+    path: &Path,
+    entries: &[ProducerSnapshotEntry],
+) -> Result<(), StorageError> {
+    let written = disk.open(path, Open::Truncate).and_then(|file| file.write_all_at(&encode(entries), 0));
+    // On a full disk the half-written file is room that is needed.
+    written.inspect_err(|_| drop(disk.remove_file(path))).doing("write producer snapshot", path)
+}
+
+/// Syncs the snapshots of these offsets that are still there, but not their names.
+pub(crate) fn sync<D: Disk>(disk: &D, dir: &Path, offsets: &[Offset]) -> Result<(), StorageError> {
+    for path in offsets.iter().map(|offset| segment_file(dir, *offset, SNAPSHOT)) {
+        match disk.open(&path, Open::Write) {
+            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
+            opened => opened.and_then(|file| file.sync_data()).doing("sync", &path)?,
+        }
+    }
+    Ok(())
 }
 
 /// `None` if the file is missing or damaged: an older snapshot, or the log itself, says the same.

@@ -15,6 +15,7 @@ use crate::{
     MetaProperties, Offsets, PartitionDir, PartitionName, StorageError, checkpoint,
     epochs::LeaderEpochs,
     error::Doing,
+    journal::{self, Replayed},
     log_dir::{CLEAN_SHUTDOWN, HIGH_WATERMARKS, META, RECOVERY_POINTS, read_metadata_index, read_topic_id},
     names::{INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX, parse_segment_file, segment_file},
     producers::read_control,
@@ -185,6 +186,14 @@ impl Tail {
             tail.saw(entry.producer_id, entry.coordinator_epoch);
         }
         let segments = segments(disk, dir)?;
+        // After a crash the file lacks the epochs that began behind the recovery point.
+        let is_known = |(_, path): &(Offset, PathBuf)| {
+            let head = disk.open(path, Open::Read).and_then(|file| file.read_vec_at(BatchHeader::SIZE, 0));
+            head.is_ok_and(|head| {
+                BatchHeader::parse(&head).is_ok_and(|header| header.leader_epoch <= tail.leader_epoch)
+            })
+        };
+        let first_unknown = segments.iter().rposition(is_known).unwrap_or(0);
         for (at, (base, path)) in segments.iter().enumerate() {
             let file = disk.open(path, Open::Read).doing("open", path)?;
             let size = file.len().doing("read", path)?;
@@ -200,7 +209,8 @@ impl Tail {
                     "its messages are of a format before Kafka 0.11",
                 ));
             }
-            if at + 1 == segments.len() {
+
+            if at >= first_unknown {
                 tail.tip.end_offset = *base;
                 tail.walk(&file, u32::try_from(size).unwrap_or(u32::MAX)).doing("read", path)?;
             }
@@ -239,6 +249,12 @@ impl Tail {
         self.producer_id = self.producer_id.max(producer_id);
         self.coordinator_epoch = self.coordinator_epoch.max(coordinator_epoch);
     }
+}
+
+/// Brings the segments of a broker that crashed up to its journal, as its next start would. Nobody may have the directory open.
+pub fn replay_journal<D: Disk>(disk: &D, dir: &Path) -> Result<Replayed, StorageError> {
+    let recovery_points = checkpoint::read_offsets(disk, &dir.join(RECOVERY_POINTS)).unwrap_or_default();
+    journal::replay(disk, dir, &recovery_points)
 }
 
 /// The segments of the log in `dir`, oldest first, each with its base offset.

@@ -9,6 +9,7 @@ use crate::{
     checkpoint,
     error::{Doing, ReadError, StorageError},
     index::{self, Growing, relative},
+    journal::DurableEnd,
     names::{INDEX, LOG, TIME_INDEX, TRUNCATED},
     partition::{Active, PartitionLog},
     read::Place,
@@ -116,6 +117,7 @@ impl<D: Disk> PartitionLog<D> {
                 None => (place.base_offset(), place.size(), offset),
             }
         };
+        self.leave_journal()?;
         self.note_truncation(end, self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
@@ -150,6 +152,12 @@ impl<D: Disk> PartitionLog<D> {
         self.active.file.sync_all().doing("sync a segment in", &self.dir)?;
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         self.dir_synced = self.dir_changes;
+        // With an earlier segment that is not durable in full, only a sync can go on from here.
+        self.durable = if self.durable.offset >= end {
+            self.end_now()
+        } else {
+            DurableEnd { place: None, ..self.durable }
+        };
         Ok(())
     }
 
@@ -157,7 +165,7 @@ impl<D: Disk> PartitionLog<D> {
     fn reopen(&self, base_offset: Offset, size: u32, now: Timestamp) -> Result<Active<D>, TruncateError> {
         // Its indexes were checked when the place to cut at was looked for.
         let path = self.file_path(base_offset, LOG);
-        let file = Arc::new(self.disk.open(&path, Open::Write).doing("open", &path)?);
+        let file = Arc::new(self.disk.open_cached(&path, Open::Write).doing("open", &path)?);
         let mut indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
         let mut headers = Headers::new(&*file, 0, size).not_below(base_offset);
         loop {
@@ -189,7 +197,7 @@ impl<D: Disk> PartitionLog<D> {
             index: grown(&self.disk, self.file_path(base_offset, INDEX), indexed.index),
             times: grown(&self.disk, self.file_path(base_offset, TIME_INDEX), indexed.times),
             txn,
-            txn_unsynced: false,
+            txn_unsynced: true,
             created: now,
         })
     }
@@ -240,6 +248,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.leave_journal()?;
         self.note_truncation(offset, self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
@@ -252,6 +261,7 @@ impl<D: Disk> PartitionLog<D> {
         self.active = Active::create(&self.disk, &self.dir, offset, &self.config, now)?;
         self.log_start_offset = offset;
         self.flushed_end = offset;
+        self.durable = self.end_now();
         self.cleaned_to = self.cleaned_to.min(offset);
         for snapshot in std::mem::take(&mut self.snapshots) {
             self.remove_snapshot(snapshot);
@@ -271,6 +281,7 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn restart_active_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         let next = Active::create(&self.disk, &self.dir, offset, &self.config, now)?;
         let old = std::mem::replace(&mut self.active, next);
+        self.durable.place = None;
         self.dir_changes += 1;
         self.cache().clear();
         if self.closed.is_empty() {

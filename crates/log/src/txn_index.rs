@@ -91,13 +91,13 @@ impl<D: Disk> TxnIndex<D> {
             }
             last = entry.last_offset;
         }
-        let file = disk.open(&path, Open::Write).ok()?;
+        let file = disk.open_cached(&path, Open::Write).ok()?;
         Some(Self { path, file: Some(Arc::new(file)), count: entries.len() as u64 })
     }
 
     /// An empty one; its file is made anew.
     pub(crate) fn create(disk: &D, path: PathBuf) -> Result<Self, StorageError> {
-        let file = disk.open(&path, Open::Truncate).doing("create", &path)?;
+        let file = disk.open_cached(&path, Open::Truncate).doing("create", &path)?;
         Ok(Self { path, file: Some(Arc::new(file)), count: 0 })
     }
 
@@ -141,7 +141,9 @@ impl<D: Disk> TxnIndex<D> {
     pub(crate) fn append(&mut self, disk: &D, entry: &AbortedTransaction) -> Result<(), StorageError> {
         let file = match &self.file {
             Some(file) => file,
-            None => self.file.insert(Arc::new(disk.open(&self.path, Open::Write).doing("open", &self.path)?)),
+            None => self
+                .file
+                .insert(Arc::new(disk.open_cached(&self.path, Open::Write).doing("open", &self.path)?)),
         };
         let end = self.count * SIZE as u64;
         if let Err(cause) = file.write_all_at(&entry.encode(), end) {

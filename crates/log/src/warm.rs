@@ -16,7 +16,7 @@ use crate::{
     txn_index::{self, TxnIndex},
 };
 
-/// How many closed segments of one log stay open: each costs four descriptors and no memory to speak of.
+/// How many closed segments of one log stay open: each costs no memory to speak of, and descriptors only within the process's budget.
 const WARM_MAX: usize = 4;
 /// How many readers' positions are remembered per log.
 const HINTS_MAX: usize = 8;
@@ -107,7 +107,7 @@ impl<D: Disk> PartitionLog<D> {
 
     fn open_closed(&self, base_offset: Offset) -> Result<Warm<D>, ReadError> {
         let path = self.file_path(base_offset, LOG);
-        let file = self.disk.open(&path, Open::Read).doing("open", &path)?;
+        let file = self.disk.open_cached(&path, Open::Read).doing("open", &path)?;
         let closed = self.closed.get(&base_offset);
         let size = closed.map_or(0, |closed| closed.size);
         let mut indexes = (self.open_lookup(base_offset, INDEX), self.open_lookup(base_offset, TIME_INDEX));
@@ -157,7 +157,7 @@ impl<D: Disk> PartitionLog<D> {
     fn open_lookup<E: Entry>(&self, base_offset: Offset, kind: &str) -> Option<Lookup<D, E>> {
         let path = self.file_path(base_offset, kind);
         let entries: Vec<E> = index::load(&self.disk, &path, INDEX_BYTES_MAX)?;
-        let file = self.disk.open(&path, Open::Read).ok()?;
+        let file = self.disk.open_cached(&path, Open::Read).ok()?;
         Some(Lookup::file(path, file, entries.len()))
     }
 
@@ -165,7 +165,7 @@ impl<D: Disk> PartitionLog<D> {
     fn store_lookup<E: Entry>(&self, base_offset: Offset, kind: &str, entries: Vec<E>) -> Lookup<D, E> {
         let path = self.file_path(base_offset, kind);
         let stored =
-            store_index(&self.disk, &path, &entries).and_then(|()| self.disk.open(&path, Open::Read));
+            store_index(&self.disk, &path, &entries).and_then(|()| self.disk.open_cached(&path, Open::Read));
         match stored {
             Ok(file) => Lookup::file(path, file, entries.len()),
             Err(_) => Lookup::Memory(entries),

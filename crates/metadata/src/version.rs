@@ -13,8 +13,10 @@ use crate::{ClusterImage, CoordinatorId, CoordinatorKind, feature::METADATA_VERS
 pub const FIRST: i16 = 25;
 /// Deleted topics go to the [trash](crate::trash). Kafka's tools call it 4.1-IV0.
 pub const TRASH: i16 = 26;
+/// Log directories have a journal, which an earlier build would not replay. Kafka's tools call it 4.1-IV1.
+pub const JOURNAL: i16 = 27;
 /// The newest level that this build supports.
-pub const LATEST: i16 = TRASH;
+pub const LATEST: i16 = JOURNAL;
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,12 +14,26 @@ use semel_model::{BrokerEpoch, BrokerId, TopicPartition};
 pub struct FailedLogs(BTreeSet<TopicPartition>);
 
 /// The difference between the replicas that a broker can't serve and those that the controllers list as offline.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OfflineReport {
     /// To be marked offline.
     pub offline: Vec<TopicPartition>,
     /// To be marked online again.
     pub returned: Vec<TopicPartition>,
+}
+
+/// Whether the replica on `me`, whose disk has stalled, asks to be taken offline: if enough others are in sync to take writes without it.
+/// Otherwise a slow replica is better than none.
+#[must_use]
+pub fn steps_aside(
+    id: TopicPartition,
+    me: BrokerId,
+    image: &ClusterImage,
+    min_insync_replicas: usize,
+) -> bool {
+    let Some(state) = image.partition(id) else { return false };
+    let others = state.isr.iter().filter(|broker| **broker != me && image.is_alive(**broker)).count();
+    !image.is_offline(id, me) && others >= min_insync_replicas.max(1)
 }
 
 impl FailedLogs {

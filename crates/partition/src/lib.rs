@@ -58,7 +58,7 @@ pub use append::{
 };
 pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
-pub use failed::{FailedLogs, OfflineReport};
+pub use failed::{FailedLogs, OfflineReport, steps_aside};
 pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};

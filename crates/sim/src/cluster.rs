@@ -61,6 +61,9 @@ impl Cluster {
         if aim.is_none() && flaw.is_none() && crate::has_streams(seed) {
             settings.add_streams(&mut random);
         }
+        if aim.is_none() {
+            settings.journal_bytes = [0, 32 << 10, 512 << 10][(seed % 3) as usize];
+        }
         let mut history = History::new(is_read);
         history.note(Duration::ZERO, None, None, || format!("{settings:?}"));
         let arena = Arena::default();

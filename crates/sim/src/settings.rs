@@ -55,6 +55,8 @@ pub(crate) struct Settings {
     /// Of one sync.
     pub(crate) sync: Duration,
     pub(crate) segment_bytes: u32,
+    /// `semel.journal.bytes`: none, one that is often full, or one that lasts.
+    pub(crate) journal_bytes: u64,
     /// `replica.lag.time.max.ms`.
     pub(crate) lag_max: Millis,
     /// `broker.session.timeout.ms`.
@@ -131,6 +133,7 @@ impl Settings {
             keep_alive: random.pick(&[seconds(5), seconds(20)]),
             sync: random.pick(&[millis(1), millis(4), millis(30)]),
             segment_bytes: random.pick(&[4 << 10, 64 << 10, 1 << 20]),
+            journal_bytes: 0,
             lag_max: random.pick(&[Millis(1000), Millis(4000), Millis(30_000)]),
             session_timeout,
             heartbeat: random.pick(&[millis(500), session_timeout / 4]),

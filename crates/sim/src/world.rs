@@ -67,6 +67,8 @@ pub(crate) enum Timer {
     Tend,
     /// A sync ends.
     Flushed(TopicPartition),
+    /// A commit of a broker's journal has ended.
+    Committed,
     /// A leader has something for the follower of that stream.
     Feed(StreamId),
     /// A follower has something to tell that leader.

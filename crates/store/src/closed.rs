@@ -4,7 +4,7 @@ use semel_env::Disk;
 use semel_log::{
     Known, LogDir, LogDirError, Opened, PartitionLog, PartitionName, ReadError, Recovery, StorageError,
 };
-use semel_model::{BrokerId, Offset, Regression, Timestamp, TopicId};
+use semel_model::{BrokerId, Offset, Regression, Timestamp, TopicId, TopicPartition};
 
 use crate::Store;
 
@@ -28,8 +28,8 @@ pub struct Opening<'a> {
     pub broker: BrokerId,
     /// The name of its directory.
     pub name: &'a PartitionName,
-    /// Its topic's id.
-    pub topic_id: TopicId,
+    /// The partition.
+    pub id: TopicPartition,
     /// The settings of its log.
     pub log: semel_log::Config,
     /// Those of the replica.
@@ -111,9 +111,12 @@ impl ClosedLog {
         opening: Opening<'_>,
         now: Timestamp,
     ) -> Result<(Store<D>, Recovery), OpenError> {
-        let at = dir.create_partition(opening.name, opening.topic_id)?;
+        // Recovery may cut a log that has failed, and the journal may still speak of it.
+        dir.journal().forget(opening.name).map_err(ReadError::from)?;
+        let at = dir.create_partition(opening.name, opening.id.topic)?;
         let (mut log, recovery) =
             PartitionLog::open(dir.disk().clone(), at.path, opening.log, self.known, now)?;
+        log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
         Ok((Store::open(opening.broker, opening.replica, log, self.high_watermark, now)?, recovery))

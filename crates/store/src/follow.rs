@@ -152,7 +152,8 @@ impl<D: Disk> Store<D> {
         }
         self.log.truncate_to(to, now)?;
         self.replica.truncated(self.log.log_end_offset());
-        Ok(self.remember_producers(now)?)
+        self.remember_producers(now)?;
+        Ok(())
     }
 
     /// A follower drops all it has and goes on at `offset`, where its leader's log starts. Durable when it returns.
@@ -160,7 +161,8 @@ impl<D: Disk> Store<D> {
         self.log.truncate_fully_and_start_at(offset, now).map_err(FollowError::StartOver)?;
         self.replica.truncated(offset);
         self.replica.log_start_moved(offset);
-        Ok(self.remember_producers(now)?)
+        self.remember_producers(now)?;
+        Ok(())
     }
 
     /// A follower appends batches as its leader sent them: whole ones, one behind the other. Its high watermark stays

@@ -31,9 +31,12 @@ pub mod read;
 #[cfg(test)]
 mod testing;
 
+use std::sync::Arc;
+
 use semel_env::Disk;
 use semel_log::{
-    AbortedTransaction, AppendError, FlushTicket, LogDir, PartitionLog, ProducersAt, ReadError, StorageError,
+    AbortedTransaction, AppendError, FlushTicket, Journal, JournalTicket, LogDir, PartitionLog, ProducersAt,
+    ReadError, StorageError,
 };
 use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
@@ -71,6 +74,21 @@ pub struct Written {
     /// Set if the high watermark moved.
     pub high_watermark: Option<Offset>,
 }
+
+/// How a log's appends become durable.
+#[derive(Debug)]
+pub enum Commit<D: Disk> {
+    /// They are, or the log has failed.
+    Nothing,
+    /// By the directory's journal.
+    Journal(JournalTicket<D>),
+    /// By a [sync](Store::flush_ticket) of its own.
+    Sync,
+}
+
+/// A ticket from before its log was cut, compacted or moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StaleTicket;
 
 /// Why nothing was appended.
 #[derive(Debug, thiserror::Error)]
@@ -120,16 +138,23 @@ impl<D: Disk> Store<D> {
             log_start_offset: log.log_start_offset(),
             log_end_offset: log.log_end_offset(),
             high_watermark,
-            flushed_end: log.flushed_end(),
+            flushed_end: log.durable_end(),
         };
         let replica = Replica::recovered(broker, config, recovered, &[], now);
         let mut store = Self { replica, log };
-        store.remember_producers(now)?;
+        let snapshot = store.remember_producers(now)?;
+        // That of a roll was lost in a crash, and the segments that stood in for it will not stay.
+        if store.log.segments().last().is_some_and(|active| snapshot < active) {
+            match store.log.snapshot_producers(&store.replica.snapshot_producers()) {
+                Err(error) if error.is_disk_full() => {}
+                written => written?,
+            }
+        }
         Ok(store)
     }
 
-    /// Builds the producers' table from the log: after an opening or a truncation.
-    fn remember_producers(&mut self, now: Timestamp) -> Result<(), ReadError> {
+    /// Builds the producers' table from the log: after an opening or a truncation. Returns the offset of the snapshot that it began with.
+    fn remember_producers(&mut self, now: Timestamp) -> Result<Offset, ReadError> {
         let Self { replica, log } = self;
         let ProducersAt { entries, offset } = log.producers();
         replica.reload(&entries, now);
@@ -142,7 +167,8 @@ impl<D: Disk> Store<D> {
                 _ => None,
             };
             replica.replay(header, marker, now);
-        })
+        })?;
+        Ok(offset)
     }
 
     /// Appends a batch that the replica has just checked, where and under the leadership that it said.
@@ -191,7 +217,8 @@ impl<D: Disk> Store<D> {
 
     /// Takes note of how the sync of a ticket ended; `Some` if the high watermark moved with it.
     ///
-    /// Errors: that of the sync. The log has failed then, and so has `dir`: the system reports a lost page once.
+    /// Errors: that of the sync. Unless only descriptors were lacking, the log has failed then, and so has `dir`: the system
+    /// reports a lost page once.
     pub fn synced(
         &mut self,
         dir: &LogDir<D>,
@@ -199,8 +226,10 @@ impl<D: Disk> Store<D> {
         outcome: Result<(), StorageError>,
     ) -> Result<Option<Offset>, StorageError> {
         if let Err(error) = outcome {
-            self.log.mark_failed();
-            dir.fail(&error);
+            if !error.lacks_descriptors() {
+                self.log.mark_failed();
+                dir.fail(&error);
+            }
             return Err(error);
         }
         Ok(self.flushed(ticket))
@@ -212,7 +241,30 @@ impl<D: Disk> Store<D> {
             return None;
         }
         self.log.flushed(ticket);
-        let moved = self.replica.flushed(self.log.flushed_end());
+        self.durable_end_moved()
+    }
+
+    /// What a commit of the journal has to do for this log.
+    #[must_use]
+    pub fn commit(&self, journal: &Arc<Journal<D>>) -> Commit<D> {
+        if self.log.has_failed() || self.log.durable_end() >= self.log.log_end_offset() {
+            return Commit::Nothing;
+        }
+        self.log.journal_ticket(journal).map_or(Commit::Sync, Commit::Journal)
+    }
+
+    /// Takes note of a ticket that the journal has committed; `Some` if the high watermark moved with it.
+    ///
+    /// Errors: the ticket is stale, and the log has to be synced.
+    pub fn journaled(&mut self, ticket: &JournalTicket<D>) -> Result<Option<Offset>, StaleTicket> {
+        if self.log.has_failed() || !self.log.journaled(ticket) {
+            return Err(StaleTicket);
+        }
+        Ok(self.durable_end_moved())
+    }
+
+    fn durable_end_moved(&mut self) -> Option<Offset> {
+        let moved = self.replica.flushed(self.log.durable_end());
         self.enforce_invariants().ok().and(moved)
     }
 }

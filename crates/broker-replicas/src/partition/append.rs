@@ -217,15 +217,15 @@ impl Partition {
     /// Lets the lock go after something was appended, and sees to it that it is synced.
     pub(super) fn unlock(self: &Arc<Self>, state: MutexGuard<'_, State>, settings: &TopicSettings) {
         // The replica's own view: a change of the topic's durability reaches it first.
-        let due = match state.store.replica.config().durability {
-            Durability::Fsync => true,
-            Durability::Interval => state.store.log.unflushed() >= settings.flush_messages,
-            Durability::Os => false,
-        };
+        let (durability, unflushed) = (state.store.replica.config().durability, state.store.log.unflushed());
         drop(state);
         self.subscribers.tell();
-        if due {
-            self.directory().flusher.enqueue(self);
+        match durability {
+            Durability::Fsync => self.directory().flusher.make_durable(self.id, self),
+            Durability::Interval if unflushed >= settings.flush_messages => {
+                self.directory().flusher.enqueue(self)
+            }
+            Durability::Interval | Durability::Os => {}
         }
     }
 }

@@ -47,7 +47,7 @@ impl Partition {
                 to.fail(&StorageError { doing: "open", path: to.dir.path().join(self.name()), cause });
             }
         }
-        let moved = if log.has_failed() { None } else { replica.flushed(log.flushed_end()) };
+        let moved = if log.has_failed() { None } else { replica.flushed(log.durable_end()) };
         drop(state);
         self.high_watermark_moved(moved);
         self.subscribers.tell();

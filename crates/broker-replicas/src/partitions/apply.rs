@@ -7,7 +7,7 @@ use std::{
 };
 
 use semel_log::{Known, PartitionName};
-use semel_metadata::{Change, ClusterImage, changes_between};
+use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, version};
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 use semel_partition::assignment::{Step, steps};
 
@@ -16,11 +16,17 @@ use super::{Partitions, hosted::Hosted};
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
 const SMALL_LOG_BYTES: u64 = 16 << 20;
 
+/// A journal takes at most one part in so many of its file system.
+const JOURNAL_SHARE: u64 = 16;
+
 impl Partitions {
     /// Does what the step from `before` to `after` asks of this broker. Blocks: logs are opened and recovered.
     pub fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
         let mut obeyed = self.obeyed.lock();
         self.registration.saw_metadata(after.index());
+        if before.metadata_version() < version::JOURNAL && after.metadata_version() >= version::JOURNAL {
+            self.enable_journals();
+        }
         let changes = changes_between(before, after);
         let steps = {
             let hosted = self.hosted.load();
@@ -80,6 +86,14 @@ impl Partitions {
         *obeyed = after.clone();
     }
 
+    fn enable_journals(&self) {
+        let wanted = u64::try_from(self.settings.value(SEMEL_JOURNAL_BYTES)).unwrap_or(0);
+        for directory in &self.directories {
+            let room = directory.dir.space().map_or(wanted, |space| space.total / JOURNAL_SHARE);
+            directory.dir.journal().enable(wanted.min(room), self.entropy.uuid().as_u64_pair().1);
+        }
+    }
+
     /// Spreads what this broker follows over so many streams to each leader.
     pub fn follow_by(&self, streams: usize) {
         let obeyed = self.obeyed.lock();
@@ -128,7 +142,7 @@ impl Partitions {
             (log.segments().next() != Some(log_start_offset) || log.size_in_bytes() >= SMALL_LOG_BYTES)
                 .then(|| Known { recovery_point: Some(log.flushed_end()), log_start_offset, clean: false })
         });
-        if partition.tend(|_, log| log.flushed_end() < log.log_end_offset()) != Some(false) {
+        if partition.tend(|_, log| log.durable_end() < log.log_end_offset()) != Some(false) {
             self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
         }
         partition.retire();

@@ -28,8 +28,7 @@ impl Partitions {
                 points.add_closed(name, &found.log);
             }
         }
-        let mut open = self.all();
-        open.retain(|partition| Arc::ptr_eq(&partition.directory(), directory));
+        let open = self.all_in(directory);
         let mut starts = Vec::with_capacity(open.len());
         for partition in &open {
             let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };

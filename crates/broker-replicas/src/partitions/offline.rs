@@ -1,12 +1,12 @@
 //! Replicas whose log or directory has failed: taken offline, and opened again when that is possible.
 
 use semel_store::{ClosedLog, Health};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use semel_log::PartitionName;
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, config::broker::SEMEL_DISK_STALL_TIMEOUT_MS};
 use semel_model::{BrokerEpoch, Offset, TopicPartition};
-use semel_partition::OfflineReport;
+use semel_partition::{OfflineReport, steps_aside};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
 use crate::partition::Partition;
@@ -18,7 +18,12 @@ impl Partitions {
         // An older one would give a log that is opened now a role that is over, and nobody would give it another.
         let obeyed = self.obeyed.lock();
         let image = &*obeyed;
-        self.directories.iter().for_each(|directory| directory.dir.recount_strays());
+        for directory in &self.directories {
+            directory.dir.recount_strays();
+            if let Err(error) = directory.dir.journal().check() {
+                directory.dir.fail(&error);
+            }
+        }
         self.count_damaged();
         for partition in self.all() {
             match partition.check_health() {
@@ -44,6 +49,9 @@ impl Partitions {
     /// A log is closed as a crash would, to be opened and recovered.
     fn give_up(&self, partition: &Arc<Partition>) {
         let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+        // A checkpoint meanwhile would find it neither open nor closed, and forget its start.
+        let directory = Arc::clone(&partition.directory());
+        let _checkpoints = directory.checkpoints.lock();
         let log = partition.with_store(|store| FoundLog {
             directory: Arc::clone(&partition.directory()),
             log: ClosedLog { topic_id: Some(partition.id.topic), ..store.after_failure() },
@@ -59,11 +67,31 @@ impl Partitions {
         self.unopened.lock().insert(partition.id);
     }
 
+    /// The replicas that ask to step aside, as their disks have stalled.
+    pub fn stalled(&self, image: &ClusterImage) -> Vec<TopicPartition> {
+        let aside = self
+            .on_stalled_disks()
+            .filter(|one| steps_aside(one.id, self.me, image, one.min_insync_replicas()));
+        aside.map(|one| one.id).collect()
+    }
+
+    fn on_stalled_disks(&self) -> impl Iterator<Item = Arc<Partition>> {
+        let timeout = u64::try_from(self.settings.value(SEMEL_DISK_STALL_TIMEOUT_MS))
+            .map_or(Duration::MAX, Duration::from_millis);
+        self.directories
+            .iter()
+            .filter(move |directory| directory.is_stalled(timeout))
+            .flat_map(|directory| self.all_in(directory))
+    }
+
     /// What the controllers have to be told of this broker's offline replicas, by `image`.
     pub fn offline_report(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<OfflineReport> {
         let mut unavailable = self.unopened.lock().clone();
         let hosted = self.hosted.load_full();
         unavailable.extend(hosted.by_id.values().filter(|one| one.is_offline()).map(|one| one.id));
+        // Those that have stepped aside stay there.
+        unavailable
+            .extend(self.on_stalled_disks().map(|one| one.id).filter(|id| image.is_offline(*id, self.me)));
         let is_empty =
             |id| hosted.by_id.get(&id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO);
         self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable, is_empty)

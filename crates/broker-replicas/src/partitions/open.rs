@@ -15,7 +15,11 @@ use semel_model::{Millis, TopicId, TopicName, TopicPartition};
 use semel_store::{ClosedLog, OpenError, Opening};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
-use crate::{directory::Directory, partition::Partition, topic_settings::TopicSettings};
+use crate::{
+    directory::Directory,
+    partition::Partition,
+    topic_settings::{Durability, TopicSettings},
+};
 
 /// Threads that open logs at a start (Kafka's `num.recovery.threads.per.data.dir`).
 const RECOVERY_THREADS: usize = 4;
@@ -25,6 +29,7 @@ impl Partitions {
         let settings =
             TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs));
         self.batch_bytes_max.fetch_max(settings.log.max_message_bytes as usize, Ordering::Relaxed);
+        self.syncs_by_time.fetch_or(settings.durability == Durability::Interval, Ordering::Relaxed);
         Arc::new(settings)
     }
 
@@ -71,11 +76,10 @@ impl Partitions {
         let mut hosted = Hosted::clone(&self.hosted.load());
         let mut unopened = self.unopened.lock();
         unopened.extend(wanted.iter().map(|(id, _, _)| *id));
+        let mut names = Vec::with_capacity(opened.len());
         for partition in opened {
             unopened.remove(&partition.id);
-            self.found
-                .lock()
-                .remove(&PartitionName { topic: partition.topic.clone(), partition: partition.id.partition });
+            names.push(PartitionName { topic: partition.topic.clone(), partition: partition.id.partition });
             hosted.insert(Arc::new(partition));
         }
         if !unopened.is_empty() {
@@ -83,6 +87,9 @@ impl Partitions {
         }
         drop(unopened);
         self.hosted.store(Arc::new(hosted));
+        // Only now: a checkpoint looks at the closed logs first, and must find each in one place at least.
+        let mut found = self.found.lock();
+        names.iter().for_each(|name| drop(found.remove(name)));
     }
 
     /// Opens or creates the log of a partition, and builds its replica from what is in it.
@@ -129,7 +136,7 @@ impl Partitions {
         let opening = Opening {
             broker: self.me,
             name: &name,
-            topic_id: id.topic,
+            id,
             log: settings.log_of(id),
             replica: self.partition_config(&settings),
         };

@@ -9,7 +9,7 @@ use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
-    election::{Draft, settle_one},
+    election::{Draft, can_spare, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
 };
@@ -25,6 +25,9 @@ pub struct GiveUpReplicas {
     pub partitions: Vec<TopicPartition>,
     /// It gave these up and can serve them again.
     pub returned: Vec<TopicPartition>,
+    /// Its disk has stalled: each is given up only if enough others are in sync. That is decided here, as all replicas may say so
+    /// at once.
+    pub stalled: Vec<TopicPartition>,
 }
 
 /// It is so.
@@ -44,7 +47,9 @@ impl Control {
         let broker = request.broker;
         self.live_broker(broker, request.epoch)?;
         let mut changes = Changes::on(self, ctx);
-        let given_up = request.partitions.iter().map(|id| (*id, true));
+        let stalled: Vec<_> =
+            request.stalled.iter().filter(|id| can_spare(changes.image(), **id, broker)).collect();
+        let given_up = request.partitions.iter().chain(stalled).map(|id| (*id, true));
         for (id, offline) in given_up.chain(request.returned.iter().map(|id| (*id, false))) {
             let Some(current) = changes.image().partition(id).cloned() else { continue };
             if !current.replicas.contains(&broker) || changes.image().is_offline(id, broker) == offline {

@@ -251,6 +251,7 @@ fn an_empty_disk_leads_only_what_nobody_else_has() {
         epoch: bench.epoch(1),
         partitions: Vec::new(),
         returned: vec![bench.first("t")],
+        stalled: Vec::new(),
     };
     let mut found = Bench { now: bench.now, control: bench.control.clone(), index: bench.index };
     found.ask(Request::GiveUpReplicas(request)).unwrap();
@@ -258,6 +259,23 @@ fn an_empty_disk_leads_only_what_nobody_else_has() {
     // It has not, and somebody decides.
     assert_eq!(elect(&mut bench, &["t"], true), "ok");
     assert_eq!(states(&bench), "2 2 [2] of [1, 2, 3]; 1 4 [1]");
+}
+
+#[test]
+fn when_every_disk_stalls_the_last_replica_goes_on_leading() {
+    let mut bench = Bench::with_brokers(3);
+    bench.topic_on("t", &[1, 2, 3]);
+    for broker in 1..=3 {
+        let request = GiveUpReplicas {
+            broker: BrokerId(broker),
+            epoch: bench.epoch(broker),
+            partitions: Vec::new(),
+            returned: Vec::new(),
+            stalled: vec![bench.first("t")],
+        };
+        bench.ask(Request::GiveUpReplicas(request)).unwrap();
+    }
+    assert_eq!(bench.whole_state("t"), "3 2 [3] of [1, 2, 3]");
 }
 
 #[test]
@@ -270,7 +288,7 @@ fn a_broker_gives_up_what_it_cannot_serve() {
         let (partitions, returned) =
             if given_up { (ids.to_vec(), Vec::new()) } else { (Vec::new(), ids.to_vec()) };
         let (broker, epoch) = (BrokerId(1), bench.epoch(1));
-        let request = GiveUpReplicas { broker, epoch, partitions, returned };
+        let request = GiveUpReplicas { broker, epoch, partitions, returned, stalled: Vec::new() };
         assert!(matches!(bench.ask(Request::GiveUpReplicas(request)), Ok(Reply::GivenUpReplicas(_))));
         format!("{}; {}", bench.whole_state("t"), bench.whole_state("alone"))
     };

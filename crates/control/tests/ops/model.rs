@@ -199,7 +199,7 @@ impl Model {
                     disk.log.truncate(disk.synced);
                     self.heard.remove(&broker);
                 }
-                let request = GiveUpReplicas { broker, epoch, partitions, returned };
+                let request = GiveUpReplicas { broker, epoch, partitions, returned, stalled: Vec::new() };
                 self.bench.ask(Request::GiveUpReplicas(request)).unwrap();
                 if gives_up {
                     self.has_lost(broker, &partition);

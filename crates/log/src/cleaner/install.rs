@@ -51,6 +51,11 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn swap(&mut self, groups: &[Group]) -> Result<(), StorageError> {
+        self.sync_snapshots()?;
+        self.leave_journal()?;
+        if self.durable.place.is_some_and(|(segment, _)| segment != self.active.base_offset) {
+            self.durable.place = None;
+        }
         // The new files' names must be there before the file that says they count.
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         let manifest = self.dir.join(SWAP);

@@ -192,7 +192,7 @@ impl<D: Disk> PartitionLog<D> {
         let mut sources = Vec::new();
         for (&base_offset, closed) in self.closed.range(..end) {
             let path = self.file_path(base_offset, LOG);
-            let file = self.disk.open(&path, semel_env::Open::Read).doing("open", &path)?;
+            let file = self.disk.open_cached(&path, semel_env::Open::Read).doing("open", &path)?;
             sources.push(Source {
                 base_offset,
                 end_offset: self.segment_end(base_offset),

@@ -201,31 +201,35 @@ fn an_epoch_that_wrote_nothing_keeps_no_earlier_one_out() {
     let mut leader = fresh(&leader_disk, small());
     leader.append(&batch(5, 2, 20), Offset(0), LeaderEpoch(6), NOW, &no_producers).unwrap();
     let bytes = leader.read(Offset(0), 10_000, Offset(2), true).unwrap().read().unwrap();
-    let mut noted_in_vain = 0;
-    for skip in 0.. {
+    for is_assigned in [false, true] {
         let disk = disk(2);
         let mut log = fresh(&disk, small());
-        disk.fail_after(skip);
-        let failed = log.append(&batch(5, 1, 10), Offset(0), LeaderEpoch(7), NOW, &no_producers).is_err();
-        disk.heal();
-        if !failed {
-            break;
+        if is_assigned {
+            log.assign_epoch(LeaderEpoch(7)).unwrap();
         }
-        noted_in_vain += usize::from(log.latest_epoch() == LeaderEpoch(7));
+        disk.fail_after(0);
+        log.append(&batch(5, 1, 10), Offset(0), LeaderEpoch(7), NOW, &no_producers).unwrap_err();
+        disk.heal();
+        assert_eq!(log.latest_epoch() == LeaderEpoch(7), is_assigned);
         log.append_as_follower(&bytes, NOW, &no_producers, &mut |_, _| ()).unwrap();
         assert_eq!(log.epoch_history(), leader.epoch_history());
         let fenced = log.append(&batch(5, 1, 10), Offset(2), LeaderEpoch(5), NOW, &no_producers);
         assert!(matches!(fenced, Err(AppendError::FencedLeaderEpoch { .. })));
     }
-    assert!(noted_in_vain > 0);
 }
 
 #[test]
-fn a_new_epoch_is_on_disk_before_its_first_batch() {
+fn a_new_epoch_is_on_disk_before_the_recovery_point_passes_it() {
     let disk = disk(1);
     let mut log = fresh(&disk, small());
     fill(&mut log, 2);
     log.append(&batch(5, 1, 10), Offset(4), LeaderEpoch(7), NOW, &no_producers).unwrap();
+    disk.set_capacity(Some(disk.used()));
+    log.flush().unwrap();
+    assert_eq!((log.flushed_end(), log.durable_end()), (Offset(0), Offset(5)), "no room for the file");
+    disk.set_capacity(None);
+    log.flush().unwrap();
+    assert_eq!(log.flushed_end(), Offset(5));
     assert_eq!(file(&disk, &Path::new(DIR).join("leader-epoch-checkpoint")), b"0\n2\n0 0\n7 4\n");
     assert_eq!(
         log.end_offset_for_epoch(LeaderEpoch(3)),
@@ -241,6 +245,7 @@ fn a_roll_writes_the_producers_and_drops_older_strays() {
     log.close(&[]).unwrap();
     let (mut log, _) = open(&disk, small(), clean(Offset(4)));
     fill(&mut log, 10);
+    log.flush().unwrap();
     let snapshots: Vec<String> = disk
         .read_dir(Path::new(DIR))
         .unwrap()
@@ -249,6 +254,25 @@ fn a_roll_writes_the_producers_and_drops_older_strays() {
         .collect();
     let bases: Vec<String> = log.segments().skip(1).map(|base| format!("{:020}", base.get())).collect();
     assert_eq!(snapshots, bases);
+}
+
+/// A sync would hold up a network thread.
+#[test]
+fn neither_a_roll_nor_a_new_epoch_syncs_and_the_next_flush_saves_both() {
+    for is_flushed in [false, true] {
+        let disk = disk(1);
+        let mut log = fresh(&disk, small());
+        let names = || disk.read_dir(Path::new(DIR)).unwrap();
+        let before = names();
+        fill(&mut log, 12);
+        if is_flushed {
+            log.flush().unwrap();
+        }
+        let written = names();
+        disk.crash_losing_all();
+        assert!(log.segment_count() > 1 && written != before);
+        assert_eq!(names(), if is_flushed { written } else { before });
+    }
 }
 
 #[test]

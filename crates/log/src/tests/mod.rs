@@ -3,6 +3,7 @@
 mod append;
 mod cleaning;
 mod damage;
+mod journal;
 mod lookup;
 mod model;
 mod real;

@@ -178,7 +178,7 @@ impl World {
                 self.log.mark_failed();
             }
         }
-        assert!(self.log.flushed_end().get() >= self.flushed);
+        assert!(self.log.durable_end().get() >= self.flushed);
     }
 
     fn truncate(&mut self, percent: i64) {

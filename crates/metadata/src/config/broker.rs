@@ -261,6 +261,8 @@ settings! {
     /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
     /// stops every reader.
     SEMEL_COMPRESSED_VALIDATION: bool = plain("semel.compressed.validation", "true").live();
+    /// How long a sync may take before the replicas of its log directory step aside for others that are in sync; -1: for ever.
+    SEMEL_DISK_STALL_TIMEOUT_MS: i64 = millis("semel.disk.stall.timeout.ms", "5000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
     /// When a record counts as stored, for topics that do not say.
     SEMEL_DURABILITY: String = plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live();
     /// The shortest heartbeat interval that a small group of the consumer protocol is told; unless set, an interval that is set is kept
@@ -270,6 +272,9 @@ settings! {
     /// Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.
     SEMEL_GROUP_HELD_HEARTBEAT_CLIENTS: Vec<String> =
         plain("semel.group.held.heartbeat.clients", "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet");
+    /// The size to which the journal of each log directory may grow, and at most a sixteenth of its file system; 0: no journal, and
+    /// each partition is synced by itself.
+    SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();
     /// How often a broker reads all its closed segments to find damage; -1: never.
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
     /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused

@@ -490,7 +490,7 @@ async fn partitions_brokers_and_features_are_administered_over_grpc() {
         broker_id: leader.0,
         broker_epoch: image.broker(leader).unwrap().epoch.0,
         partitions: vec![replica.clone()],
-        returned: Vec::new(),
+        ..Default::default()
     };
     client.give_up_replicas(request.clone()).await.unwrap();
     let led_by = |image: &ClusterImage, by| image.partition(id).is_some_and(|state| state.leader == by);

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use semel_control::{Request, ops::give_up_replicas::GiveUpReplicas};
 use semel_model::{LeaderEpoch, Offset, TopicPartition};
-use semel_partition::{FailedLogs, OfflineReport, acks::WaitError};
+use semel_partition::{FailedLogs, OfflineReport, acks::WaitError, steps_aside};
 
 use super::Running;
 use crate::world::World;
@@ -88,9 +88,18 @@ impl Running {
         };
         let mut unavailable = self.given_up.unopened.clone();
         unavailable.extend(self.partitions.keys().filter(|_| self.dir.has_failed()));
+        let (is_stalled, mut stalled) = (self.is_disk_stalled(world.now), Vec::new());
+        for (id, hosted) in self.partitions.iter().filter(|_| is_stalled) {
+            unavailable.extend(image.is_offline(*id, self.id).then_some(id));
+            let minimum = hosted.store.replica.config().min_insync_replicas;
+            stalled.extend(steps_aside(*id, self.id, image, minimum).then_some(*id));
+        }
         let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable, is_empty);
-        let Some(OfflineReport { offline, returned }) = report else { return };
-        let request = GiveUpReplicas { broker: self.id, epoch, partitions: offline, returned };
+        if report.is_none() && stalled.is_empty() {
+            return;
+        }
+        let OfflineReport { offline, returned } = report.unwrap_or_default();
+        let request = GiveUpReplicas { broker: self.id, epoch, partitions: offline, returned, stalled };
         world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));
         // One attempt; the next round makes another if it is needed.
         self.controllers.ask(Request::GiveUpReplicas(request), world);

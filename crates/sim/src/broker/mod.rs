@@ -6,6 +6,7 @@ mod carry;
 mod cleaner;
 mod controllers;
 mod coordinated;
+mod durable;
 mod feed;
 mod follow;
 mod given_up;
@@ -25,8 +26,9 @@ use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, ProducerId, TopicPartiti
 
 pub(crate) use self::read::FETCH_BYTES;
 use self::{
-    answers::Answers, carry::Carrying, controllers::Registration, feed::Feed, follow::Fetcher,
-    given_up::GivenUp, in_sync::AlterPartitionManager, partition::Hosted, read::Readers, shares::Shared,
+    answers::Answers, carry::Carrying, controllers::Registration, durable::Commits, feed::Feed,
+    follow::Fetcher, given_up::GivenUp, in_sync::AlterPartitionManager, partition::Hosted, read::Readers,
+    shares::Shared,
 };
 
 use crate::{
@@ -54,6 +56,8 @@ pub(crate) struct Broker {
     pub(crate) me: NodeId,
     pub(crate) id: BrokerId,
     pub(crate) disk: SimDisk,
+    /// A write that fails may leave any part of its bytes, which is damage until the journal was replayed.
+    has_journal_failed: bool,
     running: Option<Running>,
 }
 
@@ -67,6 +71,7 @@ pub(crate) struct Running {
     found: BTreeMap<PartitionName, ClosedLog>,
     /// What its checkpoint files say.
     checkpoints: Checkpoints,
+    commits: Commits,
     /// The earlier life that ended the directory in order.
     ended_by: BrokerEpoch,
     controllers: Controllers,
@@ -97,7 +102,7 @@ pub(crate) struct Running {
 
 impl Broker {
     pub(crate) fn new(me: NodeId, id: BrokerId, disk: SimDisk) -> Self {
-        Self { me, id, disk, running: None }
+        Self { me, id, disk, has_journal_failed: false, running: None }
     }
 
     pub(crate) fn start(&mut self, world: &mut World) {
@@ -121,14 +126,25 @@ impl Broker {
                 return world.timer(self.me, START_PAUSE, Timer::Start);
             }
         };
+        if !std::mem::take(&mut self.has_journal_failed) && opened.replayed.is_damaged {
+            world.truth.fail(
+                "13: a crash tears only the journal's last frame",
+                None,
+                format!("broker {}", self.id),
+            );
+        }
+        dir.journal().enable(world.settings.journal_bytes, world.now.as_nanos() as u64);
         world.machines[self.me.at()].is_up = true;
-        world.history.note(world.now, Some(self.me), None, || format!("broker {} starts", self.id));
+        world.history.note(world.now, Some(self.me), None, || {
+            format!("broker {} starts, {:?}", self.id, opened.replayed)
+        });
         self.running = Some(Running {
             me: self.me,
             id: self.id,
             incarnation,
             found: ClosedLog::found(&dir, &opened).collect(),
             checkpoints: Checkpoints::found(&opened),
+            commits: Commits::default(),
             dir,
             ended_by: opened.broker_epoch.unwrap_or(BrokerEpoch::NONE),
             controllers: Controllers::new(self.me, world),
@@ -153,7 +169,7 @@ impl Broker {
     }
 
     pub(crate) fn stop(&mut self) {
-        self.running = None;
+        self.has_journal_failed |= self.running.take().is_some_and(|ended| ended.dir.journal().has_failed());
     }
 
     /// Whether the process has ended by itself.
@@ -177,6 +193,7 @@ impl Broker {
                 world.timer(self.me, TEND, Timer::Tend);
             }
             Timer::Flushed(id) => running.flushed(id, world),
+            Timer::Committed => running.committed(world),
             Timer::Feed(stream) => running.speak(stream, world),
             Timer::Tell(leader) => running.tell(leader, world),
             Timer::Carry(call) => running.go_on(call, world),
@@ -277,6 +294,7 @@ impl Running {
         self.tend_readers(world);
         self.tend_queues(world);
         self.tend_cleaning(world);
+        self.tend_journal(world);
         self.answers.tend(self.me, world);
         if self.dir.has_failed() && world.now >= *self.restarts_at.get_or_insert(world.now + REPAIR) {
             self.stops_at.get_or_insert(world.now);
@@ -287,6 +305,8 @@ impl Running {
         if world.now >= self.checkpoint_at {
             self.checkpoint_at = world.now + CHECKPOINT;
             self.checkpoint();
+            // The cleaner works on what is synced.
+            self.sync(world.truth.topics.table(), world);
         }
     }
 

@@ -19,7 +19,7 @@ use crate::{
     Flaw,
     cluster::TABLE,
     message::{Message, Refused},
-    world::{NodeId, StreamId, Timer, World},
+    world::{NodeId, StreamId, World},
 };
 
 /// A replica that is open.
@@ -32,8 +32,8 @@ pub(super) struct Hosted {
     pub(super) verifications: Verifications<Work<(StreamId, u64)>>,
     /// The calls that are answered when their records are replicated.
     pub(super) waiting: PendingAcks<(StreamId, u64, Waiting)>,
-    /// A sync that is under way.
-    flushing: Option<FlushTicket<SimDisk>>,
+    /// A sync that is under way, and since when.
+    pub(super) flushing: Option<(FlushTicket<SimDisk>, Duration)>,
     /// Up to where the truth was compared with this log (exclusive).
     compared: Offset,
 }
@@ -100,8 +100,7 @@ impl Running {
         if name.topic.as_str() == TABLE {
             log_config = cleaner::compacted(log_config);
         }
-        let opening =
-            Opening { broker: self.id, name: &name, topic_id: id.topic, log: log_config, replica: config };
+        let opening = Opening { broker: self.id, name: &name, id, log: log_config, replica: config };
         match closed.open(&self.dir, opening, now) {
             Ok((store, recovery)) => {
                 let (compared, end) = (store.replica.log_start_offset(), store.replica.log_end_offset());
@@ -217,14 +216,7 @@ impl Running {
         {
             self.answers.send(self.me, stream, waiting.done(call), world);
         }
-        if hosted.flushing.is_none()
-            && let Some(ticket) = hosted.store.flush_ticket()
-        {
-            hosted.flushing = Some(ticket);
-            let lag = world.machines[self.me.at()].disk_lag;
-            let takes = world.random.between(world.settings.sync / 4, world.settings.sync + lag);
-            world.timer(self.me, takes, Timer::Flushed(id));
-        }
+        self.make_durable(id, world);
         self.wake_readers(id, world);
         self.news_for_followers(id, world);
         self.news_for_leader(id, world);
@@ -313,7 +305,7 @@ impl Hosted {
 
     /// Ends the sync that is under way, if one is. One that fails takes the directory with it.
     pub(super) fn finish_flush(&mut self, dir: &LogDir<SimDisk>, world: &World) {
-        let Some(ticket) = self.flushing.take() else { return };
+        let Some((ticket, _)) = self.flushing.take() else { return };
         let synced = if world.has(Flaw::SyncSkipped) { Ok(()) } else { ticket.sync() };
         // The caller looks at the high watermark, and housekeeping at the directory.
         let _ = self.store.synced(dir, &ticket, synced);

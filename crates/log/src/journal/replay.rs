@@ -1,0 +1,237 @@
+//! Bringing the segments up to the journal after a crash, before any log is opened.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::{Path, PathBuf},
+};
+
+use semel_env::{Disk, DiskFile, Open};
+use semel_model::{Offset, TopicId};
+
+use super::{
+    FILES,
+    format::{self, Entry, Extent, FRAME_HEAD, Header, NoHeader, SECTOR, VERSION},
+};
+use crate::{
+    checkpoint::Offsets,
+    error::{Doing, StorageError},
+    log_dir::read_topic_id,
+    names::{LOG, PartitionName, segment_file},
+    survey::segments,
+    truncate::read_truncated,
+};
+
+/// Bytes of one read of the journal.
+const WINDOW: usize = 1 << 20;
+
+/// What a replay did.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Replayed {
+    /// Bytes of batches that were written to segments.
+    pub bytes: u64,
+    /// Whether some of the journal was damaged, other than by a torn last write. What it held is missing unless the segments have it.
+    pub is_damaged: bool,
+}
+
+/// Writes the journal of `dir` to its segments, syncs them, and removes it. May be repeated after a crash.
+pub(crate) fn replay<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    recovery_points: &Offsets,
+) -> Result<Replayed, StorageError> {
+    let mut replayed = Replayed::default();
+    let mut files = Vec::new();
+    for path in FILES.map(|name| dir.join(name)) {
+        files.extend(JournalFile::open(disk, path)?);
+    }
+    files.sort_by_key(|file| file.header.ok().map(|header| header.generation));
+    let (mut number, mut forgotten_at) = (0_u64, BTreeMap::new());
+    for file in &files {
+        replayed.is_damaged |= file.walk(&mut |entry| {
+            number += 1;
+            if let Entry::Forget { name } = entry {
+                forgotten_at.insert(name.to_owned(), number);
+            }
+            Ok(())
+        })?;
+    }
+    let mut logs =
+        Logs { disk, dir, recovery_points, is_damaged: replayed.is_damaged, by_name: BTreeMap::new() };
+    number = 0;
+    for file in &files {
+        file.walk(&mut |entry| {
+            number += 1;
+            if let Entry::Append { name, extent, bytes } = entry
+                && forgotten_at.get(name).is_none_or(|at| *at < number)
+                && logs.write(name, extent, bytes)?
+            {
+                replayed.bytes += bytes.len() as u64;
+            }
+            Ok(())
+        })?;
+    }
+    logs.sync()?;
+    for file in &files {
+        remove(disk, dir, &file.path)?;
+    }
+    Ok(replayed)
+}
+
+/// Removes a journal file durably. The older one goes first: alone, it could bring back what the newer has made void.
+pub(super) fn remove<D: Disk>(disk: &D, dir: &Path, path: &Path) -> Result<(), StorageError> {
+    disk.remove_file(path).doing("remove", path)?;
+    disk.sync_dir(dir).doing("sync", dir)
+}
+
+struct JournalFile<D: Disk> {
+    path: PathBuf,
+    file: D::File,
+    len: u64,
+    header: Result<Header, NoHeader>,
+}
+
+impl<D: Disk> JournalFile<D> {
+    fn open(disk: &D, path: PathBuf) -> Result<Option<Self>, StorageError> {
+        let file = match disk.open(&path, Open::Read) {
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.doing("open", &path)?,
+        };
+        let len = file.len().doing("read", &path)?;
+        match Header::decode(&file.read_vec_at(len.min(SECTOR) as usize, 0).doing("read", &path)?) {
+            Err(NoHeader::Version(found)) => {
+                let why = format!(
+                    "it is of version {found}, and this build reads version {VERSION}: start the release that wrote it, and stop it cleanly"
+                );
+                Err(StorageError::invalid("replay", &path, why))
+            }
+            header => Ok(Some(Self { path, file, len, header })),
+        }
+    }
+
+    /// Visits the entries of all whole frames. Returns whether there is damage: only the last frame can be torn, as each is synced
+    /// before the next is written.
+    fn walk(
+        &self,
+        visit: &mut dyn FnMut(Entry<'_>) -> Result<(), StorageError>,
+    ) -> Result<bool, StorageError> {
+        let Ok(Header { salt, .. }) = self.header else { return Ok(self.header == Err(NoHeader::Damaged)) };
+        let (mut window, mut position) = (Window::default(), SECTOR);
+        let (mut has_gap, mut is_damaged) = (false, false);
+        while position < self.len {
+            let size = format::frame_size(self.read(&mut window, position, FRAME_HEAD)?, salt);
+            let size = size.filter(|size| *size as u64 <= self.len - position).unwrap_or(0);
+            let Some(entries) = format::entries(self.read(&mut window, position, size)?) else {
+                (has_gap, position) = (true, position + SECTOR);
+                continue;
+            };
+            entries.into_iter().try_for_each(&mut *visit)?;
+            is_damaged |= has_gap;
+            position += (size as u64).next_multiple_of(SECTOR);
+        }
+        Ok(is_damaged)
+    }
+
+    /// `len` bytes from `position` on, or as many as there are. Positions only grow.
+    fn read<'a>(&self, window: &'a mut Window, position: u64, len: usize) -> Result<&'a [u8], StorageError> {
+        let left = usize::try_from(self.len - position).unwrap_or(usize::MAX);
+        let len = len.min(left);
+        if position + len as u64 > window.start + window.bytes.len() as u64 {
+            let bytes =
+                self.file.read_vec_at(len.max(WINDOW).min(left), position).doing("read", &self.path)?;
+            *window = Window { start: position, bytes };
+        }
+        Ok(&window.bytes[(position - window.start) as usize..][..len])
+    }
+}
+
+#[derive(Default)]
+struct Window {
+    start: u64,
+    bytes: Vec<u8>,
+}
+
+/// The logs that the journal names; `None` for one that is gone.
+struct Logs<'a, D: Disk> {
+    disk: &'a D,
+    dir: &'a Path,
+    recovery_points: &'a Offsets,
+    /// Entries may be void without its being known.
+    is_damaged: bool,
+    by_name: BTreeMap<String, Option<Log<D>>>,
+}
+
+struct Log<D: Disk> {
+    path: PathBuf,
+    topic_id: TopicId,
+    /// Below this its segments are synced, and are left alone.
+    recovery_point: Offset,
+    segments: BTreeSet<Offset>,
+    written: BTreeMap<Offset, D::File>,
+    /// Whether a segment's name may not be on stable storage.
+    has_new_segment: bool,
+}
+
+impl<D: Disk> Logs<'_, D> {
+    /// Whether the bytes were written; not if they are of a log or a segment that was deleted since.
+    fn write(&mut self, name: &str, extent: Extent, bytes: &[u8]) -> Result<bool, StorageError> {
+        if !self.by_name.contains_key(name) {
+            self.by_name.insert(name.to_owned(), self.find(name)?);
+        }
+        let Some(Some(log)) = self.by_name.get_mut(name) else { return Ok(false) };
+        // Retention deletes from the front; a later segment that is missing has lost its name in the crash.
+        let is_deleted = log.segments.first().is_some_and(|first| extent.segment < *first);
+        if log.topic_id != extent.topic_id || extent.end_offset <= log.recovery_point || is_deleted {
+            return Ok(false);
+        }
+        let path = || segment_file(&log.path, extent.segment, LOG);
+        let file = match log.written.entry(extent.segment) {
+            std::collections::btree_map::Entry::Occupied(open) => open.into_mut(),
+            std::collections::btree_map::Entry::Vacant(vacant) => {
+                vacant.insert(self.disk.open_cached(&path(), Open::Create).doing("open", &path())?)
+            }
+        };
+        if self.is_damaged && holds_others(file, extent.position.into(), bytes).doing("read", &path())? {
+            return Ok(false);
+        }
+        file.write_all_at(bytes, extent.position.into())
+            .map_err(|cause| StorageError::new("write", &path(), cause))?;
+        log.has_new_segment |= extent.position == 0;
+        Ok(true)
+    }
+
+    fn find(&self, name: &str) -> Result<Option<Log<D>>, StorageError> {
+        let Some(name) = PartitionName::parse(name) else { return Ok(None) };
+        let path = self.dir.join(name.to_string());
+        let Some(topic_id) = read_topic_id(self.disk, &path)? else { return Ok(None) };
+        let checkpointed = self.recovery_points.get(&name).copied().unwrap_or(Offset::ZERO);
+        let truncated =
+            read_truncated(self.disk, &path).map_or(checkpointed, |truncated| truncated.end_offset);
+        Ok(Some(Log {
+            topic_id,
+            recovery_point: checkpointed.min(truncated),
+            segments: segments(self.disk, &path)?.into_iter().map(|(base, _)| base).collect(),
+            written: BTreeMap::new(),
+            has_new_segment: false,
+            path,
+        }))
+    }
+
+    fn sync(self) -> Result<(), StorageError> {
+        let mut files = Vec::new();
+        for log in self.by_name.into_values().flatten() {
+            if log.has_new_segment {
+                self.disk.sync_dir(&log.path).doing("sync", &log.path)?;
+            }
+            files.extend(log.written.into_values());
+        }
+        self.disk.sync_files(&files).doing("sync the segments in", self.dir)
+    }
+}
+
+/// Whether a file has something else at `position` than `bytes`, or what a crash leaves of them.
+fn holds_others(file: &impl DiskFile, position: u64, bytes: &[u8]) -> io::Result<bool> {
+    let len = file.len()?.saturating_sub(position).min(bytes.len() as u64);
+    let found = file.read_vec_at(len as usize, position)?;
+    Ok(found.iter().zip(bytes).any(|(found, wanted)| *found != 0 && found != wanted))
+}
