@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::{Event, Level, Metadata, level_filters::LevelFilter, subscriber::Interest};
-use tracing_subscriber::layer::{Context, Filter};
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::{MakeWriter, writer::MakeWriterExt as _};
 
 /// Lines that one place in the code may log in a [`PERIOD`].
 const LINES: u64 = 100;
@@ -70,23 +70,19 @@ impl LogLimit {
     fn take_omitted(&self, source: &str) -> u64 {
         self.0.lock().get_mut(source).map_or(0, |period| std::mem::take(&mut period.omitted))
     }
-}
 
-impl<S> Filter<S> for LogLimit {
-    fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
-        true
+    /// A writer that takes only the lines within the limit.
+    ///
+    /// Not a layer's filter: tracing-subscriber 0.3.23 panics in debug builds when one refuses in `event_enabled`.
+    pub(crate) fn before<W>(writer: W) -> impl for<'a> MakeWriter<'a> + Send + Sync + 'static
+    where
+        W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
+    {
+        let limit = Self::default();
+        writer.with_filter(move |metadata: &Metadata<'_>| limit.admits(metadata))
     }
 
-    fn callsite_enabled(&self, _: &'static Metadata<'static>) -> Interest {
-        Interest::always()
-    }
-
-    fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::TRACE)
-    }
-
-    fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
-        let metadata = event.metadata();
+    fn admits(&self, metadata: &Metadata<'_>) -> bool {
         // Whoever asks for more than INFO wants all of it.
         if *metadata.level() > Level::INFO {
             return true;
@@ -102,6 +98,19 @@ impl<S> Filter<S> for LogLimit {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_flood_is_cut_and_the_next_line_is_written() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber =
+            tracing_subscriber::fmt().with_writer(LogLimit::before(file.reopen().unwrap())).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            (0..2 * LINES).for_each(|_| tracing::warn!("flood"));
+            tracing::warn!("next");
+        });
+        let text = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!((text.matches("flood").count() as u64, text.matches("next").count()), (LINES, 1));
+    }
 
     #[test]
     fn each_source_has_its_lines_in_each_period() {

@@ -10,10 +10,7 @@ use opentelemetry_sdk::{
 };
 use serde::Deserialize;
 use tracing_subscriber::{
-    EnvFilter, Layer as _,
-    filter::{FilterExt as _, LevelFilter},
-    layer::SubscriberExt as _,
-    util::SubscriberInitExt as _,
+    EnvFilter, Layer as _, filter::LevelFilter, layer::SubscriberExt as _, util::SubscriberInitExt as _,
 };
 
 use crate::{
@@ -116,17 +113,17 @@ pub enum TelemetryError {
 /// With a collector it must be called within a runtime (`runtime.enter()` is enough). Errors: [`TelemetryError`].
 pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
     let (log_filter, warning) = log_filter(config)?;
-    let log_filter = log_filter.and(LogLimit::default());
+
     let format = tracing_subscriber::fmt::layer();
     let log = match config.log_format {
         LogFormat::Text => format
-            .with_writer(std::io::stderr)
+            .with_writer(LogLimit::before(std::io::stderr))
             .with_ansi(std::io::stderr().is_terminal())
             .fmt_fields(EscapedFields)
             .with_filter(log_filter)
             .boxed(),
         LogFormat::Json => format
-            .with_writer(|| EscapedJson(std::io::stderr()))
+            .with_writer(LogLimit::before(|| EscapedJson(std::io::stderr())))
             .json()
             .flatten_event(true)
             .with_filter(log_filter)
