@@ -117,6 +117,10 @@ impl SmallDisk {
     pub fn restore_power(&self) -> Result<()> {
         let image = self.image.as_deref().and_then(Path::to_str).context("a disk in a file")?;
         run("umount", &[], &self.path)?;
+        // A mount namespace that another test made meanwhile keeps the dead file system alive, and `mount` would find it by its file.
+        let copy = format!("{image}.copy");
+        run("cp", &["--sparse=always", image], Path::new(&copy))?;
+        fs::rename(copy, image)?;
         run("mount", &["-o", "loop", image], &self.path)
     }
 

@@ -428,6 +428,10 @@ impl Conn {
             };
             all.extend_from_slice(&got.records);
             offset = last.last_offset + 1;
+            // A fetch at the end would wait for more.
+            if offset >= got.high_watermark {
+                return Ok(all);
+            }
         }
     }
 }
