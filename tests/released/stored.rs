@@ -54,6 +54,12 @@ fn a_stopped_cluster_of_format_version_2_and_postgresql_tables() -> Result<()> {
     open(&released("../format-2"), ARCHIVES[2])
 }
 
+/// Its journal is still to be replayed.
+#[test]
+fn a_killed_node_of_format_version_3() -> Result<()> {
+    open(&released("../format-3"), ARCHIVES[1])
+}
+
 /// With `RECORD_RELEASE=FOLDER` the archives are kept there.
 #[test]
 fn long_archives_of_today_open_too() -> Result<()> {

@@ -102,7 +102,7 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::SecondRoundSkipped => (22, HEALS),
             Regression::HeartbeatRepeated => (16, HEALS),
             Regression::ClaimForgotten => (1, HEALS),
-            Regression::RollNotSynced => (76, NOT_LOST),
+            Regression::RollNotSynced => (108, NOT_LOST),
             Regression::LeaderEpochKept => (8, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
             Regression::EmptyLogVotes => (5, METADATA),
