@@ -48,7 +48,9 @@ impl ConsumerGroup {
     /// Whether the cluster may have changed under the group's subscriptions since they were last looked at.
     pub(super) fn is_outdated(&self, image: &ClusterImage, now: Timestamp) -> bool {
         let Some(index) = self.seen.index else { return true };
-        index != image.index() && (self.regexes.is_empty() || now.since(self.seen.at) >= RESOLVE_INTERVAL)
+        // A wall clock that was set back must not lengthen the pause.
+        let is_recent = (semel_model::Millis(0)..RESOLVE_INTERVAL).contains(&now.since(self.seen.at));
+        index != image.index() && (self.regexes.is_empty() || !is_recent)
     }
 }
 

@@ -196,8 +196,8 @@ impl Turn<'_> {
         let (id, config) = (&request.member_id, &self.shard.config.streams);
         if self.group.is_empty() {
             let own = own_number(self.shard.image.group_configs(self.id), STREAMS_INITIAL_DELAY);
-            let assign_from = self.ctx.now.plus(own.map_or(config.initial_delay, Millis));
-            self.note(|soft| (soft.assign_from, soft.shutdown_by) = (Some(assign_from), None));
+            let delay = (self.ctx.now, self.ctx.now.plus(own.map_or(config.initial_delay, Millis)));
+            self.note(|soft| (soft.initial_delay, soft.shutdown_by) = (Some(delay), None));
         }
         // Members need an epoch above 0 also before the first assignment.
         if self.group.target_epoch == 0 {

@@ -107,8 +107,8 @@ pub struct StreamsGroup {
 pub struct Soft {
     /// As of the last heartbeat; `None`: there was none since the shard was loaded.
     layout: Option<Arc<Layout>>,
-    /// The first members wait until then for more.
-    assign_from: Option<Timestamp>,
+    /// From and until when the first members wait for others. A wall clock that is set back ends that, and does not lengthen it.
+    initial_delay: Option<(Timestamp, Timestamp)>,
     /// Who has asked that the whole application stop.
     shutdown_by: Option<MemberId>,
     /// Members that got tasks without a new epoch, and have not reported them yet.

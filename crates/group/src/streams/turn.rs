@@ -139,7 +139,7 @@ impl<'a> Turn<'a> {
         let group = self.group.clone();
         let (Some(topology), Some(layout)) = (&group.topology, &group.soft.layout) else { return };
         if group.epoch.epoch <= group.target_epoch
-            || group.soft.assign_from.is_some_and(|at| self.ctx.now < at)
+            || group.soft.initial_delay.is_some_and(|(from, until)| (from..until).contains(&self.ctx.now))
         {
             return;
         }
