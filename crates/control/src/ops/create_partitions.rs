@@ -8,6 +8,7 @@ use crate::{
     error::Error,
     machine::{Changes, Control, Reply},
     ops::{
+        budget::Budget,
         coordinators::settle_all,
         create_topics::{Assignment, assigned, push_partitions, spend},
     },
@@ -76,7 +77,7 @@ impl Control {
 fn widen(
     changes: &mut Changes<'_>,
     random: &mut Random,
-    budget: &mut usize,
+    budget: &mut Budget,
     request: &WiderTopic,
 ) -> Result<(), Error> {
     let name = &request.name;
@@ -95,7 +96,7 @@ fn widen(
         }));
     }
     let more = wanted - now;
-    spend(budget, more)?;
+    spend(&mut budget.partitions, more)?;
     let placed = if request.assignments.is_empty() {
         place(changes.image(), now, more, factor, random)?
     } else {
@@ -113,6 +114,7 @@ fn widen(
         }
         placed
     };
+    budget.place(changes.image(), name, &placed)?;
     push_partitions(changes, id, now, placed);
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::{
     error::Error,
     machine::{Changes, Control, Reply},
     ops::file_settings::setting,
-    ops::{alter_configs::CONFIG_VALUE_LENGTH_MAX, coordinators::settle_all, repeated},
+    ops::{alter_configs::CONFIG_VALUE_LENGTH_MAX, budget::Budget, coordinators::settle_all, repeated},
     placement::place,
     random::Random,
 };
@@ -103,17 +103,11 @@ impl Control {
         Ok(changes.finish(request.validate_only, Reply::CreatedTopics(CreatedTopics { results, index })))
     }
 
-    /// How many partitions this request may still add.
-    pub(crate) fn partition_budget(&self) -> usize {
-        let free = self.config.partitions_max.saturating_sub(self.image.partition_count());
-        free.min(self.config.partitions_per_request_max)
-    }
-
     fn create_topic(
         &self,
         changes: &mut Changes<'_>,
         random: &mut Random,
-        budget: &mut usize,
+        budget: &mut Budget,
         topic: &NewTopic,
     ) -> Result<CreatedTopic, Error> {
         let name = TopicName::new(&topic.name)?;
@@ -138,7 +132,7 @@ impl Control {
                 )));
             }
             let (count, factor) = (as_size(count), as_size(factor));
-            spend(budget, count)?;
+            spend(&mut budget.partitions, count)?;
             place(changes.image(), 0, count, factor, random)?
         } else {
             if topic.partitions.is_some() || topic.replication_factor.is_some() {
@@ -146,9 +140,10 @@ impl Control {
                     "topic '{name}' has assignments as well as a number of partitions or replicas"
                 )));
             }
-            spend(budget, topic.assignments.len())?;
+            spend(&mut budget.partitions, topic.assignments.len())?;
             assigned(changes, 0, &topic.assignments)?
         };
+        budget.place(changes.image(), name.as_str(), &placed)?;
         let id = new_id(changes, random);
         changes.push(Record::TopicCreated { name: name.clone(), id });
         let created = CreatedTopic {

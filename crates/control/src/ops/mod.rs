@@ -3,6 +3,7 @@
 pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_reassignments;
+mod budget;
 pub mod controllers;
 pub mod coordinators;
 pub mod create_cluster;

@@ -334,6 +334,25 @@ fn topics_go_by_name_and_by_id() {
 }
 
 #[test]
+fn a_broker_gets_no_more_replicas_than_it_may_have() {
+    let mut bench = Bench::with_brokers(2);
+    let limit = [("semel.broker.max.replicas", ConfigOperation::Set("3".to_owned()))];
+    assert_eq!(bench.alter(ResourceRef::Broker(String::new()), false, &limit), "ok");
+    let topic =
+        |name, count| NewTopic { partitions: Some(count), replication_factor: Some(1), ..named(name) };
+    let told = bench.create(vec![topic("a", 7), topic("b", 2), topic("c", 4), topic("d", 1)]);
+    assert_eq!(
+        told.lines().map(|line| line.ends_with(": ok")).collect::<Vec<_>>(),
+        [false, true, true, false]
+    );
+    assert!(told.contains("would have 4 replicas, and semel.broker.max.replicas is 3"), "{told}");
+    let topics = vec![WiderTopic { name: "c".to_owned(), count: 5, assignments: Vec::new() }];
+    let widened = bench.ask(Request::CreatePartitions(CreatePartitions { topics, validate_only: false }));
+    assert!(matches!(widened, Ok(Reply::CreatedPartitions(created)) if created.results[0].1.is_err()));
+    assert_eq!(bench.image().partition_count(), 6);
+}
+
+#[test]
 fn topics_grow_and_never_shrink() {
     let mut bench = Bench::with_brokers(2);
     bench.create(vec![NewTopic { partitions: Some(2), ..named("t") }]);

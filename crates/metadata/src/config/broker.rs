@@ -258,6 +258,8 @@ settings! {
     /// If any are named, Kafka clients must prove by one of them that they are a user.
     SASL_ENABLED_MECHANISMS: Vec<String> =
         plain("sasl.enabled.mechanisms", UNSET).one_of(&["SCRAM-SHA-256", "SCRAM-SHA-512"]).of_node();
+    /// How many replicas a broker may have. New topics and partitions that would give one more are refused; moves and restores are not.
+    SEMEL_BROKER_MAX_REPLICAS: i32 = plain("semel.broker.max.replicas", "32000").at_least(1).live().decided_by(Controller);
     /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
     /// stops every reader.
     SEMEL_COMPRESSED_VALIDATION: bool = plain("semel.compressed.validation", "true").live();
@@ -272,6 +274,8 @@ settings! {
     /// Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.
     SEMEL_GROUP_HELD_HEARTBEAT_CLIENTS: Vec<String> =
         plain("semel.group.held.heartbeat.clients", "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet");
+    /// Memory of a broker for the indexes of active segments. Beyond it the segments with the largest indexes are closed early.
+    SEMEL_INDEX_MEMORY_BYTES: i64 = bytes("semel.index.memory.bytes", "268435456").at_least(1024).live();
     /// The size to which the journal of each log directory may grow, and at most a sixteenth of its file system; 0: no journal, and
     /// each partition is synced by itself.
     SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();

@@ -112,6 +112,15 @@ impl<T> Key<T> {
     pub const fn name(self) -> &'static str {
         self.setting.def.name
     }
+
+    /// Its value where nobody has given one.
+    #[must_use]
+    pub fn default_value(self) -> T
+    where
+        T: Value,
+    {
+        T::read(self.setting.def.default).unwrap_or_default()
+    }
 }
 
 /// The type of a setting's value.
