@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use semel_tests::http::metric;
 use semel_tests::load::spread::Spread;
 use semel_tests::node::Dev;
@@ -54,7 +54,9 @@ fn within_open_files(limit: u32, partitions: i32, segments: i64) -> Result<()> {
     ensure!(i64::try_from(count(&logs[0])?)? == segments);
     Client::open(node.kafka())?.set_configs(2, "t", &[("cleanup.policy", "compact")])?;
     for dir in &logs {
-        wait::until("merged segments", LIMIT, || Ok((count(dir)? <= 2).then_some(())))?;
+        wait::until("merged segments", LIMIT, || Ok((count(dir)? <= 2).then_some(()))).with_context(
+            || format!("{}\n{}", dir.display(), node.process().map(|node| node.tail()).unwrap_or_default()),
+        )?;
     }
     load.check(node.kafka())?;
     node.stop()?;
@@ -62,6 +64,35 @@ fn within_open_files(limit: u32, partitions: i32, segments: i64) -> Result<()> {
     load.check(node.kafka())?;
     ensure!(metric(node.addresses().http, "semel_log_directories_failed")? == 0.0);
     node.stop()
+}
+
+#[test]
+fn indexes_stay_within_their_memory() -> Result<()> {
+    let mut node = Dev::set(&[])?;
+    let mut load = Spread::create(node.kafka(), "t", 10, &[("index.interval.bytes", "0")])?;
+    (0..50).try_for_each(|_| load.append_to_all(node.kafka(), 50))?;
+    let http = node.addresses().http;
+    let memory = || metric(http, "semel_log_index_memory_bytes");
+    ensure!(memory()? > 4000.0, "{}", memory()?);
+    Client::open(node.kafka())?.set_configs(4, "", &[("semel.index.memory.bytes", "2000")])?;
+    wait::until("smaller indexes", LIMIT, || Ok((memory()? <= 2000.0).then_some(())))?;
+    load.append_to_all(node.kafka(), 50)?;
+    load.check(node.kafka())?;
+    node.stop()
+}
+
+#[test]
+fn replicas_beyond_a_brokers_budget_are_refused_by_name() -> Result<()> {
+    let mut site = Site::planned(Shape::Node, Programs::default(), &[])?;
+    site.start()?;
+    let mut client = Client::open(site.kafka()[0])?;
+    client.set_configs(4, "", &[("semel.broker.max.replicas", "1")])?;
+    let refused = format!("{:#}", site.create_topic("t", 2, "").err().context("it was created")?);
+    ensure!(refused.contains("semel.broker.max.replicas is 1"), "{refused}");
+    client.find_group("the-coordinators-topic-is-made-all-the-same")?;
+    client.set_configs(4, "", &[("semel.broker.max.replicas", "1000")])?;
+    site.create_topic("t", 2, "")?;
+    site.stop()
 }
 
 #[test]

@@ -55,7 +55,7 @@ pub(crate) fn fetch(
             FetchResponse { error_code: ErrorCode::ClusterAuthorizationFailed, ..Default::default() };
         return Reply::now(response);
     }
-    let session = match sessions.cache.begin(&mut request, call.version, sessions.clock.now()) {
+    let session = match sessions.cache.begin(&mut request, call.version, sessions.clock.monotonic_stamp()) {
         Ok(session) => session,
         Err(error_code) => return Reply::now(FetchResponse { error_code, ..Default::default() }),
     };
@@ -132,7 +132,7 @@ fn respond(
             partitions,
         });
     }
-    sessions.cache.finish(session, &mut response, sessions.clock.now());
+    sessions.cache.finish(session, &mut response, sessions.clock.monotonic_stamp());
     if response.responses.is_empty() {
         // A session leaves out partitions without news, never one with records or an error; but one that was overtaken by another
         // request loses them all.

@@ -1,4 +1,4 @@
-//! Compaction: one thread that cleans the log with the largest dirty part, then looks again. It also does the
+//! Compaction: one thread that cleans the logs that are due, the dirtiest first, then looks again. It also does the
 //! [moves between directories](crate::relocations).
 //!
 //! What to keep is [`semel_log`]'s decision; a partition's lock is held only to look and to put the result in place.
@@ -48,9 +48,9 @@ impl Cleaner {
         let stopping = Arc::new(AtomicBool::new(false));
         let (kept, stop) = (relocations.clone(), stopping.clone());
         let thread = std::thread::Builder::new().name("cleaner".to_owned()).spawn(move || {
-            let mut resting = BTreeMap::new();
+            let mut round = Round::default();
             loop {
-                let mut clean = || clean_one(&partitions, &relocations, &stop, &mut resting);
+                let mut clean = || clean_one(&partitions, &relocations, &stop, &mut round);
                 let has_worked =
                     relocate_one(&partitions, &relocations, &stop, &mut || _ = clean()) || clean();
                 let backoff = partitions.settings.duration(LOG_CLEANER_BACKOFF_MS).max(BACKOFF_MIN);
@@ -75,64 +75,80 @@ impl Cleaner {
     }
 }
 
+/// What the cleaner knows from one compaction to the next.
+#[derive(Default)]
+struct Round {
+    /// The logs that were due at the last look, the dirtiest last. A look for each compaction would cost the square of their number.
+    due: Vec<TopicPartition>,
+    /// Those that could not be cleaned, and until when they are left alone.
+    resting: BTreeMap<TopicPartition, Timestamp>,
+}
+
+impl Round {
+    fn next(
+        &mut self,
+        partitions: &Partitions,
+        relocations: &Relocations,
+    ) -> Option<(Arc<Partition>, CleanPlan<RealDisk>)> {
+        let plan = |partition: &Partition| plan(partitions, relocations, partition);
+        if self.due.is_empty() {
+            self.resting.retain(|_, until| *until > partitions.clock.monotonic_stamp());
+            let awake =
+                partitions.all().into_iter().filter(|partition| !self.resting.contains_key(&partition.id));
+            let mut due: Vec<_> =
+                awake.filter_map(|partition| Some((plan(&partition)?.dirty_ratio(), partition.id))).collect();
+            due.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
+            self.due = due.into_iter().map(|(_, id)| id).collect();
+        }
+        let mut due = std::iter::from_fn(|| self.due.pop()).flat_map(|id| partitions.by_id(id));
+        due.find_map(|partition| plan(&partition).map(|plan| (partition, plan)))
+    }
+}
+
+/// The compaction that a log is due for, if any.
+fn plan(
+    partitions: &Partitions,
+    relocations: &Relocations,
+    partition: &Partition,
+) -> Option<CleanPlan<RealDisk>> {
+    if !partition.settings().log.cleanup_policy.compact
+        || partition.is_offline()
+        || relocations.target_of(partition.id).is_some()
+    {
+        return None;
+    }
+    let now = partitions.clock.now();
+    let rolled = partition.tend(|replica, log| {
+        log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_producers()))
+    })?;
+    rolled.transpose().inspect_err(|error| partition.directory().trouble(error)).ok()?;
+    // Most logs have nothing new in a closed segment: that is told without a look at their producers.
+    let has_new =
+        partition.tend(|_, log| log.segments().last().is_some_and(|active| active > log.cleaned_to()))?;
+    // Only what is on stable storage is cleaned, whatever the topic's durability.
+    if !has_new || partition.flush().is_err() {
+        return None;
+    }
+    let hash_seed = [partitions.entropy.next_u64(), partitions.entropy.next_u64()];
+    let plan = partition.with_store(|store| store.plan_compaction(now, MAP_BYTES_MAX, hash_seed, false))?;
+    plan.unwrap_or_else(|error| {
+        tracing::warn!(
+            partition = partition.name(),
+            error = one_line(&error),
+            "cannot look for what to compact"
+        );
+        None
+    })
+}
+
 /// Whether anything was cleaned.
 fn clean_one(
     partitions: &Partitions,
     relocations: &Relocations,
     stop: &AtomicBool,
-    resting: &mut BTreeMap<TopicPartition, Timestamp>,
+    round: &mut Round,
 ) -> bool {
-    let Partitions { metrics, entropy, .. } = partitions;
-    let now = partitions.clock.now();
-    resting.retain(|_, until| *until > now);
-    let mut best: Option<(Arc<Partition>, CleanPlan<RealDisk>)> = None;
-    for partition in partitions.all() {
-        let settings = partition.settings();
-        if !settings.log.cleanup_policy.compact
-            || partition.is_offline()
-            || resting.contains_key(&partition.id)
-            || relocations.target_of(partition.id).is_some()
-        {
-            continue;
-        }
-        let rolled = partition.tend(|replica, log| {
-            log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_producers()))
-        });
-        if let Some(Some(Err(error))) = rolled {
-            partition.directory().trouble(&error);
-            continue;
-        }
-        // Most logs have nothing new in a closed segment: that is told without a look at their producers.
-        let closed =
-            partition.tend(|_, log| log.segments().last().is_some_and(|active| active > log.cleaned_to()));
-        // Only what is on stable storage is cleaned, whatever the topic's durability.
-        if closed != Some(true) || partition.flush().is_err() {
-            continue;
-        }
-        let plan = partition.with_store(|store| {
-            store.plan_compaction(
-                partitions.clock.now(),
-                MAP_BYTES_MAX,
-                [entropy.next_u64(), entropy.next_u64()],
-                false,
-            )
-        });
-        let Some(plan) = plan else { continue };
-        match plan {
-            Ok(Some(plan))
-                if best.as_ref().is_none_or(|(_, other)| plan.dirty_ratio() > other.dirty_ratio()) =>
-            {
-                best = Some((partition, plan));
-            }
-            Ok(_) => {}
-            Err(error) => tracing::warn!(
-                partition = partition.name(),
-                error = one_line(&error),
-                "cannot look for what to compact"
-            ),
-        }
-    }
-    let Some((partition, mut plan)) = best else { return false };
+    let Some((partition, mut plan)) = round.next(partitions, relocations) else { return false };
     let Some(expires_below) = partition.with_store(|store| store.begin_compaction(&mut plan)) else {
         return true;
     };
@@ -150,7 +166,7 @@ fn clean_one(
                 "compaction failed, will retry"
             );
             // It would be the dirtiest again, and no other log would ever be cleaned.
-            resting.insert(partition.id, now.plus(REST_AFTER_ERROR));
+            round.resting.insert(partition.id, partitions.clock.monotonic_stamp().plus(REST_AFTER_ERROR));
             return true;
         }
     };
@@ -158,7 +174,7 @@ fn clean_one(
     match installed {
         None => true,
         Some(Ok(stats)) => {
-            metrics.compacted_bytes.inc_by(stats.bytes_read.saturating_sub(stats.bytes_written));
+            partitions.metrics.compacted_bytes.inc_by(stats.bytes_read.saturating_sub(stats.bytes_written));
             tracing::info!(
                 partition = partition.name(),
                 bytes_before = stats.bytes_read,

@@ -13,6 +13,9 @@ use semel_store::Checkpoints;
 
 use crate::{disk_monitor::DiskMonitor, flusher::Flusher};
 
+/// While syncs take so long, a write to the page cache may wait for the file system's own journal.
+const SLOW_SYNC: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// A log directory that is in use.
 pub struct Directory {
     /// Its files and its lock.
@@ -25,6 +28,8 @@ pub struct Directory {
     pub(crate) checkpoints: Mutex<Checkpoints>,
     /// Whether the last write found the disk full: told once when it begins and once when it ends.
     full: AtomicBool,
+    /// Whether a sync has lately taken [`SLOW_SYNC`].
+    slow: AtomicBool,
     /// As last logged.
     stalled: AtomicBool,
     /// How long its disk takes.
@@ -47,6 +52,7 @@ impl Directory {
             attention,
             checkpoints: Mutex::new(found),
             full: AtomicBool::new(false),
+            slow: AtomicBool::new(false),
             stalled: AtomicBool::new(false),
             health,
             upkeep: Attention::default(),
@@ -88,7 +94,9 @@ impl Directory {
 
     /// Whether a sync that appends wait for has lasted `timeout`, now or lately. Logs when that begins and ends.
     pub(crate) fn is_stalled(&self, timeout: std::time::Duration) -> bool {
-        let is_stalled = self.flusher.longest_wait() >= timeout;
+        let wait = self.flusher.longest_wait();
+        self.slow.store(wait >= SLOW_SYNC, Ordering::Relaxed);
+        let is_stalled = wait >= timeout;
         if self.stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
             let directory = self.dir.path().display();
             if is_stalled {
@@ -98,6 +106,15 @@ impl Directory {
             }
         }
         is_stalled
+    }
+
+    /// Runs a write to the page cache, as a blocking call if the disk is slow.
+    pub(crate) fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
+        if !self.slow.load(Ordering::Relaxed) {
+            return write();
+        }
+        crate::wakeups::release();
+        semel_env::blocking(write)
     }
 
     /// Whether the last write found the disk full.

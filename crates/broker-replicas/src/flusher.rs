@@ -16,6 +16,7 @@ use crate::{
     disk_monitor::DiskMonitor,
     metrics::PartitionMetrics,
     sync_queue::{SyncQueue, Turn},
+    wakeups::DeferredWakeups,
 };
 
 /// Threads for each of a directory's two queues of syncs.
@@ -110,8 +111,12 @@ impl Flusher {
     /// Has what was appended to a partition made durable, in whichever way is the cheapest.
     pub(crate) fn make_durable<P: Flush>(&self, id: TopicPartition, partition: &Arc<P>) {
         let Shared { journal, routing, commits, syncs, .. } = &*self.shared;
-        let queue = if journal.is_enabled() && !routing.lock().is_alone(id) { commits } else { syncs };
-        queue.push(&(partition.clone() as Arc<dyn Flush>));
+        let log = partition.clone() as Arc<dyn Flush>;
+        if journal.is_enabled() && !routing.lock().is_alone(id) {
+            commits.push_deferred(&log);
+        } else {
+            syncs.push(&log);
+        }
     }
 
     /// Has a partition's segments synced, after what is queued before it.
@@ -189,6 +194,7 @@ impl Shared {
                 first.trouble(&error);
                 false
             });
+            let _wakeups = DeferredWakeups::begin();
             for (log, ticket) in logs.drain(..).zip(tickets.drain(..)) {
                 if !(is_committed && log.journaled(&ticket)) {
                     self.syncs.push(&log);

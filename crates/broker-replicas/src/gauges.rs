@@ -17,7 +17,8 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
     let high = registry.gauge_vec("partition_high_watermark", "High watermark of a partition", labels);
     let end = registry.gauge_vec("partition_log_end_offset", "Log end offset of a partition", labels);
     let size = registry.gauge_vec("partition_size_bytes", "Bytes of batches of a partition", labels);
-    let count = registry.gauge("partitions", "Partitions hosted by this broker");
+    let count = registry
+        .gauge("partitions", "Partitions hosted by this broker, which semel.broker.max.replicas bounds");
     let led = registry.gauge("partitions_led", "Partitions led by this broker");
     let under_replicated = registry
         .gauge("partitions_under_replicated", "Partitions led by this broker that have replicas out of sync");
@@ -50,6 +51,10 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         "log_files_reopened_total",
         "Files of logs that were opened again after they had lost their descriptor",
     );
+    let index_memory = registry.gauge(
+        "log_index_memory_bytes",
+        "Memory of the indexes of active segments, which semel.index.memory.bytes bounds",
+    );
     let index = registry.gauge("metadata_index", "Index of the metadata applied by this broker");
     let (me, metadata, replicas) = (membership.id, membership.metadata.clone(), Arc::downgrade(replicas));
     registry.on_scrape(move || {
@@ -76,6 +81,8 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
             end.with_label_values(labels).set(watermarks.log_end_offset.get());
             size.with_label_values(labels).set(i64::try_from(partition.size_in_bytes()).unwrap_or(i64::MAX));
         }
+        let indexes: usize = partitions.iter().map(|partition| partition.index_memory_bytes()).sum();
+        index_memory.set(i64::try_from(indexes).unwrap_or(i64::MAX));
         let descriptors = DescriptorUse::now();
         files_open.set(i64::try_from(descriptors.open).unwrap_or(i64::MAX));
         files_max.set(i64::try_from(descriptors.budget).unwrap_or(i64::MAX));

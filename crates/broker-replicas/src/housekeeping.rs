@@ -139,6 +139,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             directory.flusher.enqueue_in_background(&partition);
         }
         if rolled.due(ROLLED, now) {
+            free_index_memory(partitions, directory, wall);
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
             // of more than the last one.
             for partition in partitions.all_in(directory) {
@@ -156,7 +157,8 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             partitions.checkpoint(directory);
         }
         if partitions.syncs_by_time.load(Ordering::Relaxed) {
-            partitions.all_in(directory).iter().for_each(|partition| flush_by_time(partition, wall));
+            let now = partitions.clock.monotonic_stamp();
+            partitions.all_in(directory).iter().for_each(|partition| flush_by_time(partition, now));
         }
         if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
@@ -186,6 +188,33 @@ fn sync_some(partitions: &Partitions, directory: &Directory, left: &mut Vec<Topi
     {
         // The directory has failed with it, or it is tried again in the next round.
         let _ = partition.release_journal();
+    }
+}
+
+/// Closes the segments with the largest indexes, if those of the directory take more than its share of the broker's budget.
+fn free_index_memory(partitions: &Partitions, directory: &Arc<Directory>, now: Timestamp) {
+    let budget = usize::try_from(partitions.settings.value(SEMEL_INDEX_MEMORY_BYTES)).unwrap_or(usize::MAX);
+    let share = budget / partitions.directories().len();
+    let online = partitions.all_in(directory).into_iter().filter(|partition| !partition.is_offline());
+    let mut sizes: Vec<_> = online.map(|partition| (partition.index_memory_bytes(), partition)).collect();
+    let mut used: usize = sizes.iter().map(|(bytes, _)| bytes).sum();
+    if used <= share {
+        return;
+    }
+    tracing::info!(directory = %directory.dir.path().display(), used, share, "indexes exceed semel.index.memory.bytes, closing segments");
+    sizes.sort_unstable_by_key(|(bytes, _)| *bytes);
+    // Well below, or each round would close one more.
+    while used > share / 4 * 3
+        && let Some((bytes, partition)) = sizes.pop()
+    {
+        let rolled = partition.tend(|replica, log| {
+            (!log.has_failed()).then(|| log.roll(now, &|| replica.snapshot_producers()))
+        });
+        match rolled.flatten() {
+            Some(Ok(())) => used -= bytes,
+            Some(Err(error)) => partition.directory().trouble(&error),
+            None => {}
+        }
     }
 }
 

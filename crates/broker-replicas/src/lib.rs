@@ -24,12 +24,14 @@ mod metrics;
 mod news;
 mod partition;
 mod partitions;
+mod patience;
 mod producer_budget;
 mod relocations;
 mod scrubber;
 mod sync_queue;
 mod topic_settings;
 mod waiters;
+mod wakeups;
 
 pub use cleaner::Cleaner;
 pub use directory::Directory;
@@ -45,7 +47,9 @@ pub use partition::{
     Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
+pub use patience::lock_patiently;
 pub use relocations::Relocations;
 pub use scrubber::Scrubber;
 pub use topic_settings::TopicSettings;
 pub use waiters::{AckWait, Waiters};
+pub use wakeups::DeferredWakeups;

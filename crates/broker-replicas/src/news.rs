@@ -16,7 +16,7 @@ pub struct Inbox {
     told: Mutex<Vec<Arc<Subscription>>>,
     /// Something else is to be done.
     nudged: AtomicBool,
-    filled: Notify,
+    filled: Arc<Notify>,
 }
 
 /// One reader's interest in one partition.
@@ -64,8 +64,9 @@ impl Subscription {
     pub fn tell(self: &Arc<Self>) {
         if !self.told.swap(true, Ordering::SeqCst) {
             self.inbox.told.lock().push(self.clone());
-            self.inbox.filled.notify_one();
         }
+        // Also if it stood there: whoever put it there may still defer that.
+        crate::wakeups::wake_task(&self.inbox.filled);
     }
 }
 

@@ -1,7 +1,7 @@
 //! One partition on this broker: a [`Replica`] that decides and a [`PartitionLog`] that stores, behind one lock.
 //!
-//! The lock is held for a header's check and one write to the page cache, never across an await and never while
-//! something is synced. Checks that need no state (structure, CRC, compression) happen before it is taken.
+//! The lock is held for a header's check and one write to the page cache, never across an await. Where it is held while the disk works (a
+//! roll, a cut, a cold index), holder and waiters make `blocking` calls. Checks that need no state (structure, CRC, compression) happen before it is taken.
 //!
 //! Here are reads and roles; [`append`] has what producers send, [`durable`] syncs, [`coordinated`] what coordinators do,
 //! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
@@ -20,8 +20,8 @@ use std::sync::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-use parking_lot::Mutex;
-use semel_env::RealDisk;
+use parking_lot::{Mutex, MutexGuard};
+use semel_env::{Clock, DiskFile as _, RealDisk};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{PartitionLog, ReadError, StorageError, TimestampOffset};
 use semel_model::{
@@ -39,6 +39,7 @@ use crate::{
     flusher::Turns,
     metrics::PartitionMetrics,
     news::Subscribers,
+    patience::lock_patiently,
     topic_settings::TopicSettings,
     waiters::Waiters,
 };
@@ -86,6 +87,7 @@ pub struct Partition {
     /// Whether the replica is offline for a broken invariant; readable without the lock.
     is_broken: AtomicBool,
     metrics: Arc<PartitionMetrics>,
+    clock: Arc<dyn Clock>,
     state: Mutex<State>,
 }
 
@@ -121,6 +123,7 @@ impl Partition {
         directory: Arc<Directory>,
         settings: Arc<TopicSettings>,
         metrics: Arc<PartitionMetrics>,
+        clock: Arc<dyn Clock>,
         store: DiskStore,
     ) -> Self {
         Self {
@@ -136,6 +139,7 @@ impl Partition {
             is_damage_told: AtomicBool::new(false),
             is_broken: AtomicBool::new(false),
             metrics,
+            clock,
             state: Mutex::new(State {
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,
@@ -144,6 +148,18 @@ impl Partition {
                 retired: false,
             }),
         }
+    }
+
+    /// Takes the lock, and tells the replica the time.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.lock_untimed();
+        state.store.replica.set_monotonic(self.clock.monotonic_stamp());
+        state
+    }
+
+    /// Takes the lock for something that measures no span of time.
+    fn lock_untimed(&self) -> MutexGuard<'_, State> {
+        lock_patiently(&self.state)
     }
 
     /// As messages name it: `topic-partition`.
@@ -168,7 +184,7 @@ impl Partition {
 
     /// If this replica leads: the in-sync followers that have the offset and what comes before it, with the ends of their logs.
     pub fn followers_with(&self, offset: Offset) -> Vec<(BrokerId, Offset)> {
-        let state = self.state.lock();
+        let state = self.lock_untimed();
         let replica = &state.store.replica;
         // What is no longer in the log is for the leader to say.
         if offset < replica.log_start_offset() {
@@ -177,10 +193,13 @@ impl Partition {
         replica.in_sync_followers().filter(|(_, end)| *end >= offset).collect()
     }
 
-    /// Finds what a reader may see at an offset. Reads no records: those leave by `sendfile`.
+    /// Finds what a reader may see at an offset. The records stay in the page cache, and leave by `sendfile`.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
-        let store = &mut self.state.lock().store;
-        store.read(spec).map_err(|error| self.fetch_failed(store, &error))
+        let mut state = self.lock_untimed();
+        let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
+        drop(state);
+        read.slice.iter().for_each(page_in);
+        Ok(read)
     }
 
     fn fetch_failed(&self, store: &DiskStore, error: &FetchError) -> Failure {
@@ -234,7 +253,7 @@ impl Partition {
 
     /// The offsets of its log that are known to be damaged.
     pub fn damaged(&self) -> Vec<OffsetRange> {
-        let log = &self.state.lock().store.log;
+        let log = &self.lock_untimed().store.log;
         let mut ranges = log.corrupt_ranges();
         ranges.retain(|range| range.end > log.log_start_offset());
         ranges
@@ -242,7 +261,7 @@ impl Partition {
 
     /// Its offsets at this moment.
     pub fn watermarks(&self) -> Watermarks {
-        let state = self.state.lock();
+        let state = self.lock_untimed();
         Watermarks {
             log_start_offset: state.store.replica.log_start_offset(),
             last_stable_offset: state.store.replica.last_stable_offset(),
@@ -253,7 +272,12 @@ impl Partition {
 
     /// Of its batches.
     pub fn size_in_bytes(&self) -> u64 {
-        self.state.lock().store.log.size_in_bytes()
+        self.lock_untimed().store.log.size_in_bytes()
+    }
+
+    /// Of its active segment.
+    pub(crate) fn index_memory_bytes(&self) -> usize {
+        self.lock_untimed().store.log.index_memory_bytes()
     }
 
     /// Runs `look` on the leader's state; `leader_epoch` is the leadership the client believes in.
@@ -262,7 +286,7 @@ impl Partition {
         leader_epoch: Option<LeaderEpoch>,
         look: impl FnOnce(&Replica, &PartitionLog<RealDisk>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let state = self.state.lock();
+        let state = self.lock_untimed();
         state
             .store
             .replica
@@ -345,7 +369,7 @@ impl Partition {
 
     /// The controller decided who leads.
     pub(crate) fn take_role(&self, state: &semel_metadata::Partition, now: Timestamp) {
-        let mut locked = self.state.lock();
+        let mut locked = self.lock();
         let State { store, verifications, .. } = &mut *locked;
         let RoleChange { outcome, pending_acks } = store.replica.take_role(state, verifications, now);
         let role = store.replica.role();
@@ -368,7 +392,7 @@ impl Partition {
 
     /// Puts a changed configuration in force.
     pub(crate) fn reconfigure(&self, settings: Arc<TopicSettings>, config: semel_partition::Config) {
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         state.store.log.set_config(settings.log_of(self.id));
         let moved = state.store.replica.reconfigure(config);
         drop(state);
@@ -388,7 +412,7 @@ impl Partition {
     pub(crate) fn retire(&self) {
         // A sync that is under way writes files by path.
         let _flushing = self.flushing.lock();
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         state.retired = true;
         state.store.retire();
         drop(state);
@@ -396,19 +420,19 @@ impl Partition {
     }
 
     pub(crate) fn is_retired(&self) -> bool {
-        self.state.lock().retired
+        self.lock_untimed().retired
     }
 
     /// Whether the log refuses everything until it is opened again.
     pub fn has_failed(&self) -> bool {
-        self.state.lock().store.log.has_failed()
+        self.lock_untimed().store.log.has_failed()
     }
 
     /// Ends the log in order and refuses everything afterwards: nothing may be appended behind what was synced and
     /// checkpointed.
     pub fn close(&self) -> Result<(), StorageError> {
         let _flushing = self.flushing.lock();
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         if state.retired {
             return Ok(());
         }
@@ -432,7 +456,7 @@ impl Partition {
 
     /// As [`tend`](Self::tend), for an operation of the store.
     pub(crate) fn with_store<T>(&self, operation: impl FnOnce(&mut DiskStore) -> T) -> Option<T> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         (!state.retired).then(|| operation(&mut state.store))
     }
 }
@@ -440,4 +464,9 @@ impl Partition {
 /// An I/O error met while bytes that are known to be there are read.
 pub fn storage_failure(error: &std::io::Error) -> Failure {
     Failure::new(ErrorCode::KafkaStorageError, one_line(error))
+}
+
+/// Not under a partition's lock: appends go on while the disk is read.
+fn page_in(slice: &Slice) {
+    slice.file.page_in(slice.position, slice.len.into());
 }

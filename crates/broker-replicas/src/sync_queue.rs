@@ -53,7 +53,7 @@ impl Turn {
 pub(crate) struct SyncQueue<P: ?Sized> {
     turn_of: fn(&P) -> &Turn,
     state: Mutex<State<P>>,
-    filled: Condvar,
+    filled: Arc<Condvar>,
 }
 
 struct State<P: ?Sized> {
@@ -63,11 +63,11 @@ struct State<P: ?Sized> {
 
 impl<P: ?Sized> SyncQueue<P> {
     /// `turn_of` finds a partition's place in this queue.
-    pub(crate) const fn new(turn_of: fn(&P) -> &Turn) -> Self {
+    pub(crate) fn new(turn_of: fn(&P) -> &Turn) -> Self {
         Self {
             turn_of,
             state: Mutex::new(State { partitions: VecDeque::new(), is_stopped: false }),
-            filled: Condvar::new(),
+            filled: Arc::default(),
         }
     }
 
@@ -76,6 +76,15 @@ impl<P: ?Sized> SyncQueue<P> {
             self.state.lock().partitions.push_back(Arc::downgrade(partition));
             self.filled.notify_one();
         }
+    }
+
+    /// As [`push`](Self::push), for a queue that one thread empties as a whole: its wake-up may be deferred.
+    pub(crate) fn push_deferred(&self, partition: &Arc<P>) {
+        if (self.turn_of)(partition).ask() {
+            self.state.lock().partitions.push_back(Arc::downgrade(partition));
+        }
+        // Also if it stood there: whoever put it there may still defer that.
+        crate::wakeups::wake_thread(&self.filled);
     }
 
     /// The next one, for which [`done`](Self::done) must be called. `None` if there is none and the caller does not wait, or the

@@ -10,7 +10,7 @@ use tokio::{
     time::Instant,
 };
 
-use crate::failure::Failure;
+use crate::{failure::Failure, wakeups};
 
 type Outcome = Result<(), WaitError>;
 
@@ -51,8 +51,7 @@ impl Waiters {
     pub fn moved(&self, high_watermark: Offset) {
         let mut acks = self.acks.lock();
         while let Some(sender) = acks.pop_acknowledged(high_watermark) {
-            // A producer that gave up has dropped its end.
-            let _ = sender.send(Ok(()));
+            wakeups::acknowledge(sender);
         }
         drop(acks);
         self.changed();
@@ -68,7 +67,7 @@ impl Waiters {
             std::mem::take(&mut readers.waiting)
         };
         for notify in waiting.iter().filter_map(Weak::upgrade) {
-            notify.notify_one();
+            wakeups::wake_task(&notify);
         }
     }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_broker_replicas::{Failure, Fed, Inbox, Partition, Subscription};
+use semel_broker_replicas::{DeferredWakeups, Failure, Fed, Inbox, Partition, Subscription};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionIndex, TopicPartition,
@@ -122,6 +122,7 @@ impl Feed {
     }
 
     fn hear(&self, positions: Vec<ReplicaPosition>) {
+        let _wakeups = DeferredWakeups::begin();
         for position in positions {
             let Ok(topic) = topic_id(&position.topic_id) else { continue };
             let id = TopicPartition { topic, partition: PartitionIndex(position.partition) };

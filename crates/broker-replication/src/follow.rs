@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_broker_membership::{Membership, MetadataCache, Registration};
-use semel_broker_replicas::{Failure, Inbox, Partition, ReplicaFetchers, Subscription};
+use semel_broker_replicas::{DeferredWakeups, Failure, Inbox, Partition, ReplicaFetchers, Subscription};
 use semel_env::Clock;
 use semel_metadata::{
     ClusterImage,
@@ -288,27 +288,28 @@ impl Fetcher {
                 (followed.core.next_begin().map(|at| self.started + at), !followed.throttled.is_empty())
             };
             let positions = tokio::select! {
-                message = parts.message() => {
-                    let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
-                    for part in message.parts {
-                        self.take(part);
-                    }
-                    continue;
-                }
-                news = self.inbox.news() => self.positions(&news),
-                _ = reminders.tick() => {
-                    if self.followed.lock().core.is_empty() {
-                        return Err(Status::cancelled("no partition is left to fetch"));
-                    }
-                    self.reminders()
-                }
-                _ = grants.tick(), if throttles => self.grants(),
-                // Who is heard of in an earlier life can't join the in-sync replicas.
-                () = &mut replaced => return Err(Status::cancelled("this broker has registered again")),
-                () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                    self.positions(&[])
-                }
-            };
+                            message = parts.message() => {
+                                let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
+                                let _wakeups = DeferredWakeups::begin();
+            for part in message.parts {
+                                    self.take(part);
+                                }
+                                continue;
+                            }
+                            news = self.inbox.news() => self.positions(&news),
+                            _ = reminders.tick() => {
+                                if self.followed.lock().core.is_empty() {
+                                    return Err(Status::cancelled("no partition is left to fetch"));
+                                }
+                                self.reminders()
+                            }
+                            _ = grants.tick(), if throttles => self.grants(),
+                            // Who is heard of in an earlier life can't join the in-sync replicas.
+                            () = &mut replaced => return Err(Status::cancelled("this broker has registered again")),
+                            () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
+                                self.positions(&[])
+                            }
+                        };
             if !positions.is_empty() {
                 let message = ReplicateRequest { positions, ..Default::default() };
                 messages

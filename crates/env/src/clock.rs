@@ -14,6 +14,11 @@ pub trait Clock: fmt::Debug + Send + Sync + 'static {
 
     /// Time since some fixed moment of this process; never goes back. For measuring and for timeouts.
     fn monotonic(&self) -> Duration;
+
+    /// [`monotonic`](Self::monotonic) in whole milliseconds, for a core that measures spans between timestamps.
+    fn monotonic_stamp(&self) -> Timestamp {
+        Timestamp(i64::try_from(self.monotonic().as_millis()).unwrap_or(i64::MAX))
+    }
 }
 
 impl<C: Clock + ?Sized> Clock for std::sync::Arc<C> {

@@ -69,6 +69,11 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
         Ok(())
     }
 
+    /// Brings `len` bytes from `offset` on into memory, so that sending them waits for no disk. A hint: errors are the later read's.
+    fn page_in(&self, offset: u64, len: u64) {
+        let _ = (offset, len);
+    }
+
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
 

@@ -9,20 +9,23 @@
 //! - Nothing is promised to survive a power cut before `sync_data`/`sync_all` (a file's bytes and length) or
 //!   [`Disk::sync_dir`] (a directory's names) returned `Ok`. After a failed sync nothing may be assumed synced,
 //!   even if a later sync succeeds.
-//! - Traits are synchronous: whoever must not block calls them from a thread that may.
+//! - Traits are synchronous. [`RealDisk`] opens, syncs, renames, removes and reads what is not in memory as [`blocking`] calls.
 //!
 //! Start with [`Disk`] and [`DiskFile`] (what the log is written on), [`RealDisk`] (the file system), and
 //! [`sim::SimDisk`] (a disk that loses what was not synced, tears writes and fails on demand).
 
+mod blocking;
 mod clock;
 mod descriptors;
 mod disk;
 mod entropy;
 mod inode_pin;
 mod memory;
+mod page_cache;
 mod real;
 pub mod sim;
 
+pub use blocking::{HandOver, blocking, set_hand_over};
 pub use clock::{Clock, RealClock};
 pub use descriptors::DescriptorUse;
 pub use disk::{DirEntry, Disk, DiskFile, Open, Space};

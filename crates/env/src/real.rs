@@ -3,10 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, IoSlice},
-    os::{
-        fd::{AsFd, BorrowedFd},
-        unix::fs::FileExt,
-    },
+    os::fd::{AsFd, BorrowedFd},
     path::Path,
     sync::{Arc, OnceLock},
     time::{Duration, UNIX_EPOCH},
@@ -15,9 +12,11 @@ use std::{
 use semel_model::Timestamp;
 
 use crate::{
+    blocking,
     clock::timestamp,
     descriptors::{CACHE, CachedFile},
     disk::{DirEntry, Disk, DiskFile, Open, Space},
+    page_cache,
 };
 
 /// The file system of the operating system.
@@ -78,13 +77,19 @@ fn open(path: &Path, how: Open) -> io::Result<File> {
             options.write(true).create(true).truncate(true);
         }
     }
-    CACHE.with_room(|| options.open(path))
+    blocking(|| CACHE.with_room(|| options.open(path)))
 }
 
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let file = self.file()?;
-        retry(|| file.read_at(buffer, offset))
+        retry(|| page_cache::read_at(&file, buffer, offset))
+    }
+
+    fn page_in(&self, offset: u64, len: u64) {
+        if let Ok(file) = self.file() {
+            page_cache::page_in(&file, offset, len);
+        }
     }
 
     /// Straight into new memory: filling a megabyte with zeros first would cost more than the call.
@@ -122,7 +127,7 @@ impl DiskFile for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file()?.set_len(len)
+        blocking(|| self.file()?.set_len(len))
     }
 
     // Elsewhere `fallocate` also changes the length, so the hint is not taken.
@@ -137,11 +142,11 @@ impl DiskFile for RealFile {
 
     // On macOS the standard library makes both syncs `F_FULLFSYNC`; `fsync` there leaves the bytes in the drive's cache.
     fn sync_data(&self) -> io::Result<()> {
-        self.file()?.sync_data()
+        blocking(|| self.file()?.sync_data())
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file()?.sync_all()
+        blocking(|| self.file()?.sync_all())
     }
 
     fn modified(&self) -> io::Result<Timestamp> {
@@ -195,7 +200,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::create_dir_all(path)
+        blocking(|| fs::create_dir_all(path))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -215,20 +220,20 @@ impl Disk for RealDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         CACHE.unlinking(path)?;
-        fs::remove_file(path)
+        blocking(|| fs::remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         CACHE.unlinking(path)?;
-        CACHE.with_room(|| fs::remove_dir_all(path))
+        blocking(|| CACHE.with_room(|| fs::remove_dir_all(path)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        CACHE.rename(from, to)
+        blocking(|| CACHE.rename(from, to))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        open(path, Open::Read)?.sync_all()
+        blocking(|| open(path, Open::Read)?.sync_all())
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

@@ -158,6 +158,12 @@ impl<D: Disk> PartitionLog<D> {
             || self.damaged_active.load(Ordering::Acquire)
     }
 
+    /// The memory that the active segment's indexes take, which a [roll](Self::roll) frees.
+    #[must_use]
+    pub fn index_memory_bytes(&self) -> usize {
+        self.active.index.memory_bytes() + self.active.times.memory_bytes()
+    }
+
     /// Writes at the end of the active segment; on an error the file is cut back to what it was.
     fn write(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), AppendError> {
         let end = u64::from(self.active.size);

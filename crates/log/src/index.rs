@@ -149,6 +149,10 @@ impl<E: Entry> Growing<E> {
         self.entries.len() * E::SIZE
     }
 
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.entries.capacity() * size_of::<E>()
+    }
+
     pub(crate) fn push(&mut self, entry: E) {
         push(&mut self.entries, entry);
     }

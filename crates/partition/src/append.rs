@@ -253,7 +253,7 @@ impl Replica {
         now: Timestamp,
     ) -> Applied {
         assert!(header.base_offset >= self.log_end_offset, "a batch begins before the log's end");
-        self.followers_kept_up(now);
+        self.followers_kept_up(self.time(now));
         self.log_end_offset = header.next_offset();
         let completed = self.replay(header, marker, now);
         let high_watermark = self.advance_high_watermark();
@@ -273,6 +273,7 @@ impl Replica {
         if !header.is_idempotent() {
             return None;
         }
+        let now = self.time(now);
         let completed = match marker {
             Some(marker) => self.apply_marker(header, marker, now),
             None => {

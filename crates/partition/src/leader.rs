@@ -147,6 +147,7 @@ impl Replica {
         if state.partition_epoch == self.partition_epoch && state.leader_epoch == self.leader_epoch {
             return Ok(None);
         }
+        let now = self.time(now);
         let same_leadership = state.leader_epoch == self.leader_epoch;
         let (epoch_start_offset, mut followers) = match &mut self.role {
             Role::Leader(leadership) if same_leadership => {
@@ -222,6 +223,7 @@ impl Replica {
         now: Timestamp,
     ) -> Result<Option<Offset>, Error> {
         self.check_leader(Some(position.leader_epoch))?;
+        let now = self.time(now);
         let (leader_end, durability) = (self.log_end_offset, self.config.durability);
         if position.log_end_offset > leader_end {
             return Err(Error::OffsetOutOfRange {
@@ -315,7 +317,7 @@ impl Replica {
         if leadership.asked.is_some() {
             return None;
         }
-        let mut isr = leadership.isr.clone();
+        let (now, mut isr) = (self.time(now), leadership.isr.clone());
         for (&broker, follower) in &leadership.followers {
             // By what counts as kept: a follower whose disk hangs has every byte and holds the high watermark back.
             let kept_end = follower.kept_end(self.config.durability);

@@ -108,7 +108,7 @@ impl Replica {
     /// Takes note that a lease is in use: while it is the last one that was, it is not forgotten among the many producers
     /// whose transactions its owner writes.
     pub fn lease_used(&mut self, lease: &Lease, now: Timestamp) {
-        self.producers.keep(lease.producer_id, now);
+        self.producers.keep(lease.producer_id, self.time(now));
     }
 
     /// Errors: [`Error::KafkaStorageError`], [`Error::NotLeaderOrFollower`], [`Error::NotEnoughReplicas`].

@@ -44,6 +44,8 @@ mod transactions;
 pub mod verification;
 
 #[cfg(test)]
+mod clock_tests;
+#[cfg(test)]
 mod late_tests;
 #[cfg(test)]
 mod property_tests;

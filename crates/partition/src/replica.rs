@@ -85,6 +85,8 @@ pub struct Replica {
     pub(crate) doubted_before: Offset,
     /// See [`Replica::mark_broken`].
     pub(crate) broken: Option<BrokenInvariant>,
+    /// See [`Replica::set_monotonic`].
+    monotonic: Option<Timestamp>,
 }
 
 impl Replica {
@@ -115,15 +117,27 @@ impl Replica {
             transactions: Transactions::default(),
             doubted_before: Offset::ZERO,
             broken: None,
+            monotonic: None,
         };
         replica.reload(snapshot, now);
         replica
     }
 
+    /// Tells the monotonic clock's time. From now on followers' lags and producers' idle times are measured by what was last told here,
+    /// not by the `now` of other calls, which may be the wall clock's. [`recovered`](Self::recovered) must have had this clock's time.
+    pub const fn set_monotonic(&mut self, monotonic: Timestamp) {
+        self.monotonic = Some(monotonic);
+    }
+
+    /// The time that spans are measured by.
+    pub(crate) fn time(&self, now: Timestamp) -> Timestamp {
+        self.monotonic.unwrap_or(now)
+    }
+
     /// Replaces the producer table by a snapshot, after recovery or a truncation; the batches from the snapshot's
     /// offset to the log's end are to be [`replay`](Self::replay)ed next, in order.
     pub fn reload(&mut self, snapshot: &[ProducerSnapshotEntry], now: Timestamp) {
-        self.producers.load(snapshot, now);
+        self.producers.load(snapshot, self.time(now));
         self.transactions.reload(self.log_end_offset);
         for entry in snapshot {
             if let Some(first_offset) = entry.current_txn_first_offset {
@@ -266,7 +280,7 @@ impl Replica {
 
     /// Forgets producers that are idle for too long and have no open transaction; how many they were.
     pub fn expire_producers(&mut self, now: Timestamp) -> usize {
-        self.producers.expire(now, self.config.producer_id_expiration)
+        self.producers.expire(self.time(now), self.config.producer_id_expiration)
     }
 
     /// Whether this producer has an entry here, so that a batch of it needs no further memory.
@@ -302,7 +316,7 @@ impl Replica {
     /// an operator ends it, but no disk space.
     #[must_use]
     pub fn retention_bound(&self, now: Timestamp, late: Millis) -> Offset {
-        let alive = |producer| self.producers.idle(producer, now).is_some_and(|idle| idle < late);
+        let alive = |producer| self.producers.idle(producer, self.time(now)).is_some_and(|idle| idle < late);
         let open = self.transactions.open().find(|(_, producer)| alive(*producer));
         open.map_or(self.high_watermark, |(first, _)| first.min(self.high_watermark))
     }

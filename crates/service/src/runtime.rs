@@ -3,7 +3,7 @@
 use std::{io, num::NonZeroUsize, pin::Pin, time::Duration};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
 /// Hides a large future's type. A future is compiled in each crate that polls it; one that a function without type parameters
 /// returns through here is compiled once, in that function's crate, and not again in each `main.rs`.
@@ -16,8 +16,8 @@ pub fn boxed<'a, T>(
 /// The stack of each runtime thread, in bytes. Only touched pages count as resident; this bounds the rest.
 pub const THREAD_STACK_BYTES: usize = 1 << 20;
 
-/// The most threads for blocking calls. They end after ten idle seconds.
-pub const BLOCKING_THREADS_MAX: usize = 32;
+/// The most threads for blocking calls. They end after ten idle seconds. Each connection that waits for a disk takes one.
+pub const BLOCKING_THREADS_MAX: usize = 512;
 
 /// A multi-threaded runtime whose threads carry `name`, with `threads` workers, at most one per core; `None` is one
 /// per core.
@@ -27,6 +27,7 @@ pub fn build(threads: Option<NonZeroUsize>, name: &str) -> io::Result<Runtime> {
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     // Every role serves connections, and the cache of descriptors is sized by the limit.
     raise_open_files();
+    semel_env::set_hand_over(hand_over);
     let workers = threads.map_or(cores, |threads| threads.get().min(cores));
     Builder::new_multi_thread()
         .worker_threads(workers)
@@ -36,6 +37,14 @@ pub fn build(threads: Option<NonZeroUsize>, name: &str) -> io::Result<Runtime> {
         .thread_name(name)
         .enable_all()
         .build()
+}
+
+/// On a worker, another thread takes its place for the time of the call. Any other thread just makes it.
+fn hand_over(call: &mut dyn FnMut()) {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
+        _ => call(),
+    }
 }
 
 /// Raises how many files and sockets this process may have open to the most that it may ask for, and answers how many
@@ -55,6 +64,17 @@ pub fn raise_open_files() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_task_that_waits_for_a_disk_stops_no_other() {
+        let runtime = build(NonZeroUsize::new(1), "test").unwrap();
+        let (answer, disk) = std::sync::mpsc::channel();
+        let waiting = runtime.spawn(async move {
+            tokio::spawn(async move { answer.send(()) });
+            semel_env::blocking(|| disk.recv_timeout(Duration::from_secs(30)))
+        });
+        assert_eq!(runtime.block_on(waiting).unwrap(), Ok(()));
+    }
 
     #[test]
     fn the_limit_of_open_files_is_raised_once_and_for_all() {

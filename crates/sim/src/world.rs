@@ -233,6 +233,11 @@ impl World {
         Timestamp(BEGIN + elapsed + self.machines[node.at()].skew)
     }
 
+    /// Every node's monotonic clock, in milliseconds.
+    pub(crate) fn monotonic(&self) -> Timestamp {
+        Timestamp(i64::try_from(self.now.as_millis()).unwrap_or(i64::MAX))
+    }
+
     pub(crate) fn schedule(&mut self, at: Duration, event: Event) {
         let number = self.number();
         self.queue.push(Reverse(Scheduled { at, number, event }));

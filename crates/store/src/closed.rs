@@ -34,6 +34,8 @@ pub struct Opening<'a> {
     pub log: semel_log::Config,
     /// Those of the replica.
     pub replica: semel_partition::Config,
+    /// The monotonic clock's time, which the replica has to be [told](semel_partition::Replica::set_monotonic) from then on.
+    pub monotonic: Timestamp,
 }
 
 /// Why a log was not opened.
@@ -119,7 +121,10 @@ impl ClosedLog {
         log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
-        Ok((Store::open(opening.broker, opening.replica, log, self.high_watermark, now)?, recovery))
+        let mut store =
+            Store::open(opening.broker, opening.replica, log, self.high_watermark, opening.monotonic)?;
+        store.replica.set_monotonic(opening.monotonic);
+        Ok((store, recovery))
     }
 }
 

@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use semel_broker_replicas::{Acks, Append, Appended, Asked, Claim, Failure, Watermarks, appended};
+use semel_broker_replicas::{
+    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Failure, Watermarks, appended,
+};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{Offset, ProducerId, Timestamp};
@@ -23,6 +25,7 @@ pub struct Produce<'a> {
     transaction: Option<Arc<Claim>>,
     now: Timestamp,
     unverified: Vec<Asked>,
+    _wakeups: DeferredWakeups,
 }
 
 /// Where a batch stands in the log.
@@ -57,6 +60,7 @@ impl Records {
             transaction: transaction.map(Arc::new),
             now: self.clock.now(),
             unverified: Vec::new(),
+            _wakeups: DeferredWakeups::begin(),
         }
     }
 

@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn keep(shares: Weak<Shares>, shared: Arc<Shared>, stored: watch::Sender<u64>) {
     if let Err(failure) = run(&shares, &shared, &stored).await {
         let (group, partition) = (&*shared.group, shared.partition.name());
-        if shared.state.lock().queue.take().is_some() {
+        if shared.lock().queue.take().is_some() {
             tracing::info!(group, partition, %failure, "share partition state is discarded");
         } else {
             tracing::debug!(group, partition, %failure, "cannot load share group's progress");
@@ -56,14 +56,14 @@ async fn run(shares: &Weak<Shares>, shared: &Shared, stored: &watch::Sender<u64>
         || shares.upgrade().ok_or_else(|| Failure::new(ErrorCode::NotLeaderOrFollower, "the broker stops"));
     let (state_epoch, queue) = load(&*here()?, shared).await?;
     let mut writes = Writes::after(state_epoch);
-    shared.state.lock().queue = Some(queue);
+    shared.lock().queue = Some(queue);
     shared.waiters.changed();
     let mut confirm_at = here()?.clock.monotonic() + CONFIRM;
     loop {
         let shares = here()?;
         let now = shares.clock.monotonic();
         let (unstored, next) = {
-            let mut state = shared.state.lock();
+            let mut state = shared.lock();
             let last_used = state.last_used;
             let Some(queue) = &mut state.queue else { return Ok(()) };
             if confirm_at <= last_used {
@@ -87,7 +87,7 @@ async fn run(shares: &Weak<Shares>, shared: &Shared, stored: &watch::Sender<u64>
         };
 
         store(&shares, shared, state_epoch, &progress).await?;
-        let version = shared.state.lock().queue.as_mut().and_then(|queue| writes.stored(queue));
+        let version = shared.lock().queue.as_mut().and_then(|queue| writes.stored(queue));
         let Some(version) = version else { return Ok(()) };
         confirm_at = shares.clock.monotonic() + CONFIRM;
         stored.send_replace(version);

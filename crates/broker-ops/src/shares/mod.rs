@@ -130,7 +130,7 @@ impl Shares {
         let of_group: Vec<_> = of_group.map(|(_, shared)| shared.clone()).collect();
         drop(queues);
         for shared in of_group {
-            if shared.state.lock().queue.as_mut().is_some_and(|queue| queue.release_all(&member.id)) {
+            if shared.lock().queue.as_mut().is_some_and(|queue| queue.release_all(&member.id)) {
                 shared.changed();
             }
         }
@@ -155,9 +155,14 @@ pub(crate) fn limits(settings: &ShareSettings) -> Limits {
 }
 
 impl Shared {
+    /// It is held while the partition is read.
+    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
+        semel_broker_replicas::lock_patiently(&self.state)
+    }
+
     /// Another member begins to read. While the group had none, an operator may have moved it.
     pub(crate) fn doubt(&self) {
-        if let Some(queue) = &mut self.state.lock().queue {
+        if let Some(queue) = &mut self.lock().queue {
             queue.doubt();
             self.work.notify_one();
         }
@@ -171,7 +176,7 @@ impl Shared {
 
     /// How many bytes of the log lie ahead, up to about `most`.
     pub(crate) fn bytes_ahead(&self, most: u32) -> u64 {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         match self.read(&mut state, most, true) {
             Ok(Some((_, Read { slice: Some(slice), more_follows: false, .. }))) => slice.len.into(),
             Ok(Some((_, Read { slice: None, .. })) | None) => 0,
@@ -192,7 +197,7 @@ impl Shared {
         max_bytes: u32,
         at_least_one: bool,
     ) -> Result<Option<Taken>, Failure> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         (state.last_used, state.reads_committed) = (now, settings.reads_committed);
         for _ in 0..READS_MAX {
             let Some((from, Read { slice: Some(slice), aborted, .. })) =
@@ -271,7 +276,7 @@ impl Shared {
         now: Duration,
         said: &[Acknowledgement],
     ) -> Result<u64, Failure> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         state.last_used = now;
         let Some(queue) = &mut state.queue else {
             return Err(Failure::new(

@@ -119,7 +119,7 @@ impl Partition {
                 }
             })?;
         let batch = prepared(batch, &settings, now)?;
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let State { store, verifications, .. } = &mut *state;
         let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(batch.header.producer_id);
         // One that does not lead says that instead, so that the client looks for the leader.
@@ -158,7 +158,7 @@ impl Partition {
     /// Goes on with what waits for an answer, which is there or will not come.
     fn settle(self: &Arc<Self>, asked: &Asked, answer: Result<(), Failure>) -> Option<Asked> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let State { store, verifications, .. } = &mut *state;
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| self.write(store, to);
         let Verified { ended, next } = store.verified(verifications, &asked.asked, answer, put);
@@ -196,7 +196,8 @@ impl Partition {
     /// One write to the log and the replica's note of it; under the lock.
     pub(super) fn write(&self, store: &mut DiskStore, to: ToWrite<'_>) -> Result<(), Failure> {
         let ToWrite { batch, marker, base_offset, leader_epoch, now } = to;
-        let written = store.write(batch, marker, base_offset, leader_epoch, now).map_err(|error| {
+        let written = self.directory().writing(|| store.write(batch, marker, base_offset, leader_epoch, now));
+        let written = written.map_err(|error| {
             if let Some(error) = error.pending_acks() {
                 self.waiters.fail(error);
             }

@@ -46,7 +46,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(Written, Offset), Failure> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let at = state.store.begin_lease(markers, now, &mut |store, to| self.write(store, to))?;
         let written = self.until_replicated(&state, state.store.replica.log_end_offset());
         self.unlock(state, &settings);
@@ -66,7 +66,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Written, Failure> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let put =
             &mut |store: &mut DiskStore, to: ToWrite<'_>| self.write(store, to).map_err(NotWritten::Failed);
         let end_offset =
@@ -86,7 +86,7 @@ impl Partition {
     /// or not in that epoch.
     pub fn end_transaction(self: &Arc<Self>, ending: &Ending, now: Timestamp) -> Result<Written, Failure> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         self.put_marker(&mut state, ending, now)?;
         let written = self.until_replicated(&state, state.store.replica.log_end_offset());
         self.unlock(state, &settings);
@@ -104,7 +104,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Written, Failure> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let open =
             state.store.replica.active_producers().find(|row| {
                 row.producer_id == producer_id && row.current_txn_first_offset == Some(open_from)

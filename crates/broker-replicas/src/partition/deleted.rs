@@ -45,7 +45,7 @@ impl Partition {
                 ),
             ));
         }
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         let log_start_offset = state.store.delete_records(before).map_err(|error| {
             self.note_if_broken(&state.store);
             if let DeleteRecordsError::Log(RetentionError::Storage(cause)) = &error {
@@ -77,7 +77,7 @@ impl Partition {
     }
 
     fn is_start_durable(&self, start: Offset) -> Result<bool, Failure> {
-        let state = self.state.lock();
+        let state = self.lock_untimed();
         let (replica, starts) = (&state.store.replica, &state.starts);
         replica.validate_fetch_epoch(None, ServedBy::Leader).map_err(|error| partition_failure(&error))?;
         let has_it = |(id, _)| starts.followers.get(&id).is_some_and(|at| at.is_none_or(|at| at >= start));
@@ -86,7 +86,7 @@ impl Partition {
 
     /// A checkpoint that names this log, with this start, is on stable storage.
     pub(crate) fn checkpointed(&self, log_start_offset: Offset) {
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         state.store.log.set_awaits_checkpoint(false);
         let before = std::mem::replace(&mut state.starts.own, log_start_offset);
         drop(state);

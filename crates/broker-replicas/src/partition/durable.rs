@@ -21,10 +21,10 @@ impl Partition {
     /// Errors: as [`semel_store::Store::synced`].
     pub(crate) fn flush(&self) -> Result<(), StorageError> {
         let _flushing = self.flushing.lock();
-        let Some(ticket) = self.state.lock().store.flush_ticket() else { return Ok(()) };
+        let Some(ticket) = self.lock_untimed().store.flush_ticket() else { return Ok(()) };
         let directory = self.directory.load_full();
         let synced = directory.health.timed(|| ticket.sync());
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         let moved = state
             .store
             .synced(&directory.dir, &ticket, synced)
@@ -49,7 +49,7 @@ impl Partition {
 
     /// Whether something is not synced yet and was first seen so at least `span` ago.
     pub(crate) fn unflushed_since(&self, now: Timestamp, span: Millis) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         if !state.store.log.needs_flush() {
             state.unflushed_from = None;
             return false;
@@ -80,11 +80,11 @@ impl Flush for Partition {
     }
 
     fn commit(&self, journal: &Arc<Journal<RealDisk>>) -> Commit<RealDisk> {
-        self.state.lock().store.commit(journal)
+        self.lock_untimed().store.commit(journal)
     }
 
     fn journaled(&self, ticket: &JournalTicket<RealDisk>) -> bool {
-        let mut state = self.state.lock();
+        let mut state = self.lock_untimed();
         state.store.journaled(ticket).map(|moved| self.became_durable(state, moved)).is_ok()
     }
 

@@ -24,7 +24,7 @@ impl Partition {
         now: Timestamp,
     ) -> Result<Option<PathBuf>, SwitchError> {
         let _flushing = self.flushing.lock();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         // Closing a log that has failed is an error, which would be taken for one of its disk.
         if state.retired
             || state.store.log.has_failed()

@@ -20,7 +20,7 @@ use semel_partition::{
 };
 use semel_store::FollowError;
 
-use super::{Fed, Partition, Slice, storage_failure};
+use super::{Fed, Partition, Slice, page_in, storage_failure};
 use crate::{
     failure::{Failure, partition_failure},
     news::Subscription,
@@ -102,7 +102,7 @@ impl Partition {
     ///
     /// Errors: FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
     pub fn begin_flow(&self, leader_epoch: LeaderEpoch, tip: EpochEnd) -> Result<FlowStart, Failure> {
-        self.state.lock().store.begin_flow(leader_epoch, tip).map_err(|error| partition_failure(&error))
+        self.lock().store.begin_flow(leader_epoch, tip).map_err(|error| partition_failure(&error))
     }
 
     /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`begin_flow`](Self::begin_flow).
@@ -115,7 +115,7 @@ impl Partition {
         lag_max: Millis,
         may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
     ) -> Result<bool, Failure> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let replicated_end = state.store.leader_offsets().replicated_end;
         let progress = state.store.replica.follower_is_at(broker, position, now, lag_max, may_join);
         let FollowerProgress { high_watermark: moved, wants_isr_change } =
@@ -135,15 +135,21 @@ impl Partition {
 
     /// Whether producers wait for that follower.
     pub fn waits_for(&self, follower: BrokerId) -> bool {
-        self.state.lock().store.replica.waits_for(follower)
+        self.lock_untimed().store.replica.waits_for(follower)
     }
 
     /// What follows `next` in the leader's log, as far as it goes.
     ///
     /// Errors: as [`begin_flow`](Self::begin_flow), and OFFSET_OUT_OF_RANGE if it was deleted.
     pub fn feed(&self, leader_epoch: LeaderEpoch, next: Offset, max_bytes: u32) -> Result<Fed, Failure> {
-        let store = &mut self.state.lock().store;
-        store.feed(leader_epoch, next, max_bytes).map_err(|error| self.fetch_failed(store, &error))
+        let mut state = self.lock_untimed();
+        let fed = state
+            .store
+            .feed(leader_epoch, next, max_bytes)
+            .map_err(|error| self.fetch_failed(&state.store, &error))?;
+        drop(state);
+        fed.slice.iter().for_each(page_in);
+        Ok(fed)
     }
 
     /// Errors: as [`begin_flow`](Self::begin_flow).
@@ -158,7 +164,7 @@ impl Partition {
         lag_max: Millis,
         may_join: &dyn Fn(BrokerId, BrokerEpoch) -> bool,
     ) -> Option<IsrChange> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let before = state.store.replica.isr().map_or(0, BTreeSet::len);
         let change = state.store.replica.isr_change(now, lag_max, may_join)?;
         if change.isr.len() < before {
@@ -172,18 +178,18 @@ impl Partition {
 
     /// The controller has refused the change, for good.
     pub fn isr_change_was_refused(&self, change: &IsrChange) {
-        let moved = self.state.lock().store.replica.isr_refused(change);
+        let moved = self.lock().store.replica.isr_refused(change);
         self.high_watermark_moved(moved);
     }
 
     /// Whether too few replicas are in sync for acks=all.
     pub(crate) fn refuses_all(&self) -> bool {
-        self.state.lock().store.replica.check_in_sync().is_err()
+        self.lock().store.replica.check_in_sync().is_err()
     }
 
     /// Where this replica is, if it follows somebody.
     pub fn follower_offsets(&self) -> Option<FollowerOffsets> {
-        let state = self.state.lock();
+        let state = self.lock_untimed();
         state.store.follower_offsets(state.starts.own)
     }
 
@@ -198,10 +204,10 @@ impl Partition {
         now: Timestamp,
     ) -> Result<(), Failure> {
         let settings = self.settings.load();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
-        let taken = state.store.take_replicated(batches, leader, now);
+        let taken = self.directory().writing(|| state.store.take_replicated(batches, leader, now));
         self.note_if_broken(&state.store);
         if state.store.log.log_start_offset() > start {
             self.directory().checkpoint_soon();
@@ -238,7 +244,7 @@ impl Partition {
 
     /// Whether it was opened with damage, and has had no role since.
     pub(crate) fn was_opened_damaged(&self) -> bool {
-        self.state.lock().store.was_opened_damaged()
+        self.lock().store.was_opened_damaged()
     }
 
     /// Before its first role, if another leads and this one is not eligible: see [`semel_store::Store::drop_damage`]. Blocks.
@@ -247,11 +253,11 @@ impl Partition {
         state: &semel_metadata::Partition,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        if !self.state.lock().store.must_drop_damage(state) {
+        if !self.lock().store.must_drop_damage(state) {
             return Ok(());
         }
         let _flushing = self.flushing.lock();
-        let dropped = self.state.lock().store.drop_damage(state.isr.len(), now);
+        let dropped = self.lock().store.drop_damage(state.isr.len(), now);
         if dropped.map_err(|error| self.follow_failed(&error))? {
             tracing::warn!(
                 partition = self.name(),
@@ -267,9 +273,9 @@ impl Partition {
         state: &semel_metadata::Partition,
         now: Timestamp,
     ) -> Result<(), Failure> {
-        let Some(standing) = self.state.lock().store.first_copy_due(state) else { return Ok(()) };
+        let Some(standing) = self.lock().store.first_copy_due(state) else { return Ok(()) };
         let _flushing = self.flushing.lock();
-        let dropped = self.state.lock().store.go_on_copying(standing, now);
+        let dropped = self.lock().store.go_on_copying(standing, now);
         if dropped.map_err(|error| self.follow_failed(&error))? {
             tracing::info!(partition = self.name(), "compacted log is replicated again from its new leader");
         }
@@ -283,7 +289,7 @@ impl Partition {
     ) -> Result<(), Failure> {
         // A sync that is under way would be of what is cut off.
         let _flushing = self.flushing.lock();
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (from, high_watermark) = (state.store.tip().end_offset, state.store.replica.high_watermark());
         let changed = change(&mut state.store);

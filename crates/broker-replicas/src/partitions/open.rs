@@ -139,6 +139,7 @@ impl Partitions {
             id,
             log: settings.log_of(id),
             replica: self.partition_config(&settings),
+            monotonic: self.clock.monotonic_stamp(),
         };
         let (mut store, recovery) = match log.open(&directory.dir, opening, now) {
             Ok(opened) => opened,
@@ -176,7 +177,15 @@ impl Partitions {
             store.replica.doubt_open_transactions();
             self.restored.lock().remove(&id);
         }
-        Ok(Partition::new(id, topic.clone(), directory, settings, self.metrics.clone(), store))
+        Ok(Partition::new(
+            id,
+            topic.clone(),
+            directory,
+            settings,
+            self.metrics.clone(),
+            self.clock.clone(),
+            store,
+        ))
     }
 
     pub(super) fn partition_config(&self, settings: &TopicSettings) -> semel_partition::Config {

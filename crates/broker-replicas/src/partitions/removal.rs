@@ -67,7 +67,7 @@ impl Partitions {
             if image.was_deleted(id.topic) || state.is_some_and(|state| !state.replicas.contains(&self.me)) {
                 // Its readers have had their time.
                 let path = directory.dir.doom_trashed(&log)?;
-                self.doomed.lock().push((self.clock.now(), directory.clone(), path));
+                self.doomed.lock().push((self.clock.monotonic_stamp(), directory.clone(), path));
             } else if state.is_none() && image.trashed(id.topic).is_none() {
                 tell_of_stray(id, &directory.dir.set_trashed_aside(&log)?);
             }
@@ -95,12 +95,12 @@ impl Partitions {
     /// Of a partition's directory that was renamed to be removed.
     pub(crate) fn remove_later(&self, directory: Arc<Directory>, path: PathBuf) {
         const DELAY: Millis = Millis(60_000);
-        self.doomed.lock().push((self.clock.now().plus(DELAY), directory, path));
+        self.doomed.lock().push((self.clock.monotonic_stamp().plus(DELAY), directory, path));
     }
 
     /// Removes directories of dropped partitions whose time has come.
     pub(crate) fn remove_doomed(&self) {
-        let now = self.clock.now();
+        let now = self.clock.monotonic_stamp();
         let due: Vec<_> = self.doomed.lock().extract_if(.., |(at, _, _)| *at <= now).collect();
         for (_, directory, path) in due {
             if let Err(error) = directory.dir.remove_doomed(&path) {

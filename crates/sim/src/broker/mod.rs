@@ -172,6 +172,13 @@ impl Broker {
         self.has_journal_failed |= self.running.take().is_some_and(|ended| ended.dir.journal().has_failed());
     }
 
+    /// The process, with its replicas told the time.
+    fn running_at(&mut self, world: &World) -> Option<&mut Running> {
+        let (running, now) = (self.running.as_mut()?, world.monotonic());
+        running.partitions.values_mut().for_each(|hosted| hosted.store.replica.set_monotonic(now));
+        Some(running)
+    }
+
     /// Whether the process has ended by itself.
     pub(crate) fn has_ended(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.has_ended)
@@ -186,7 +193,7 @@ impl Broker {
     }
 
     pub(crate) fn timer(&mut self, timer: Timer, world: &mut World) {
-        let Some(running) = &mut self.running else { return };
+        let Some(running) = self.running_at(world) else { return };
         match timer {
             Timer::Tend => {
                 running.tend(world);
@@ -202,7 +209,7 @@ impl Broker {
     }
 
     pub(crate) fn receive(&mut self, stream: StreamId, message: Message, world: &mut World) {
-        let Some(running) = &mut self.running else { return };
+        let Some(running) = self.running_at(world) else { return };
         match message {
             Message::BeatAnswer(answer, committed) => running.beat_answered(answer, committed, world),
             Message::BeatRefused(error, leader) => running.beat_refused(&error, leader, world),
@@ -245,7 +252,7 @@ impl Broker {
     }
 
     pub(crate) fn datagram(&mut self, body: Datagram, world: &mut World) {
-        let Some(running) = &mut self.running else { return };
+        let Some(running) = self.running_at(world) else { return };
         if let Datagram::Answer(number, answer, leader) = body {
             running.answered(number, *answer, leader, world);
         }

@@ -100,7 +100,14 @@ impl Running {
         if name.topic.as_str() == TABLE {
             log_config = cleaner::compacted(log_config);
         }
-        let opening = Opening { broker: self.id, name: &name, id, log: log_config, replica: config };
+        let opening = Opening {
+            broker: self.id,
+            name: &name,
+            id,
+            log: log_config,
+            replica: config,
+            monotonic: world.monotonic(),
+        };
         match closed.open(&self.dir, opening, now) {
             Ok((store, recovery)) => {
                 let (compared, end) = (store.replica.log_start_offset(), store.replica.log_end_offset());
