@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use semel_control::{
     Request,
-    ops::create_topics::{CreateTopics, NewTopic},
+    ops::{
+        create_topics::{CreateTopics, NewTopic},
+        elect_leaders::ElectLeaders,
+    },
 };
 use semel_env::sim::SimDisk;
 use semel_metadata::{ClusterImage, CoordinatorKind};
-use semel_model::{BrokerId, Regression, TopicId, TopicPartition};
+use semel_model::{BrokerId, Offset, Regression, TopicId, TopicPartition};
 use semel_partition::Durability;
 
 use crate::{
@@ -107,7 +110,11 @@ impl Cluster {
         self.run_until(end);
         self.end_faults();
         self.clients.iter_mut().for_each(Client::close);
-        self.settle(|cluster| cluster.is_well(&partitions), "the cluster heals when all faults are over");
+        let heals = |cluster: &mut Self| {
+            cluster.elect_for_unwritten();
+            cluster.is_well(&partitions)
+        };
+        self.settle(heals, "the cluster heals when all faults are over");
         self.brokers.iter().for_each(|broker| broker.compare_table(&mut self.world));
         self.world.history.hash(self.world.truth.digest());
     }
@@ -212,6 +219,27 @@ impl Cluster {
             }
             let next = self.world.now + LOOK;
             self.run_until(next);
+        }
+    }
+
+    /// As an operator does for a partition that never had a record, and whose last in-sync replica was offline: that replica can't tell
+    /// its empty log from a lost one, and does not lead.
+    fn elect_for_unwritten(&mut self) {
+        let Some(image) = self.controllers.iter().find_map(Controller::image) else { return };
+        let waits = |id, broker: BrokerId| {
+            let replica = self.brokers.iter().find(|one| one.id == broker).and_then(|one| one.replica(id));
+            image.is_offline(id, broker)
+                && replica.is_some_and(|replica| replica.log_end_offset() == Offset::ZERO)
+        };
+        let all = image.topics().flat_map(|topic| topic.iter());
+        let stuck = all.filter(|(id, state)| {
+            state.leader.is_none()
+                && self.world.truth.end(*id) == Offset::ZERO
+                && state.isr.iter().all(|broker| waits(*id, *broker))
+        });
+        let partitions: Vec<_> = stuck.map(|(id, _)| id).collect();
+        if !partitions.is_empty() {
+            self.ask_controllers(&Request::ElectLeaders(ElectLeaders { partitions, unclean: true }));
         }
     }
 
