@@ -249,10 +249,11 @@ impl<D: Disk> PartitionLog<D> {
 
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         self.leave_journal()?;
-        self.note_truncation(offset, self.flushed_end)?;
+        let all: Vec<Offset> = self.segments().collect();
+        // Also before a later offset: a crash may leave any number of the first segments.
+        self.note_truncation(all.first().map_or(offset, |first| offset.min(*first)), self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
-        let all: Vec<Offset> = self.segments().collect();
         for base in all.into_iter().rev() {
             self.doom_segment(base, now)?;
         }
@@ -273,6 +274,7 @@ impl<D: Disk> PartitionLog<D> {
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         self.dir_changes += 1;
         self.dir_synced = self.dir_changes;
+        self.forget_truncation();
         Ok(())
     }
 

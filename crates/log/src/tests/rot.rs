@@ -224,6 +224,27 @@ fn a_read_and_a_scrub_go_on_behind_a_bad_batch() {
 }
 
 #[test]
+fn an_interrupted_start_at_a_later_offset_is_no_loss() {
+    for operations in 0..200 {
+        let disk = disk(operations);
+        let mut log = fresh(&disk, sparse());
+        fill(&mut log, 30);
+        log.flush().unwrap();
+        let point = log.log_end_offset();
+        disk.halt_after(operations);
+        let is_done = log.truncate_fully_and_start_at(point.plus(5), NOW).is_ok();
+        drop(log);
+        disk.kill();
+        let (_, recovery) = open(&disk, sparse(), unclean(point));
+        assert_eq!((recovery.lost, &recovery.corrupt[..]), (None, &[][..]), "after {operations}");
+        if is_done {
+            return;
+        }
+    }
+    panic!("it never ended");
+}
+
+#[test]
 fn what_was_truncated_on_purpose_is_not_lost() {
     let disk = disk(1);
     let mut log = fresh(&disk, sparse());
