@@ -116,6 +116,12 @@ impl<D: Disk> Store<D> {
         put: Put<'_, D, E>,
     ) -> Result<Offset, E> {
         let begun_at = self.replica.log_end_offset();
+        // An owner that was replaced must not get the first of its markers in either.
+        for Coordinated { batch, marker } in markers {
+            if let Some(marker) = marker {
+                self.replica.check_lease_begin(&batch.header, marker).map_err(Refusal::Partition)?;
+            }
+        }
         for Coordinated { batch, marker } in markers {
             let Some(marker) = marker.filter(|marker| marker.outcome == Outcome::Abort) else {
                 return Err(Refusal::NotABeginning.into());
