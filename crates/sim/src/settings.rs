@@ -170,6 +170,8 @@ impl Settings {
     pub(crate) fn add_streams(&mut self, random: &mut Random) {
         self.coordinators = self.coordinators.max(2);
         self.standby_replicas = random.index(3);
+        // No log takes a batch that is larger than a segment, and one has the assignment of all members.
+        self.segment_bytes = self.segment_bytes.max(64 << 10);
         let (is_static, restarts) = (random.chance(400), random.pick(&[0, 1, 5]));
         for _ in 0..2 + random.index(2) {
             self.tasks.push(Task::Streams(StreamsConfig {
