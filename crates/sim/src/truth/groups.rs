@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_group::{Group, MemberId, Record, streams::Task};
+use semel_group::{Group, MemberId, Record, consumer, streams::Task};
 use semel_model::{Offset, TopicPartition};
 use semel_record::{Batch, DecodeLimits};
 use semel_rsm::{Entry, Stored as _};
@@ -53,6 +53,14 @@ impl Truth {
             let entry = Entry::Plain { key, value: view.value.map(<[u8]>::to_vec) };
             let (key, offset) = match Group::decode(entry) {
                 Ok(Some(Record::Offset { key, offset: Some(offset) })) => (key, offset),
+                // The group has expired, and the next of its name counts its generations from 1.
+                Ok(Some(
+                    Record::ClassicRemoved(gone)
+                    | Record::Consumer(consumer::Record { group_id: gone, change: consumer::Change::Removed }),
+                )) => {
+                    self.groups.owners.retain(|(group, _), _| *group != gone.0);
+                    continue;
+                }
                 Ok(Some(Record::Streams(_, change))) => {
                     self.streams_changed(change);
                     has_streams_changed = true;
