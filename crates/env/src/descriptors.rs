@@ -20,7 +20,7 @@ use rustix::{
     process::{Resource, getrlimit},
 };
 
-use crate::inode_pin::InodePin;
+use crate::{blocking, inode_pin::InodePin, real::without_access_times};
 
 /// The cache's share of `ulimit -n`. Half of that limit is for clients' connections, and the rest for other nodes' and for
 /// files that are open for a moment.
@@ -198,7 +198,8 @@ impl Cache {
 impl CachedFile {
     /// Its descriptor, which stays open while it is held.
     pub(crate) fn descriptor(self: &Arc<Self>) -> io::Result<Arc<File>> {
-        let mut state = lock(&self.state);
+        // Whoever holds it may be waiting for the disk.
+        let mut state = self.state.try_lock().unwrap_or_else(|_| self.lock_patiently());
         state.was_used = true;
         if let Some(descriptor) = &state.descriptor {
             return Ok(descriptor.clone());
@@ -209,12 +210,21 @@ impl CachedFile {
         Ok(descriptor)
     }
 
+    fn lock_patiently(&self) -> MutexGuard<'_, State> {
+        const TRIES: usize = 64;
+        let soon = (0..TRIES).find_map(|_| {
+            std::hint::spin_loop();
+            self.state.try_lock().ok()
+        });
+        soon.unwrap_or_else(|| blocking(|| lock(&self.state)))
+    }
+
     fn open(self: &Arc<Self>, state: &mut State) -> io::Result<Arc<File>> {
         if let Some(descriptor) = &state.descriptor {
             return Ok(descriptor.clone());
         }
-        let file =
-            self.cache.with_room(|| File::options().read(true).write(self.is_writable).open(&state.path))?;
+        let open = || File::options().read(true).write(self.is_writable).open(&state.path);
+        let file = without_access_times(blocking(|| self.cache.with_room(open))?);
         if Some(inode_of(&file)?) != state.inode {
             return Err(io::Error::other("another process has replaced the file"));
         }

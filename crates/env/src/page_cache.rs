@@ -4,10 +4,10 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use crate::blocking;
 
-/// The distance between the pages that are looked for: the kernel's usual read-ahead.
-const STRIDE: u64 = 128 << 10;
+/// The distance between the pages that are looked for. Pages leave memory in long runs, and each look costs a system call.
+const STRIDE: u64 = 512 << 10;
 /// So much comes with the page before it, which the caller has read.
-const READ_AHEAD_MIN: u64 = 16 << 10;
+pub(crate) const READ_AHEAD_MIN: u64 = 16 << 10;
 
 /// As `pread`, which is a [`blocking`] call only if the first byte is not in memory.
 pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -19,11 +19,8 @@ pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result
     }
 }
 
-/// See [`DiskFile::page_in`](crate::DiskFile::page_in).
+/// See [`DiskFile::page_in`](crate::DiskFile::page_in); for more than [`READ_AHEAD_MIN`] bytes.
 pub(crate) fn page_in(file: &File, offset: u64, len: u64) {
-    if len <= READ_AHEAD_MIN {
-        return;
-    }
     let end = offset + len;
     let mut probes = (offset + READ_AHEAD_MIN..end).step_by(STRIDE as usize).chain([end - 1]);
     if probes.any(|at| is_cold(file, at)) {

@@ -80,6 +80,13 @@ fn open(path: &Path, how: Open) -> io::Result<File> {
     blocking(|| CACHE.with_room(|| options.open(path)))
 }
 
+/// Each read behind an append would write the inode's time of access, also under `relatime`. Only a file's owner may turn that off.
+pub(crate) fn without_access_times(file: File) -> File {
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
+    file
+}
+
 impl DiskFile for RealFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let file = self.file()?;
@@ -87,7 +94,9 @@ impl DiskFile for RealFile {
     }
 
     fn page_in(&self, offset: u64, len: u64) {
-        if let Ok(file) = self.file() {
+        if len > page_cache::READ_AHEAD_MIN
+            && let Ok(file) = self.file()
+        {
             page_cache::page_in(&file, offset, len);
         }
     }
@@ -182,7 +191,7 @@ impl Disk for RealDisk {
     }
 
     fn open_cached(&self, path: &Path, how: Open) -> io::Result<RealFile> {
-        let cached = CACHE.adopt(open(path, how)?, path, how != Open::Read);
+        let cached = CACHE.adopt(without_access_times(open(path, how)?), path, how != Open::Read);
         Ok(RealFile(Handle::Cached(cached, OnceLock::new())))
     }
 
