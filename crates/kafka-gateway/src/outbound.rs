@@ -19,7 +19,9 @@ use tokio::{
 use crate::backend::FileRange;
 
 /// The most pieces in one `writev`.
-const SLICES_MAX: usize = 32;
+const SLICES_MAX: usize = 64;
+/// A file range up to this size is copied, and leaves with its neighbours: a packet for each would cost both ends more.
+const COPIED_BYTES_MAX: u64 = 8 << 10;
 /// Whether the system has Linux's `sendfile`. Without it file ranges are read and written, as under TLS.
 const HAS_SENDFILE: bool = cfg!(target_os = "linux");
 /// The most bytes in one `sendfile`: measured best, and it leaves the thread to others in between.
@@ -133,6 +135,7 @@ impl<R: FileRange> Outbound<R> {
                     self.frames -= 1;
                 }
                 Some(Piece::Bytes(_)) => {
+                    self.read_small_ranges()?;
                     let count = ready!(self.poll_bytes(stream, cx))?;
                     sent.bytes += count;
                 }
@@ -155,6 +158,24 @@ impl<R: FileRange> Outbound<R> {
             }
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Moves the small file ranges into memory that the next write can take along.
+    fn read_small_ranges(&mut self) -> io::Result<()> {
+        for piece in self.pieces.iter_mut().take(SLICES_MAX) {
+            let Piece::File { range, position, remaining } = piece else { continue };
+            if *remaining > COPIED_BYTES_MAX {
+                break;
+            }
+            let mut buffer = vec![0; *remaining as usize];
+            // A short read is finished as a large range would be.
+            if range.read_at(&mut buffer, *position)? < buffer.len() || buffer.is_empty() {
+                break;
+            }
+            self.memory += buffer.len();
+            *piece = Piece::Bytes(buffer.into());
+        }
+        Ok(())
     }
 
     /// Writes the bytes at the front, up to the next file range.

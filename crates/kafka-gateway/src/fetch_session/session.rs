@@ -23,27 +23,30 @@ enum Topic {
 
 #[derive(Debug)]
 struct Cached {
+    topic: Topic,
     request: FetchPartition,
     high_watermark: i64,
     log_start_offset: i64,
-    /// Its place in `Session::order`.
-    place: u64,
+    /// Whether the answer that is being made has records of it.
+    is_served: bool,
 }
 
+/// Each fetch goes through all partitions, so they lie side by side, and are looked up only where a request names them.
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) uses_topic_ids: bool,
     /// That the next request must carry.
     pub(super) epoch: i32,
-    partitions: BTreeMap<(Topic, i32), Cached>,
-    /// Partitions by turn: who got records goes to the end, or a busy partition would starve those behind it.
-    order: BTreeMap<u64, (Topic, i32)>,
-    next_place: u64,
+    partitions: Vec<Cached>,
+    /// Indexes into `partitions`.
+    by_name: BTreeMap<(Topic, i32), usize>,
+    /// The same, by turn: who got records goes to the end, or a busy partition would starve those behind it.
+    order: Vec<usize>,
 }
 
 impl Session {
     pub(super) fn new(uses_topic_ids: bool, epoch: i32) -> Self {
-        Self { uses_topic_ids, epoch, partitions: BTreeMap::new(), order: BTreeMap::new(), next_place: 0 }
+        Self { uses_topic_ids, epoch, partitions: Vec::new(), by_name: BTreeMap::new(), order: Vec::new() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -56,49 +59,59 @@ impl Session {
             // Once per topic, and of its own: the request's name keeps its whole frame alive.
             let name = self.topic(&topic.topic.detached(), topic.topic_id);
             for request in topic.partitions {
-                let key = (name.clone(), request.partition);
-                if let Some(cached) = self.partitions.get_mut(&key) {
+                let at =
+                    *self.by_name.entry((name.clone(), request.partition)).or_insert(self.partitions.len());
+                if let Some(cached) = self.partitions.get_mut(at) {
                     cached.request = request;
                 } else {
-                    let place = self.next_place;
-                    self.next_place += 1;
-                    self.order.insert(place, key.clone());
-                    self.partitions.insert(
-                        key,
-                        Cached { request, high_watermark: UNTOLD, log_start_offset: UNTOLD, place },
-                    );
+                    self.order.push(at);
+                    let (high_watermark, log_start_offset) = (UNTOLD, UNTOLD);
+                    self.partitions.push(Cached {
+                        topic: name.clone(),
+                        request,
+                        high_watermark,
+                        log_start_offset,
+                        is_served: false,
+                    });
                 }
             }
         }
         for topic in forgotten {
             let name = self.topic(&topic.topic, topic.topic_id);
             for &partition in &topic.partitions {
-                if let Some(cached) = self.partitions.remove(&(name.clone(), partition)) {
-                    self.order.remove(&cached.place);
-                }
+                self.by_name.remove(&(name.clone(), partition));
             }
         }
+        if self.by_name.len() < self.partitions.len() {
+            self.drop_forgotten();
+        }
+    }
+
+    /// Closes the gaps of those that `by_name` no longer has.
+    fn drop_forgotten(&mut self) {
+        let mut before: Vec<_> = std::mem::take(&mut self.partitions).into_iter().map(Some).collect();
+        for cached in self.order.iter().filter_map(|at| before[*at].take()) {
+            if let Some(at) = self.by_name.get_mut(&(cached.topic.clone(), cached.request.partition)) {
+                *at = self.partitions.len();
+                self.partitions.push(cached);
+            }
+        }
+        self.order = (0..self.partitions.len()).collect();
     }
 
     /// All partitions by turn, neighbours of one topic together.
     pub(super) fn topics(&self) -> Vec<FetchTopic> {
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut last: Option<&Topic> = None;
-        for key in self.order.values() {
-            let Some(cached) = self.partitions.get(key) else { continue };
-            if last != Some(&key.0) {
-                let (topic, topic_id) = match &key.0 {
-                    Topic::Name(name) => (name.clone(), TopicId::ZERO),
-                    Topic::Id(id) => (KString::default(), *id),
-                };
-                topics.push(FetchTopic { topic, topic_id, ..Default::default() });
-                last = Some(&key.0);
-            }
-            if let Some(topic) = topics.last_mut() {
-                topic.partitions.push(cached.request.clone());
-            }
-        }
-        topics
+        let runs =
+            self.order.chunk_by(|one, next| self.partitions[*one].topic == self.partitions[*next].topic);
+        let topics = runs.map(|run| {
+            let (topic, topic_id) = match &self.partitions[run[0]].topic {
+                Topic::Name(name) => (name.clone(), TopicId::ZERO),
+                Topic::Id(id) => (KString::default(), *id),
+            };
+            let partitions = run.iter().map(|at| self.partitions[*at].request.clone()).collect();
+            FetchTopic { topic, topic_id, partitions, ..Default::default() }
+        });
+        topics.collect()
     }
 
     /// Notes what a full answer tells.
@@ -106,8 +119,8 @@ impl Session {
         for topic in &response.responses {
             let name = self.topic(&topic.topic, topic.topic_id);
             for data in &topic.partitions {
-                if let Some(cached) = self.partitions.get_mut(&(name.clone(), data.partition_index)) {
-                    cached.has_news(data);
+                if let Some(at) = self.by_name.get(&(name.clone(), data.partition_index)) {
+                    self.partitions[*at].has_news(data);
                 }
             }
         }
@@ -115,28 +128,32 @@ impl Session {
 
     /// Leaves in an answer what is news, and notes it.
     pub(super) fn keep_news(&mut self, response: &mut FetchResponse) {
-        let mut served = Vec::new();
+        let (mut served, mut turn) = (Vec::new(), 0);
         for topic in &mut response.responses {
             let name = self.topic(&topic.topic, topic.topic_id);
             topic.partitions.retain(|data| {
-                let key = (name.clone(), data.partition_index);
+                // An answer is in the order of `topics`, as a rule.
+                let in_turn = self.order.get(turn).filter(|at| {
+                    let cached = &self.partitions[**at];
+                    cached.request.partition == data.partition_index && cached.topic == name
+                });
+                turn += 1;
                 // A partition that the session doesn't have was not asked for by it.
-                let Some(cached) = self.partitions.get_mut(&key) else { return false };
-                let news = cached.has_news(data);
-                if records_len(&data.records) > 0 {
-                    served.push(key);
+                let Some(&at) = in_turn.or_else(|| self.by_name.get(&(name.clone(), data.partition_index)))
+                else {
+                    return false;
+                };
+                let cached = &mut self.partitions[at];
+                if records_len(&data.records) > 0 && !std::mem::replace(&mut cached.is_served, true) {
+                    served.push(at);
                 }
-                news
+                cached.has_news(data)
             });
         }
         response.responses.retain(|topic| !topic.partitions.is_empty());
-        for key in served {
-            if let Some(cached) = self.partitions.get_mut(&key) {
-                self.order.remove(&cached.place);
-                cached.place = self.next_place;
-                self.next_place += 1;
-                self.order.insert(cached.place, key);
-            }
+        if !served.is_empty() {
+            self.order.retain(|at| !std::mem::take(&mut self.partitions[*at].is_served));
+            self.order.extend(served);
         }
     }
 
