@@ -77,10 +77,7 @@ impl Metrics {
 
     /// What no broker can tell, since it isn't there. `image` of the leader; `None` from the others: theirs may be old.
     pub(crate) fn show_absent(&self, image: Option<&ClusterImage>) {
-        let leaderless = image.map_or(0, |image| {
-            let partitions = image.topics().flat_map(|topic| topic.iter());
-            partitions.filter(|(_, partition)| partition.leader.is_none()).count()
-        });
+        let leaderless = image.map_or(0, ClusterImage::leaderless_count);
         let absent = image.map_or(0, |image| image.brokers().filter(|broker| !broker.is_alive()).count());
         self.leaderless.set(i64::try_from(leaderless).unwrap_or(i64::MAX));
         self.absent.set(i64::try_from(absent).unwrap_or(i64::MAX));

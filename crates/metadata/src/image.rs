@@ -12,6 +12,7 @@ use crate::{
     config::{FileOwner, quota::Entity},
     coordinator::Coordination,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
+    tally::Tally,
     trash::{Trash, TrashedTopic},
     version::{NodeId, NodeVersion},
 };
@@ -33,6 +34,7 @@ pub struct ClusterImage {
     pub(crate) brokers: OrdMap<BrokerId, Arc<Broker>>,
     pub(crate) topics: OrdMap<TopicId, Arc<Topic>>,
     pub(crate) names: OrdMap<TopicName, TopicId>,
+    pub(crate) tally: Tally,
     pub(crate) trash: Trash,
     pub(crate) broker_configs: OrdMap<BrokerId, Configs>,
     pub(crate) cluster_configs: Configs,
@@ -205,6 +207,7 @@ impl ClusterImage {
             brokers: OrdMap::new(),
             topics: OrdMap::new(),
             names: OrdMap::new(),
+            tally: Tally::default(),
             trash: Trash::default(),
             broker_configs: OrdMap::new(),
             cluster_configs: Configs::new(),
@@ -320,10 +323,10 @@ impl ClusterImage {
         self.topics.len()
     }
 
-    /// How many partitions there are. Visits every topic.
+    /// How many partitions there are.
     #[must_use]
     pub fn partition_count(&self) -> usize {
-        self.topics.values().map(|topic| topic.partitions.len()).sum()
+        self.tally.partitions
     }
 
     /// One topic by name.
@@ -634,6 +637,7 @@ impl ClusterImage {
     fn take_topic(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let topic = self.topics.remove(&id)?;
         self.names.remove(&topic.name);
+        topic.partitions.iter().for_each(|partition| self.tally.remove(partition));
         self.forget_offline(|partition, _| partition.topic == id);
         self.coordination.remove_topic(topic.name.as_str());
         Some(topic)
@@ -676,6 +680,10 @@ impl ClusterImage {
             let is_gone =
                 |of: TopicPartition, broker| of == state.partition && !state.replicas.contains(&broker);
             self.forget_offline(is_gone);
+        }
+        if let Some(topic) = self.topics.get(&id) {
+            topic.partitions.get(at).into_iter().for_each(|before| self.tally.remove(before));
+            self.tally.add(&partition);
         }
         let trashed = self.trash.topics.get_mut(&id).map(|trashed| &mut Arc::make_mut(trashed).topic);
         let Some(topic) = self.topics.get_mut(&id).map(Arc::make_mut).or(trashed) else { return };

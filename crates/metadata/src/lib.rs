@@ -24,6 +24,7 @@ pub mod read_index;
 pub mod record;
 pub mod registration;
 pub mod session;
+mod tally;
 pub mod trash;
 pub mod version;
 

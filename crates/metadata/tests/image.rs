@@ -180,6 +180,18 @@ proptest! {
     }
 
     #[test]
+    fn sums_are_those_of_the_partitions(history in history()) {
+        let image = replay(&history);
+        let all: Vec<_> = image.topics().flat_map(|topic| topic.partitions.iter()).collect();
+        prop_assert_eq!(image.partition_count(), all.len());
+        prop_assert_eq!(image.leaderless_count(), all.iter().filter(|one| one.leader.is_none()).count());
+        for broker in (0..5).map(BrokerId) {
+            let replicas = all.iter().flat_map(|one| one.replicas.iter());
+            prop_assert_eq!(image.replica_count(broker), replicas.filter(|one| **one == broker).count());
+        }
+    }
+
+    #[test]
     fn names_and_ids_stay_one_to_one(history in history()) {
         let image = replay(&history);
         prop_assert_eq!(image.topics().count(), image.topic_count());

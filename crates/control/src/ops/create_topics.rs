@@ -168,7 +168,7 @@ impl Control {
 /// Errors: [`Error::PolicyViolation`] if it does not have them.
 pub(crate) fn spend(budget: &mut usize, count: usize) -> Result<(), Error> {
     *budget = budget.checked_sub(count).ok_or_else(|| {
-        Error::PolicyViolation(format!("{count} partitions are more than the {budget} that may be added"))
+        Error::PolicyViolation(format!("{count} partitions are more than the {budget} that may be added by one request, or to the cluster"))
     })?;
     Ok(())
 }
