@@ -20,6 +20,9 @@ use crate::{
 
 /// Between the starts of two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// A check looks at every partition of the cluster: with many, it waits so long for each, up to [`INTERVAL_MAX`].
+const PER_PARTITION: Duration = Duration::from_micros(500);
+const INTERVAL_MAX: Duration = Duration::from_secs(15);
 /// How long the stop waits for an inspection of a disk.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
@@ -84,6 +87,11 @@ impl Monitor {
             // A broker that hands its partitions over is no fault.
             if !self.health.snapshot().stopping {
                 self.show(diagnose(&facts, &thresholds).causes);
+            }
+            let spaced = PER_PARTITION
+                .saturating_mul(u32::try_from(facts.image.partition_count()).unwrap_or(u32::MAX));
+            if spaced > INTERVAL {
+                ticks.reset_after(spaced.min(INTERVAL_MAX));
             }
         }
     }

@@ -132,7 +132,10 @@ impl Prober {
                 use v1::TransactionState::{Ongoing, PrepareAbort, PrepareCommit};
                 let states = [Ongoing, PrepareCommit, PrepareAbort].map(i32::from).to_vec();
                 let request = v1::ListTransactionsRequest { states, open_for_ms: 0 };
-                TransactionServiceClient::new(channel).list_transactions(request).await
+                TransactionServiceClient::new(channel)
+                    .max_decoding_message_size(usize::MAX)
+                    .list_transactions(request)
+                    .await
             })
         }));
         let open = lists.await.into_iter().flatten().flat_map(|list| list.transactions);

@@ -16,7 +16,7 @@ use std::{
 
 use semel_env::RealDisk;
 use semel_log::{CleanError, CleanPlan};
-use semel_metadata::config::broker::LOG_CLEANER_BACKOFF_MS;
+use semel_metadata::config::broker::{LOG_CLEANER_BACKOFF_MS, LOG_CLEANER_DEDUPE_BUFFER_SIZE};
 use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 
 use crate::{
@@ -28,9 +28,6 @@ use crate::{
 
 /// The least rest, or a `log.cleaner.backoff.ms` of 0 would keep a core busy.
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
-/// Memory for keys: at 24 bytes each, a million and more in one run. Kafka's default is 128 MiB, held for ever; this
-/// is allocated for the length of a run.
-const MAP_BYTES_MAX: usize = 32 << 20;
 
 /// How long a log that could not be cleaned is left alone.
 const REST_AFTER_ERROR: Millis = Millis(3_600_000);
@@ -130,7 +127,8 @@ fn plan(
         return None;
     }
     let hash_seed = [partitions.entropy.next_u64(), partitions.entropy.next_u64()];
-    let plan = partition.with_store(|store| store.plan_compaction(now, MAP_BYTES_MAX, hash_seed, false))?;
+    let map_bytes_max = partitions.settings.now().all.size(LOG_CLEANER_DEDUPE_BUFFER_SIZE);
+    let plan = partition.with_store(|store| store.plan_compaction(now, map_bytes_max, hash_seed, false))?;
     plan.unwrap_or_else(|error| {
         tracing::warn!(
             partition = partition.name(),

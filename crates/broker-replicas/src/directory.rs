@@ -94,9 +94,7 @@ impl Directory {
 
     /// Whether a sync that appends wait for has lasted `timeout`, now or lately. Logs when that begins and ends.
     pub(crate) fn is_stalled(&self, timeout: std::time::Duration) -> bool {
-        let wait = self.flusher.longest_wait();
-        self.slow.store(wait >= SLOW_SYNC, Ordering::Relaxed);
-        let is_stalled = wait >= timeout;
+        let is_stalled = self.flusher.longest_wait() >= timeout;
         if self.stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
             let directory = self.dir.path().display();
             if is_stalled {
@@ -108,13 +106,14 @@ impl Directory {
         is_stalled
     }
 
+    /// Notes whether the disk is slow; for a thread that never waits for it.
+    pub(crate) fn note_speed(&self) {
+        self.slow.store(self.flusher.longest_wait() >= SLOW_SYNC, Ordering::Relaxed);
+    }
+
     /// Runs a write to the page cache, as a blocking call if the disk is slow.
     pub(crate) fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
-        if !self.slow.load(Ordering::Relaxed) {
-            return write();
-        }
-        crate::wakeups::release();
-        semel_env::blocking(write)
+        if self.slow.load(Ordering::Relaxed) { crate::wakeups::blocking(write) } else { write() }
     }
 
     /// Whether the last write found the disk full.

@@ -36,6 +36,15 @@ const REMOVAL: Duration = Duration::from_secs(1);
 /// Few enough that the journal's commits hardly notice them.
 const SYNCS_PER_CHECKPOINT: usize = 16;
 
+/// A look at every partition takes its turn less often where there are many, so that idle ones cost no more than a fixed share of a
+/// core: at most once in so long for each.
+const PER_PARTITION: Duration = Duration::from_micros(500);
+
+/// The period of such a look.
+fn spaced(every: Duration, partitions: &Partitions) -> Duration {
+    every.max(PER_PARTITION.saturating_mul(u32::try_from(partitions.count()).unwrap_or(u32::MAX)))
+}
+
 /// A job that comes round again.
 struct Periodic {
     last: Duration,
@@ -104,7 +113,7 @@ fn run(partitions: &Partitions) {
             return;
         }
         let now = partitions.clock.monotonic();
-        if calls.heal || heal.due(HEAL, now) {
+        if calls.heal || heal.due(spaced(HEAL, partitions), now) {
             partitions.heal();
         }
         if expiry.due(settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS), now) {
@@ -113,7 +122,7 @@ fn run(partitions: &Partitions) {
                 partition.tend(|replica, _| replica.expire_producers(wall));
             }
         }
-        if removal.due(REMOVAL, now) {
+        if removal.due(spaced(REMOVAL, partitions), now) {
             let producers = partitions
                 .all()
                 .into_iter()
@@ -138,7 +147,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         for partition in directory.dir.journal().due().into_iter().flat_map(|id| partitions.by_id(id)) {
             directory.flusher.enqueue_in_background(&partition);
         }
-        if rolled.due(ROLLED, now) {
+        if rolled.due(spaced(ROLLED, partitions), now) {
             free_index_memory(partitions, directory, wall);
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
             // of more than the last one.
@@ -167,7 +176,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
                 enforce_retention(partition, wall, late, metrics);
             }
         }
-        if removal.due(REMOVAL, now) {
+        if removal.due(spaced(REMOVAL, partitions), now) {
             for partition in partitions.all_in(directory) {
                 if let Some(Err(error)) = partition.tend(|_, log| log.remove_due(wall)) {
                     directory.trouble(&error);

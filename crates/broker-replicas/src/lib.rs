@@ -41,7 +41,7 @@ pub use gauges::register_gauges;
 pub use given_up::GivenUp;
 pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
-pub use news::{Inbox, Subscription};
+pub use news::{Inbox, Subscription, Update};
 pub use partition::{
     Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, Partition,
     Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Written, appended, storage_failure,

@@ -26,17 +26,28 @@ pub struct Subscription {
     inbox: Arc<Inbox>,
     /// It stands in the inbox.
     told: AtomicBool,
+    /// More has changed than a leader's offsets.
+    is_urgent: AtomicBool,
+}
+
+/// A partition that has moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Update {
+    /// The partition.
+    pub id: TopicPartition,
+    /// False if only its high watermark has.
+    pub is_urgent: bool,
 }
 
 impl Inbox {
     /// A subscription that tells this inbox.
     pub fn subscribe(self: &Arc<Self>, id: TopicPartition) -> Arc<Subscription> {
-        Arc::new(Subscription { id, inbox: self.clone(), told: AtomicBool::new(false) })
+        Arc::new(Subscription { id, inbox: self.clone(), told: false.into(), is_urgent: false.into() })
     }
 
     /// What has moved since the last call; waits until something has, or for a [`nudge`](Self::nudge). What moves from
     /// here on is told again, so the caller looks at the partitions afterwards.
-    pub async fn news(&self) -> Vec<TopicPartition> {
+    pub async fn news(&self) -> Vec<Update> {
         loop {
             let told = std::mem::take(&mut *self.told.lock());
             if !told.is_empty() || self.nudged.swap(false, Ordering::SeqCst) {
@@ -44,7 +55,7 @@ impl Inbox {
                     .iter()
                     .map(|one| {
                         one.told.store(false, Ordering::SeqCst);
-                        one.id
+                        Update { id: one.id, is_urgent: one.is_urgent.swap(false, Ordering::SeqCst) }
                     })
                     .collect();
             }
@@ -62,6 +73,11 @@ impl Inbox {
 impl Subscription {
     /// Puts the partition into the inbox, unless it stands there.
     pub fn tell(self: &Arc<Self>) {
+        self.is_urgent.store(true, Ordering::SeqCst);
+        self.tell_high_watermark();
+    }
+
+    fn tell_high_watermark(self: &Arc<Self>) {
         if !self.told.swap(true, Ordering::SeqCst) {
             self.inbox.told.lock().push(self.clone());
         }
@@ -95,6 +111,13 @@ impl Subscribers {
             subscription.tell();
         }
     }
+
+    /// As [`tell`](Self::tell), where nothing else has moved.
+    pub(crate) fn tell_high_watermark(&self) {
+        for subscription in self.0.load().iter() {
+            subscription.tell_high_watermark();
+        }
+    }
 }
 
 #[cfg(test)]
@@ -110,10 +133,10 @@ mod tests {
         let (subscribers, subscription) = (Subscribers::default(), inbox.subscribe(id));
         subscribers.add(&subscription);
         subscribers.tell();
-        subscribers.tell();
-        assert_eq!(inbox.news().await, [id]);
-        subscribers.tell();
-        assert_eq!(inbox.news().await, [id]);
+        subscribers.tell_high_watermark();
+        assert_eq!(inbox.news().await, [Update { id, is_urgent: true }]);
+        subscribers.tell_high_watermark();
+        assert_eq!(inbox.news().await, [Update { id, is_urgent: false }]);
         subscribers.remove(&subscription);
         subscribers.tell();
         assert!(inbox.told.lock().is_empty());

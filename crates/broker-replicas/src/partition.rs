@@ -404,7 +404,7 @@ impl Partition {
     fn high_watermark_moved(&self, to: Option<Offset>) {
         if let Some(high_watermark) = to {
             self.waiters.moved(high_watermark);
-            self.subscribers.tell();
+            self.subscribers.tell_high_watermark();
         }
     }
 

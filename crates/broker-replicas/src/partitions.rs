@@ -197,7 +197,7 @@ impl Partitions {
     /// KAFKA_STORAGE_ERROR if its log could not be opened.
     pub fn by_name(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, Failure> {
         let index = PartitionIndex(partition);
-        if let Some(found) = self.hosted.load().by_name.get(topic).and_then(|of_topic| of_topic.get(&index)) {
+        if let Some(found) = self.hosted.load().named(topic, index) {
             return Ok(found.clone());
         }
         let image = self.metadata.image();
@@ -208,7 +208,7 @@ impl Partitions {
     /// The partition, for a request that names its topic by id. Errors: as [`by_name`](Self::by_name), and
     /// UNKNOWN_TOPIC_ID.
     pub fn by_id(&self, id: TopicPartition) -> Result<Arc<Partition>, Failure> {
-        if let Some(found) = self.hosted.load().by_id.get(&id) {
+        if let Some(found) = self.hosted.load().get(id) {
             return Ok(found.clone());
         }
         let image = self.metadata.image();
@@ -239,20 +239,20 @@ impl Partitions {
         self.batch_bytes_max.load(Ordering::Relaxed)
     }
 
+    /// How many replicas the metadata gives this broker.
+    pub(crate) fn count(&self) -> usize {
+        self.metadata.image().replica_count(self.me)
+    }
+
     /// Every open partition.
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        self.hosted.load().by_id.values().cloned().collect()
+        self.hosted.load().all().cloned().collect()
     }
 
     /// The open partitions of one directory.
     pub(crate) fn all_in(&self, directory: &Arc<Directory>) -> Vec<Arc<Partition>> {
         let hosted = self.hosted.load();
-        hosted
-            .by_id
-            .values()
-            .filter(|partition| Arc::ptr_eq(&partition.directory(), directory))
-            .cloned()
-            .collect()
+        hosted.all().filter(|partition| Arc::ptr_eq(&partition.directory(), directory)).cloned().collect()
     }
 
     /// The log directories that this start could not open.

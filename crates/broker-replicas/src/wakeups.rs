@@ -47,19 +47,25 @@ impl Drop for DeferredWakeups {
 }
 
 /// Wakes what was deferred until now; before this thread waits for a disk.
-pub(crate) fn release() {
-    // Out of the cell: a waker may run anything.
-    let mut due =
-        HELD.with_borrow_mut(|held| std::mem::replace(held, Held { guards: held.guards, ..Held::default() }));
-    for thread in due.threads {
+fn release() {
+    // One at a time and out of the cell, as a waker may run anything; the lists keep their memory.
+    while let Some(thread) = HELD.with_borrow_mut(|held| held.threads.pop()) {
         thread.notify_one();
     }
     // From the last: a request waits for its partitions in turn, and so is woken once.
-    while let Some(ack) = due.acks.pop() {
+    while let Some(ack) = HELD.with_borrow_mut(|held| held.acks.pop()) {
         // A producer that gave up has dropped its end.
         let _ = ack.send(Ok(()));
     }
-    due.tasks.iter().for_each(|task| task.notify_one());
+    while let Some(task) = HELD.with_borrow_mut(|held| held.tasks.pop()) {
+        task.notify_one();
+    }
+}
+
+/// Runs a call that may wait for a disk.
+pub(crate) fn blocking<T>(call: impl FnOnce() -> T) -> T {
+    release();
+    semel_env::blocking(call)
 }
 
 /// Whether it was deferred.

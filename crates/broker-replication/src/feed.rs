@@ -4,12 +4,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
+    pin::Pin,
     sync::Arc,
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use semel_broker_replicas::{DeferredWakeups, Failure, Fed, Inbox, Partition, Subscription};
+use semel_broker_replicas::{DeferredWakeups, Failure, Fed, Inbox, Partition, Subscription, Update};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionIndex, TopicPartition,
@@ -27,7 +28,10 @@ use semel_proto::{
     },
     metadata::{topic_id, topic_id_bytes},
 };
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, Sleep},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
@@ -241,28 +245,24 @@ impl Feed {
 
     /// Sends what there is, until the follower has gone.
     async fn speak(&self, messages: &mpsc::Sender<Result<ReplicateResponse, Status>>) {
-        // Partitions with nothing new but their watermarks, which may wait a moment.
-        let mut idle: BTreeSet<TopicPartition> = BTreeSet::new();
-        let mut due = Instant::now();
+        let mut lingering = Lingering::new();
         // Those that wait for room in this broker's rate, whose turn was last, and when there is room again.
         let mut held_back: BTreeSet<TopicPartition> = BTreeSet::new();
         let mut turn = None;
         let mut room_at = Instant::now();
         loop {
-            let (news, patient, in_turn) = tokio::select! {
-                news = self.inbox.news() => (news, true, false),
-                () = tokio::time::sleep_until(due), if !idle.is_empty() => {
-                    (std::mem::take(&mut idle).into_iter().collect(), false, false)
-                }
+            let (news, in_turn) = tokio::select! {
+                updates = self.inbox.news() => (lingering.sort_out(updates), false),
+                () = &mut lingering.timer, if !lingering.partitions.is_empty() => (lingering.take(), false),
                 () = tokio::time::sleep_until(room_at), if !held_back.is_empty() => {
                     let next = next_after(&held_back, turn);
                     next.map(|id| held_back.remove(&id));
-                    (next.into_iter().collect(), true, true)
+                    (next.map(|id| (id, true)).into_iter().collect(), true)
                 }
             };
             let mut message = ReplicateResponse { parts: std::mem::take(&mut *self.ends.lock()) };
             let mut size = 0;
-            for id in news {
+            for (id, patient) in news {
                 // One that is written to all the time would leave the others no room.
                 if !in_turn && !held_back.is_empty() && self.is_throttled(id) {
                     held_back.insert(id);
@@ -271,10 +271,7 @@ impl Feed {
                 let part = match self.part(id, patient).await {
                     Ok(Due::Part(part)) => part,
                     Ok(Due::Watermarks) => {
-                        if idle.is_empty() {
-                            due = Instant::now() + OFFSETS_LINGER;
-                        }
-                        idle.insert(id);
+                        lingering.add(id);
                         continue;
                     }
                     Ok(Due::Later(wait)) => {
@@ -288,7 +285,7 @@ impl Feed {
                         continue;
                     }
                 };
-                idle.remove(&id);
+
                 if in_turn {
                     turn = Some(id);
                 }
@@ -389,6 +386,40 @@ impl Feed {
             batches,
             end: None,
         }))
+    }
+}
+
+/// Partitions with nothing new but their leader's offsets. They go with the next batches of any partition, or after a moment.
+struct Lingering {
+    partitions: Vec<TopicPartition>,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Lingering {
+    fn new() -> Self {
+        Self { partitions: Vec::new(), timer: Box::pin(tokio::time::sleep(Duration::ZERO)) }
+    }
+
+    fn add(&mut self, id: TopicPartition) {
+        if self.partitions.is_empty() {
+            self.timer.as_mut().reset(Instant::now() + OFFSETS_LINGER);
+        }
+        self.partitions.push(id);
+    }
+
+    /// The partitions to look at now, and for each whether its offsets may still linger.
+    fn sort_out(&mut self, updates: Vec<Update>) -> Vec<(TopicPartition, bool)> {
+        let urgent = updates.iter().filter(|update| update.is_urgent);
+        let mut due: Vec<_> = urgent.map(|update| (update.id, true)).collect();
+        updates.iter().filter(|update| !update.is_urgent).for_each(|update| self.add(update.id));
+        if !due.is_empty() {
+            due.extend(self.take());
+        }
+        due
+    }
+
+    fn take(&mut self) -> Vec<(TopicPartition, bool)> {
+        self.partitions.drain(..).map(|id| (id, false)).collect()
     }
 }
 

@@ -11,7 +11,9 @@ use std::{
 
 use parking_lot::Mutex;
 use semel_broker_membership::{Membership, MetadataCache, Registration};
-use semel_broker_replicas::{DeferredWakeups, Failure, Inbox, Partition, ReplicaFetchers, Subscription};
+use semel_broker_replicas::{
+    DeferredWakeups, Failure, Inbox, Partition, ReplicaFetchers, Subscription, Update,
+};
 use semel_env::Clock;
 use semel_metadata::{
     ClusterImage,
@@ -288,28 +290,26 @@ impl Fetcher {
                 (followed.core.next_begin().map(|at| self.started + at), !followed.throttled.is_empty())
             };
             let positions = tokio::select! {
-                            message = parts.message() => {
-                                let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
-                                let _wakeups = DeferredWakeups::begin();
-            for part in message.parts {
-                                    self.take(part);
-                                }
-                                continue;
-                            }
-                            news = self.inbox.news() => self.positions(&news),
-                            _ = reminders.tick() => {
-                                if self.followed.lock().core.is_empty() {
-                                    return Err(Status::cancelled("no partition is left to fetch"));
-                                }
-                                self.reminders()
-                            }
-                            _ = grants.tick(), if throttles => self.grants(),
-                            // Who is heard of in an earlier life can't join the in-sync replicas.
-                            () = &mut replaced => return Err(Status::cancelled("this broker has registered again")),
-                            () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
-                                self.positions(&[])
-                            }
-                        };
+                message = parts.message() => {
+                    let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
+                    let _wakeups = DeferredWakeups::begin();
+                    message.parts.into_iter().for_each(|part| self.take(part));
+                    continue;
+                }
+                news = self.inbox.news() => self.positions(&news),
+                _ = reminders.tick() => {
+                    if self.followed.lock().core.is_empty() {
+                        return Err(Status::cancelled("no partition is left to fetch"));
+                    }
+                    self.reminders()
+                }
+                _ = grants.tick(), if throttles => self.grants(),
+                // Who is heard of in an earlier life can't join the in-sync replicas.
+                () = &mut replaced => return Err(Status::cancelled("this broker has registered again")),
+                () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {
+                    self.positions(&[])
+                }
+            };
             if !positions.is_empty() {
                 let message = ReplicateRequest { positions, ..Default::default() };
                 messages
@@ -321,10 +321,11 @@ impl Fetcher {
     }
 
     /// What the leader is to be told now; `moved` are the partitions of which there is news.
-    fn positions(&self, moved: &[TopicPartition]) -> Vec<ReplicaPosition> {
+    fn positions(&self, moved: &[Update]) -> Vec<ReplicaPosition> {
         let image = self.common.metadata.image();
         let Followed { core, throttled } = &mut *self.followed.lock();
-        let reports = core.reports(self.started.elapsed(), moved.iter().copied(), Following::offsets);
+        let reports =
+            core.reports(self.started.elapsed(), moved.iter().map(|update| update.id), Following::offsets);
         let positions = reports.into_iter().map(|(id, report)| {
             if let (Report::Begin(..), Some(followed)) = (report, core.get_mut(id)) {
                 followed.handle.allowance = Allowance::default();

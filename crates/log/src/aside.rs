@@ -75,19 +75,46 @@ impl<D: Disk> LogDir<D> {
     /// Undoes [`trash_partition`](Self::trash_partition) or [`set_partition_aside`](Self::set_partition_aside) for a log of this
     /// topic, if there is one and its name is free. Returns whether it did.
     pub fn take_partition_back(&self, name: &PartitionName, topic_id: TopicId) -> Result<bool, StorageError> {
-        let to = self.path_of(name);
-        if self.disk().read_dir(&to).is_ok() {
-            return Ok(false);
+        let Some(from) = self.find_aside(name, topic_id)? else { return Ok(false) };
+        self.rename(&from, &self.path_of(name))?;
+        self.partitions.fetch_add(1, Ordering::Relaxed);
+        Ok(true)
+    }
+
+    /// Whether [`take_partition_back`](Self::take_partition_back) would.
+    pub fn can_take_partition_back(
+        &self,
+        name: &PartitionName,
+        topic_id: TopicId,
+    ) -> Result<bool, StorageError> {
+        Ok(self.find_aside(name, topic_id)?.is_some())
+    }
+
+    fn find_aside(&self, name: &PartitionName, topic_id: TopicId) -> Result<Option<PathBuf>, StorageError> {
+        if self.disk().read_dir(&self.path_of(name)).is_ok() {
+            return Ok(None);
         }
         let strays = self.stray_paths(name, topic_id).rev().take_while(|_| self.stray_count() > 0);
         for from in [self.aside_path(name, topic_id, TRASHED)].into_iter().chain(strays) {
             if read_topic_id(self.disk(), &from)? == Some(topic_id) {
-                self.rename(&from, &to)?;
-                self.partitions.fetch_add(1, Ordering::Relaxed);
-                return Ok(true);
+                return Ok(Some(from));
             }
         }
-        Ok(false)
+        Ok(None)
+    }
+
+    /// One of [`trashed_logs`](Self::trashed_logs), without reading the directory.
+    pub fn trashed_log(
+        &self,
+        name: &PartitionName,
+        topic_id: TopicId,
+    ) -> Result<Option<TrashedLog>, StorageError> {
+        let path = self.aside_path(name, topic_id, TRASHED);
+        match self.disk().read_dir(&path) {
+            Ok(_) => Ok(path.file_name().and_then(|name| TrashedLog::parse(name.to_str()?))),
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(cause) => Err(StorageError::new("list", &path, cause)),
+        }
     }
 
     /// Keeps what the checkpoints say of a log in the log's own directory, as they forget it while it is aside. `None`: there is
@@ -228,6 +255,8 @@ mod tests {
             assert_eq!(found.partitions, []);
             let [log] = &dir.trashed_logs().unwrap()[..] else { panic!() };
             assert_eq!(log.partition, TopicPartition { topic: id, partition: PartitionIndex(3) });
+            assert_eq!(dir.trashed_log(&name, id).unwrap().as_ref(), Some(log));
+            assert_eq!(dir.trashed_log(&name, TopicId::from_bytes([2; 16])).unwrap(), None);
             assert!(!dir.take_partition_back(&name, TopicId::from_bytes([2; 16])).unwrap());
             assert!(dir.take_partition_back(&name, id).unwrap());
             let back = dir.noted_known(&name);

@@ -36,6 +36,9 @@ impl<D: Disk> Store<D> {
         self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
         self.enforce_invariants()?;
         let log_end_offset = self.replica.log_end_offset();
+        if next == log_end_offset {
+            return Ok(Fed { slice: None, offsets: self.leader_offsets(), log_end_offset });
+        }
         let slice = self.read_for_follower(next, max_bytes)?;
         self.enforce(check_after_read(&slice, next, log_end_offset))?;
         Ok(Fed {

@@ -8,9 +8,6 @@ use semel_partition::{Error, Isolation, ServedBy};
 
 use crate::{Store, invariants::check_after_read, read_error_code};
 
-/// Aborted transactions that one fetch may have to name; Kafka has no bound, and a reader must be told all or none.
-const ABORTED_MAX: usize = 100_000;
-
 /// The parameters of a fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadSpec {
@@ -100,6 +97,10 @@ impl<D: Disk> Store<D> {
         }
         let bound = self.replica.fetch_bound(spec.isolation);
         // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
+        // Most partitions of a wide fetch have nothing new, and their logs are not in the processor's cache.
+        if spec.offset == bound {
+            return Ok(self.read_result(None, bound, Vec::new()));
+        }
         let slice =
             self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
                 let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
@@ -109,18 +110,28 @@ impl<D: Disk> Store<D> {
         let slice = (!slice.is_empty()).then_some(slice);
         let aborted = match &slice {
             Some(slice) if spec.isolation == Isolation::ReadCommitted => {
-                self.log.aborted_transactions(spec.offset, slice.next_offset, ABORTED_MAX)?
+                // The slice's markers and the open transactions bound the list.
+                self.log.aborted_transactions(spec.offset, slice.next_offset, usize::MAX)?
             }
             _ => Vec::new(),
         };
-        Ok(Read {
+        Ok(self.read_result(slice, bound, aborted))
+    }
+
+    fn read_result(
+        &self,
+        slice: Option<Slice<D>>,
+        bound: Offset,
+        aborted: Vec<AbortedTransaction>,
+    ) -> Read<D> {
+        Read {
             more_follows: slice.as_ref().is_some_and(|slice| slice.next_offset < bound),
             slice,
             high_watermark: self.replica.high_watermark(),
             last_stable_offset: self.replica.last_stable_offset(),
             log_start_offset: self.replica.log_start_offset(),
             aborted,
-        })
+        }
     }
 }
 

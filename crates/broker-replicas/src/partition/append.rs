@@ -219,8 +219,12 @@ impl Partition {
     pub(super) fn unlock(self: &Arc<Self>, state: MutexGuard<'_, State>, settings: &TopicSettings) {
         // The replica's own view: a change of the topic's durability reaches it first.
         let (durability, unflushed) = (state.store.replica.config().durability, state.store.log.unflushed());
+        let leads = state.store.replica.role() == semel_partition::RoleKind::Leader;
         drop(state);
-        self.subscribers.tell();
+        // A follower has nothing to report before its sync.
+        if leads || durability != Durability::Fsync {
+            self.subscribers.tell();
+        }
         match durability {
             Durability::Fsync => self.directory().flusher.make_durable(self.id, self),
             Durability::Interval if unflushed >= settings.flush_messages => {

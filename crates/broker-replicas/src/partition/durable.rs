@@ -42,8 +42,10 @@ impl Partition {
             self.waiters.moved(high_watermark);
         }
         // A follower tells its leader what is safe here; a leader's followers hear only of the high watermark.
-        if !leads || high_watermark.is_some() {
+        if !leads {
             self.subscribers.tell();
+        } else if high_watermark.is_some() {
+            self.subscribers.tell_high_watermark();
         }
     }
 

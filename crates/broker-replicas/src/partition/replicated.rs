@@ -223,7 +223,8 @@ impl Partition {
             self.metrics.replicated_bytes.inc_by(batches.len() as u64);
             self.directory().fine();
         }
-        self.high_watermark_moved(moved);
+        // Its leader knows.
+        moved.into_iter().for_each(|high_watermark| self.waiters.moved(high_watermark));
         Ok(())
     }
 

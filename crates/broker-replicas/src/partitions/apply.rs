@@ -1,14 +1,10 @@
 //! Applying a change of the metadata: partitions are dropped, hosted, reconfigured and given their roles.
 
-use std::{
-    collections::BTreeSet,
-    path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use semel_log::{Known, PartitionName};
 use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, version};
-use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_model::{TopicId, TopicPartition};
 use semel_partition::assignment::{Step, steps};
 
 use super::{Partitions, hosted::Hosted};
@@ -30,13 +26,13 @@ impl Partitions {
         let changes = changes_between(before, after);
         let steps = {
             let hosted = self.hosted.load();
-            steps(self.me, &changes, after, |first| hosted.by_id.range(first..).map(|(id, _)| *id))
+            steps(self.me, &changes, after, |first| hosted.starting_at(first).map(|partition| partition.id))
         };
-        let mut dropped = BTreeSet::new();
+
         let mut to_host = Vec::new();
         for step in &steps {
             match step {
-                Step::Drop(id) => self.drop_partition(*id, after, &mut dropped),
+                Step::Drop(id) => self.drop_partition(*id, after),
                 Step::Host(id) => to_host.push(*id),
                 Step::TakeRole(_) | Step::Reconfigure(_) => {}
             }
@@ -44,14 +40,6 @@ impl Partitions {
         self.unopened
             .lock()
             .retain(|id| after.partition(*id).is_some_and(|state| state.replicas.contains(&self.me)));
-        if !dropped.is_empty() {
-            // The checkpoints must not speak of what is gone when its name is used again.
-            for directory in
-                self.directories.iter().filter(|directory| dropped.contains(directory.dir.path()))
-            {
-                self.checkpoint(directory);
-            }
-        }
         {
             let mut restored = self.restored.lock();
             restored.retain(|id| after.partition(*id).is_some());
@@ -70,14 +58,17 @@ impl Partitions {
         // does not know the newest topics, and their logs are not strays.
         let current = after.has_registration(self.me, self.registration.epoch());
         let is_first = current && !self.is_up_to_date.swap(true, Ordering::Relaxed);
-        let has_left_trash = |change: &Change| match change {
-            Change::TopicCreated(id) => before.trashed(*id).is_some(),
-            change => matches!(change, Change::TopicPurged { .. }),
-        };
-        if is_first || (self.is_up_to_date.load(Ordering::Relaxed) && changes.iter().any(has_left_trash)) {
-            self.sweep_trash(after);
+        if !is_first && self.is_up_to_date.load(Ordering::Relaxed) {
+            for change in &changes {
+                if let Change::TopicCreated(id) | Change::TopicPurged { id, .. } = change
+                    && let Some(trashed) = before.trashed(*id)
+                {
+                    self.sweep_trash_of(&trashed.topic, after);
+                }
+            }
         }
         if is_first {
+            self.sweep_trash(after);
             self.drop_strays(after);
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
                 self.take_role(waiting.id, after);
@@ -102,7 +93,7 @@ impl Partitions {
     }
 
     pub(super) fn take_role(&self, id: TopicPartition, image: &ClusterImage) {
-        let partition = self.hosted.load().by_id.get(&id).cloned();
+        let partition = self.hosted.load().get(id).cloned();
         let (Some(partition), Some(state)) = (partition, image.partition(id)) else { return };
         let (is_damaged, is_current) =
             (partition.was_opened_damaged(), self.is_up_to_date.load(Ordering::Relaxed));
@@ -124,15 +115,15 @@ impl Partitions {
         let settings = self.settings(image, known);
         let config = self.partition_config(&settings);
         let hosted = self.hosted.load();
-        let first = TopicPartition { topic, partition: PartitionIndex(0) };
-        for (_, partition) in hosted.by_id.range(first..).take_while(|(id, _)| id.topic == topic) {
+        for partition in hosted.of_topic(topic) {
             partition.reconfigure(settings.clone(), config);
             // What waited for a sync under the old durability must not wait for the next append.
             partition.directory().flusher.enqueue(partition);
         }
     }
 
-    fn drop_partition(&self, id: TopicPartition, image: &ClusterImage, touched: &mut BTreeSet<PathBuf>) {
+    /// The checkpoints go on naming it until their next round, or until its name is [used again](Self::forget_name).
+    fn drop_partition(&self, id: TopicPartition, image: &ClusterImage) {
         let mut hosted = Hosted::clone(&self.hosted.load());
         let Some(partition) = hosted.remove(id) else { return };
         self.hosted.store(Arc::new(hosted));
@@ -147,7 +138,7 @@ impl Partitions {
         }
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
-        touched.insert(partition.directory().dir.path().to_owned());
+
         if let Err(error) =
             self.discard(&partition.directory(), &name, Some(id.topic), known.flatten(), image)
         {

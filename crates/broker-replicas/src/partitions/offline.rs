@@ -69,6 +69,7 @@ impl Partitions {
 
     /// The replicas that ask to step aside, as their disks have stalled.
     pub fn stalled(&self, image: &ClusterImage) -> Vec<TopicPartition> {
+        self.directories.iter().for_each(|directory| directory.note_speed());
         let aside = self
             .on_stalled_disks()
             .filter(|one| steps_aside(one.id, self.me, image, one.min_insync_replicas()));
@@ -88,12 +89,11 @@ impl Partitions {
     pub fn offline_report(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<OfflineReport> {
         let mut unavailable = self.unopened.lock().clone();
         let hosted = self.hosted.load_full();
-        unavailable.extend(hosted.by_id.values().filter(|one| one.is_offline()).map(|one| one.id));
+        unavailable.extend(hosted.all().filter(|one| one.is_offline()).map(|one| one.id));
         // Those that have stepped aside stay there.
         unavailable
             .extend(self.on_stalled_disks().map(|one| one.id).filter(|id| image.is_offline(*id, self.me)));
-        let is_empty =
-            |id| hosted.by_id.get(&id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO);
+        let is_empty = |id| hosted.get(id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO);
         self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable, is_empty)
     }
 }

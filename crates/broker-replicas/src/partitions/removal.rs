@@ -3,9 +3,10 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use semel_log::{Known, PartitionName, StorageError};
-use semel_metadata::ClusterImage;
-use semel_model::{Millis, TopicId, TopicPartition, causes::one_line};
+use semel_env::RealDisk;
+use semel_log::{Known, LogDir, PartitionName, StorageError, TrashedLog};
+use semel_metadata::{ClusterImage, Topic};
+use semel_model::{Millis, PartitionIndex, TopicId, TopicPartition, causes::one_line};
 
 use super::{FoundLog, Partitions};
 use crate::directory::Directory;
@@ -44,25 +45,49 @@ impl Partitions {
     /// Gives a log that was set aside or deleted its name again, unless there is one of that name. Returns whether it did.
     pub(super) fn take_back(&self, name: &PartitionName, topic: TopicId) -> Result<bool, anyhow::Error> {
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
-            if directory.dir.take_partition_back(name, topic)? {
+            if directory.dir.can_take_partition_back(name, topic)? {
+                // First: they may speak of another topic's log that had the name meanwhile.
+                self.forget_name(directory, name)?;
                 tracing::info!(partition = %name, "the metadata has a log again that was set aside or deleted");
-                return self.forget_name(directory, name).map(|()| true);
+                return Ok(directory.dir.take_partition_back(name, topic)?);
             }
         }
         Ok(false)
     }
 
-    /// Deals with the logs of topics that have left the trash without coming back here.
+    /// Deals with the logs of topics that have left the trash without coming back here. Reads the directories.
     pub(super) fn sweep_trash(&self, image: &ClusterImage) {
+        self.sweep(image, LogDir::trashed_logs);
+    }
+
+    /// The same for one topic.
+    pub(super) fn sweep_trash_of(&self, topic: &Topic, image: &ClusterImage) {
+        self.sweep(image, |dir| {
+            let names = (0..topic.partition_count())
+                .map(|index| PartitionName { topic: topic.name.clone(), partition: PartitionIndex(index) });
+            names.filter_map(|name| dir.trashed_log(&name, topic.id).transpose()).collect()
+        });
+    }
+
+    fn sweep(
+        &self,
+        image: &ClusterImage,
+        find: impl Fn(&LogDir<RealDisk>) -> Result<Vec<TrashedLog>, StorageError>,
+    ) {
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
-            if let Err(error) = self.sweep_trash_in(directory, image) {
+            if let Err(error) = find(&directory.dir).and_then(|logs| self.sweep_in(directory, logs, image)) {
                 directory.trouble(&error);
             }
         }
     }
 
-    fn sweep_trash_in(&self, directory: &Arc<Directory>, image: &ClusterImage) -> Result<(), StorageError> {
-        for log in directory.dir.trashed_logs()? {
+    fn sweep_in(
+        &self,
+        directory: &Arc<Directory>,
+        logs: Vec<TrashedLog>,
+        image: &ClusterImage,
+    ) -> Result<(), StorageError> {
+        for log in logs {
             let (id, state) = (log.partition, image.partition(log.partition));
             if image.was_deleted(id.topic) || state.is_some_and(|state| !state.replicas.contains(&self.me)) {
                 // Its readers have had their time.

@@ -32,9 +32,6 @@ use crate::{
     txn_index::AbortedTransaction,
 };
 
-/// More aborted transactions than this in what one run cleans, and it refuses: 40 MB.
-const ABORTED_MAX: usize = 1 << 20;
-
 /// What a run of compaction needs to know.
 #[derive(Clone, Debug)]
 pub struct CleanRequest {
@@ -201,7 +198,8 @@ impl<D: Disk> PartitionLog<D> {
             });
         }
         let Some(first) = sources.first() else { return Ok(None) };
-        let aborted = self.aborted_transactions(first.base_offset, end, ABORTED_MAX)?;
+        // No bound: only compaction makes them fewer.
+        let aborted = self.aborted_transactions(first.base_offset, end, usize::MAX)?;
         Ok(Some(CleanPlan {
             disk: self.disk.clone(),
             dir: self.dir.clone(),

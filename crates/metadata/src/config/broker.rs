@@ -151,6 +151,8 @@ settings! {
     LISTENERS: String = plain("listeners", UNSET).of_node();
     /// How long the cleaner rests when no log is worth compacting.
     LOG_CLEANER_BACKOFF_MS: i64 = millis("log.cleaner.backoff.ms", "15000").at_least(0).live();
+    /// Memory for the keys of one pass of compaction, about 32 bytes each; taken as needed. More keys take more passes.
+    LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64 = bytes("log.cleaner.dedupe.buffer.size", "134217728").at_least(1_048_576).live();
     /// How long tombstones stay in a compacted topic after they were cleaned.
     LOG_CLEANER_DELETE_RETENTION_MS: i64 = millis("log.cleaner.delete.retention.ms", "86400000").at_least(0).live();
     /// After how long a record must have been open to compaction.
@@ -283,7 +285,7 @@ settings! {
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
     /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused
     /// until others expire.
-    SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 5_000_000).of_node();
+    SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
     /// How long a deleted topic can be restored, and so takes up disk; 0: not at all.
     SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "60000").at_least(0).live();
     /// Whether a request is refused that comes through an older connection than its producer's newest.

@@ -167,7 +167,7 @@ const FAMILIES: &[Family] = &[
         names: "\
             background.threads delete.records.purgatory.purge.interval.requests fetch.purgatory.purge.interval.requests \
             group.coordinator.background.threads group.coordinator.cached.buffer.max.bytes group.coordinator.threads \
-            log.cleaner.dedupe.buffer.size log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.threads \
+            log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.threads \
             num.io.threads num.network.threads num.recovery.threads.per.data.dir num.replica.alter.log.dirs.threads \
             offsets.load.buffer.size producer.purgatory.purge.interval.requests queued.max.requests \
             replica.socket.receive.buffer.bytes share.coordinator.cached.buffer.max.bytes share.coordinator.load.buffer.size \
