@@ -77,7 +77,10 @@ impl Coordinator for GroupCoordinator {
         let calls = GroupCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        server.add_service(calls).add_service(GroupServiceServer::new(Groups::new(self.front.clone())))
+        server.add_service(calls).add_service(
+            GroupServiceServer::new(Groups::new(self.front.clone()))
+                .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
+        )
     }
 
     fn stop(self) -> impl Future<Output = ()> + Send {
@@ -91,11 +94,18 @@ impl Coordinator for GroupCoordinator {
 
 async fn count(host: Host<GroupRole>, metrics: Metrics) {
     let mut every = tokio::time::interval(COUNT_EVERY);
+    let mut counted = std::collections::BTreeMap::new();
     loop {
         every.tick().await;
-        let mut counts = Vec::new();
-        for shard in host.shards() {
-            counts.push((shard, host.state(shard).await.map(|groups| groups.count())));
+        let (shards, mut counts) = (host.shards(), Vec::new());
+        counted.retain(|shard, _| shards.contains(shard));
+        for shard in shards {
+            let changed = host
+                .state(shard)
+                .await
+                .filter(|now| !counted.get(&shard).is_some_and(|then| now.counts_like(then)));
+            counts.push((shard, changed.as_ref().map(semel_group::Group::count)));
+            counted.extend(changed.map(|now| (shard, now)));
         }
         metrics.counted(counts);
     }

@@ -49,38 +49,44 @@ impl Metrics {
         self.commits.inc_by(offsets as u64);
     }
 
-    /// Takes note of what each shard has; those that are not named have left. `None`: it does not say just now.
+    /// Takes note of what each shard has; those that are not named have left. `None`: as before.
     pub(crate) fn counted(&self, counts: impl IntoIterator<Item = (PartitionIndex, Option<Counts>)>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let now: BTreeMap<_, _> = counts
-            .into_iter()
-            .filter_map(|(shard, counts)| Some((shard, counts.or_else(|| seen.get(&shard).cloned())?)))
-            .collect();
-        for (shard, counts) in &now {
-            // A shard that came back counts from zero.
-            let before = seen.get(shard).map_or(0, |before| before.rebalances);
-            let before = if before <= counts.rebalances { before } else { 0 };
-            self.rebalances.inc_by(counts.rebalances - before);
+        let mut before = std::mem::take(&mut *seen);
+        for (shard, counts) in counts {
+            let last = before.remove(&shard).unwrap_or_default();
+            if let Some(counts) = &counts {
+                self.changed(&last, counts);
+            }
+            seen.insert(shard, counts.unwrap_or(last));
         }
-        let keys: BTreeSet<_> =
-            seen.values().chain(now.values()).flat_map(|counts| counts.groups.keys()).collect();
-        for (kind, state) in keys {
-            let groups = now.values().filter_map(|counts| counts.groups.get(&(*kind, *state))).sum::<u64>();
-            self.groups.with_label_values(&[kind, state]).set(groups.cast_signed());
+        before.values().for_each(|left| self.changed(left, &Counts::default()));
+    }
+
+    /// Touches only the series that differ.
+    fn changed(&self, before: &Counts, now: &Counts) {
+        // A shard that came back counts from zero.
+        self.rebalances.inc_by(now.rebalances.checked_sub(before.rebalances).unwrap_or(now.rebalances));
+        self.offsets_left_out.add(now.offsets_left_out.cast_signed() - before.offsets_left_out.cast_signed());
+        for key in before.groups.keys().chain(now.groups.keys()).collect::<BTreeSet<_>>() {
+            let [before, now] =
+                [before, now].map(|counts| counts.groups.get(key).map_or(0, |count| count.cast_signed()));
+            self.groups.with_label_values(&[key.0, key.1]).add(now - before);
         }
-        let mut gone: BTreeSet<_> =
-            seen.values().flat_map(|before| &before.offsets).map(|(key, _)| key).collect();
-        for (key, offset) in now.values().flat_map(|counts| &counts.offsets) {
-            gone.remove(key);
-            self.offsets.with_label_values(&labels(key, &key.partition.to_string())).set(offset.get());
+        // It fails where there is nothing to remove.
+        let remove = |key: &PartitionKey| {
+            drop(self.offsets.remove_label_values(&labels(key, &key.partition.to_string())))
+        };
+        let mut earlier = before.offsets.iter().peekable();
+        for entry @ (key, offset) in &now.offsets {
+            while let Some((gone, _)) = earlier.next_if(|(known, _)| known < key) {
+                remove(gone);
+            }
+            if earlier.next_if(|(known, _)| known == key) != Some(entry) {
+                self.offsets.with_label_values(&labels(key, &key.partition.to_string())).set(offset.get());
+            }
         }
-        for key in gone {
-            // It fails where there is nothing to remove.
-            let _ = self.offsets.remove_label_values(&labels(key, &key.partition.to_string()));
-        }
-        let left_out: u64 = now.values().map(|counts| counts.offsets_left_out).sum();
-        self.offsets_left_out.set(left_out.cast_signed());
-        *seen = now;
+        earlier.for_each(|(gone, _)| remove(gone));
     }
 }
 

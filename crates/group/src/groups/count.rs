@@ -42,6 +42,14 @@ impl Group {
         Counts { groups, rebalances, offsets, offsets_left_out }
     }
 
+    /// Whether it is known, without a look at any group, that [`count`](Self::count) says what it did for an earlier state.
+    #[must_use]
+    pub fn counts_like(&self, earlier: &Self) -> bool {
+        self.groups.ptr_eq(&earlier.groups)
+            && self.offsets.shares_committed(&earlier.offsets)
+            && self.rebalances == earlier.rebalances
+    }
+
     /// Whether a record begins a rebalance's new generation. Before the shard is active, nothing does: it is history.
     pub(crate) fn is_rebalance(&self, record: &Record) -> bool {
         if self.image.index() == ClusterImage::new().index() {

@@ -110,6 +110,10 @@ impl Offsets {
         self.committed.len()
     }
 
+    pub(crate) fn shares_committed(&self, other: &Self) -> bool {
+        self.committed.ptr_eq(&other.committed)
+    }
+
     /// A group's offsets by topic and partition.
     pub(crate) fn of_group<'a>(
         &'a self,
