@@ -73,9 +73,13 @@ impl GrpcApi {
                 ShardLogServiceServer::new(ShardLogApi { gate: gate() })
                     .max_decoding_message_size(SHARD_APPEND_BYTES_MAX),
             )
-            .add_service(AdminServiceServer::new(AdminApi { gate: gate() }))
             .add_service(
-                ClusterServiceServer::new(ClusterApi { gate: gate() }).max_encoding_message_size(usize::MAX),
+                AdminServiceServer::new(AdminApi { gate: gate() }).max_decoding_message_size(bytes_max),
+            )
+            .add_service(
+                ClusterServiceServer::new(ClusterApi { gate: gate() })
+                    .max_decoding_message_size(bytes_max)
+                    .max_encoding_message_size(usize::MAX),
             )
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Requests of one stream that wait for their answers.
-const WAITING_MAX: usize = 20_000;
+const WAITING_MAX: usize = 250_000;
 
 /// Answers that one stream may hold: read, and not sent yet.
 const HELD_MAX: usize = 4;

@@ -66,9 +66,9 @@ impl Io {
         Ok(self.out.write_all(bytes)?)
     }
 
-    /// The text of a file of up to 16 MiB, however an editor saved it; `-` is standard input.
+    /// The text of a file of up to 256 MiB, however an editor saved it; `-` is standard input.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<String, Failure> {
-        const BYTES_MAX: u64 = 16 << 20;
+        const BYTES_MAX: u64 = 256 << 20;
         let (name, mut bytes) = (path.display().to_string(), Vec::new());
         let read = if name == "-" {
             self.stdin.take().map_or(Ok(0), |stdin| stdin.take(BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -77,7 +77,7 @@ impl Io {
         };
         let text = read.and_then(|length| {
             if length as u64 > BYTES_MAX {
-                return Err(io::Error::other("it is larger than 16 MiB"));
+                return Err(io::Error::other("it is larger than 256 MiB"));
             }
             semel_input::decode(&bytes).map_err(io::Error::other)
         });

@@ -9,6 +9,8 @@ use semel_model::TopicPartition;
 
 /// Partitions of all sessions together. More are refused: they need not exist.
 const PARTITIONS_MAX: usize = 1_000_000;
+/// Or so many for each session that is allowed, if that is more.
+const PARTITIONS_PER_SESSION: usize = 500;
 
 /// Whose session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +95,9 @@ impl Sessions {
         if epoch == Self::OPEN && fetch.is_none() {
             return Err(SessionError::InvalidShareSessionEpoch);
         }
-        if epoch != Self::CLOSE && self.partitions + named.len() > PARTITIONS_MAX
+        if epoch != Self::CLOSE
+            && self.partitions + named.len()
+                > PARTITIONS_MAX.max(self.most.saturating_mul(PARTITIONS_PER_SESSION))
             || is_new && self.by_member.len() >= self.most
         {
             return Err(SessionError::ShareSessionLimitReached);

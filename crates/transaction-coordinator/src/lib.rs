@@ -74,9 +74,10 @@ impl Coordinator for TransactionCoordinator {
             TransactionCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        server
-            .add_service(calls)
-            .add_service(TransactionServiceServer::new(Transactions::new(self.front.clone())))
+        server.add_service(calls).add_service(
+            TransactionServiceServer::new(Transactions::new(self.front.clone()))
+                .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
+        )
     }
 
     fn stop(self) -> impl Future<Output = ()> + Send {

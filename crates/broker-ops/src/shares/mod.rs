@@ -24,8 +24,9 @@ use crate::{coordinators::Coordinators, quotas::Quotas};
 
 /// Reads of one partition for one request. A read may find nothing but markers and aborted records.
 const READS_MAX: usize = 4;
-/// Queues of all groups together.
-const QUEUES_MAX: usize = 100_000;
+/// Queues of all groups together: so many for each of `group.share.max.share.sessions`, and no fewer than with its default.
+const QUEUES_PER_SESSION: usize = 50;
+const QUEUES_MIN: usize = 100_000;
 
 /// A group's id and a partition.
 type Key = (Arc<str>, TopicPartition);
@@ -104,10 +105,11 @@ impl Shares {
         if let Some(known) = queues.get(&key).filter(|known| known.leader_epoch == leader_epoch) {
             return Ok(known.clone());
         }
-        if queues.len() >= QUEUES_MAX {
+        let sessions = self.membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS);
+        if queues.len() >= QUEUES_MIN.max(sessions.saturating_mul(QUEUES_PER_SESSION)) {
             return Err(Failure::new(
                 ErrorCode::UnknownServerError,
-                "share groups read too many partitions here",
+                "share groups read too many partitions here: raise group.share.max.share.sessions",
             ));
         }
         let (tell, stored) = watch::channel(0);

@@ -3,7 +3,7 @@
 //! The rules are those of Kafka Streams' own assignor, so that an application finds its topics fit when it changes protocols.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, BinaryHeap},
     sync::Arc,
 };
 
@@ -105,9 +105,8 @@ pub(super) fn inputs(part: &Subtopology) -> impl Iterator<Item = &str> {
 
 /// Refuses what no cluster could run. Errors: `STREAMS_INVALID_TOPOLOGY`.
 pub(super) fn check(topology: &Topology) -> Result<(), Error> {
-    /// Working out a layout takes as long as the product of these.
-    const SUBTOPOLOGIES_MAX: usize = 1_000;
-    const NAMES_MAX: usize = 5_000;
+    const SUBTOPOLOGIES_MAX: usize = 10_000;
+    const NAMES_MAX: usize = 50_000;
     let invalid = |why: String| Err(Error::StreamsInvalidTopology(why));
     let parts = &topology.subtopologies;
     let names = parts.iter().map(|part| {
@@ -185,22 +184,27 @@ fn derive_repartitions<'a>(parts: &'a [Subtopology], counts: &mut BTreeMap<&'a s
     let fixed: BTreeMap<&str, i32> =
         all.filter(|topic| topic.partitions > 0).map(|topic| (&*topic.name, topic.partitions)).collect();
     counts.extend(&fixed);
-    // Each round goes at least one subtopology further, and numbers only grow.
-    for _ in 0..=parts.len() {
-        let mut has_grown = false;
-        for part in parts {
-            let Some(most) = inputs(part).filter_map(|name| counts.get(name)).max().copied() else {
-                continue;
-            };
-            for sink in part.repartition_sink_topics.iter().filter(|sink| !fixed.contains_key(sink.as_str()))
+    let mut readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (at, part) in parts.iter().enumerate() {
+        inputs(part).for_each(|name| readers.entry(name).or_default().push(at));
+    }
+    // The largest first, so that the first topic that reaches a subtopology decides for it.
+    let mut left: BinaryHeap<_> = counts.iter().map(|(name, count)| (*count, *name)).collect();
+    let mut is_reached = vec![false; parts.len()];
+    while let Some((most, name)) = left.pop() {
+        for &at in readers
+            .get(name)
+            .into_iter()
+            .flatten()
+            .filter(|at| !std::mem::replace(&mut is_reached[**at], true))
+        {
+            for sink in
+                parts[at].repartition_sink_topics.iter().filter(|sink| !fixed.contains_key(sink.as_str()))
             {
                 let count = counts.entry(sink).or_default();
-                has_grown |= most > *count;
                 *count = most.max(*count);
+                left.push((*count, sink));
             }
-        }
-        if !has_grown {
-            break;
         }
     }
 }

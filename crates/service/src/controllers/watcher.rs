@@ -18,12 +18,15 @@ use super::{ANSWER_WITHIN, ControllerClient, Lead, RECONNECT_PAUSE};
 /// How long the metadata stream may be silent before somebody is asked whether there is news; and, if there is, how
 /// long it may still take.
 const SILENCE: Duration = Duration::from_secs(2);
+/// It is doubled up to this while nothing arrives: a large image on a slow link takes longer.
+const SILENCE_MAX: Duration = Duration::from_secs(64);
 
 /// Follows the metadata from whichever controller has it, each change once and in order.
 pub struct MetadataWatcher {
     controllers: ControllerClient,
     session: Session,
     stream: Option<Stream>,
+    silence: Duration,
 }
 
 /// A stream, from the index the session is at to the stream's end, or until it is no longer to be trusted.
@@ -37,7 +40,7 @@ impl MetadataWatcher {
     /// Of a node that knows nothing yet.
     #[must_use]
     pub fn new(controllers: ControllerClient) -> Self {
-        Self { controllers, session: Session::new(), stream: None }
+        Self { controllers, session: Session::new(), stream: None, silence: SILENCE }
     }
 
     /// The next image; waits for it as long as it takes, and looks for another controller where one fails.
@@ -69,7 +72,8 @@ impl MetadataWatcher {
             _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
                 return Err(ended("another controller leads"));
             }
-            committed = committed_past(&self.controllers, self.session.subscribe_from()) => {
+            committed = committed_past(&self.controllers, self.session.subscribe_from(), self.silence) => {
+                self.silence = (self.silence * 2).min(SILENCE_MAX);
                 self.controllers.forget(address);
                 return Err(ended(&format!("{address} sends nothing although index {committed} is committed")));
             }
@@ -94,6 +98,7 @@ impl MetadataWatcher {
             Error::new(ErrorCode::InvalidRequest, why)
         })?;
         self.controllers.set_unreadable(None);
+        self.silence = SILENCE;
         match self.session.receive(message) {
             Ok(_) => {
                 self.controllers.observe(self.session.controller_epoch());
@@ -143,11 +148,15 @@ fn ended(why: &str) -> Error {
 
 /// Ends when something after `applied` is known to be committed and has had time to arrive; says what. To be dropped
 /// when it arrives.
-async fn committed_past(controllers: &ControllerClient, applied: MetadataIndex) -> MetadataIndex {
+async fn committed_past(
+    controllers: &ControllerClient,
+    applied: MetadataIndex,
+    silence: Duration,
+) -> MetadataIndex {
     let mut committed = controllers.follow_committed();
     // The sender lives in the client: this can't end early.
     let past = committed.wait_for(|committed| *committed > applied).await.map_or(applied, |index| *index);
-    tokio::time::sleep(SILENCE).await;
+    tokio::time::sleep(silence).await;
     past
 }
 

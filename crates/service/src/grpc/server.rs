@@ -17,15 +17,18 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use super::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES, observe::ObserveLayer};
 use crate::{health::Health, metrics::Registry, net::Acceptor};
 
+/// Calls that a client may cancel before the server has looked at them.
+const RESET_STREAMS_MAX: usize = 1024;
+
 /// How a gRPC server behaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
-    /// The most connections at a time; further ones wait to be accepted. Default 4096.
+    /// The most connections at a time; further ones wait to be accepted. Default: a tenth of the limit of open files, and at least 4096.
     pub connections_max: usize,
-    /// The most streams a client may have open on one connection. Default 1024.
+    /// The most streams a client may have open on one connection. Default 65,536: a reader may have one for each partition.
     pub streams_per_connection_max: u32,
     /// The most requests and streams of all connections; further ones are refused with `RESOURCE_EXHAUSTED`. Default
-    /// 16384.
+    /// 262,144.
     pub in_flight_max: usize,
     /// How often a silent connection is probed. Default 10 s.
     pub keepalive_interval: Duration,
@@ -38,9 +41,11 @@ pub struct ServerConfig {
 impl Default for ServerConfig {
     fn default() -> Self {
         Self {
-            connections_max: 4096,
-            streams_per_connection_max: 1024,
-            in_flight_max: 16384,
+            connections_max: usize::try_from(crate::runtime::raise_open_files() / 10)
+                .unwrap_or(usize::MAX)
+                .clamp(4096, 1 << 20),
+            streams_per_connection_max: 65_536,
+            in_flight_max: 262_144,
             keepalive_interval: Duration::from_secs(10),
             keepalive_timeout: Duration::from_secs(10),
             stop_grace: Duration::from_secs(5),
@@ -128,7 +133,7 @@ impl Server {
                 .max_concurrent_streams(config.streams_per_connection_max)
                 // Calls that are dropped before this server looks at them, as by a coordinator whose shards move. After
                 // h2's twenty the connection would be closed, with everything else that is under way in it.
-                .http2_max_pending_accept_reset_streams(Some(config.streams_per_connection_max as usize))
+                .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
                 .http2_keepalive_interval(Some(config.keepalive_interval))
                 .http2_keepalive_timeout(Some(config.keepalive_timeout))
                 .layer(ObserveLayer::new(&registry, config.in_flight_max))

@@ -59,9 +59,10 @@ impl Transactions {
     pub(crate) fn marker_results(&self, ctx: &Ctx, results: MarkerResults) -> Outcome<Self> {
         let mut settled: BTreeMap<TransactionalId, Vec<Partition>> = BTreeMap::new();
         let unknown = results.unknown_topic.into_iter().filter(|marker| {
-            // A deleted topic needs no marker.
-            self.get(marker.id.as_str())
-                .is_some_and(|known| ctx.now.since(known.last_update) >= UNKNOWN_TOPIC_GRACE)
+            // A deleted topic needs no marker. A clock that was set back must not prolong the wait.
+            self.get(marker.id.as_str()).is_some_and(|known| {
+                ctx.now.since(known.last_update).get().abs() >= UNKNOWN_TOPIC_GRACE.get()
+            })
         });
         for marker in results.written.into_iter().chain(unknown) {
             if self.is_owed(&marker) {
