@@ -95,10 +95,7 @@ impl Life for HeartbeatStream<'_> {
             want_fence: false,
             want_shutdown: *self.wants_shutdown.borrow_and_update(),
             build: own_build(),
-            settings: semel_metadata::config::files::cluster_wide(
-                self.membership.settings.statics().as_ref(),
-            )
-            .collect(),
+            settings: self.membership.settings.published().collect(),
         }
     }
 

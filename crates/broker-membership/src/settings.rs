@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::{ArcSwap, Guard};
 use semel_metadata::{
     ClusterImage,
-    config::{Effective, Key, RACK_AWARE_SELECTOR, StaticConfigs, Value, broker::*, resolve_broker},
+    config::{
+        Effective, Key, RACK_AWARE_SELECTOR, StaticConfigs, Value, broker::*, files::cluster_wide,
+        resolve_broker,
+    },
 };
 use semel_model::BrokerId;
 
@@ -42,6 +45,13 @@ impl LiveSettings {
     /// The settings of the broker's own file, by Kafka's names.
     pub fn statics(&self) -> &Arc<StaticConfigs> {
         &self.statics
+    }
+
+    /// Those of them that the controllers record. Without named listeners the registration has the broker's one address.
+    pub(crate) fn published(&self) -> impl Iterator<Item = (String, String)> {
+        let has_named_listeners = self.statics.contains_key(LISTENER_SECURITY_PROTOCOL_MAP.name());
+        cluster_wide(self.statics.as_ref())
+            .filter(move |(name, _)| has_named_listeners || name != ADVERTISED_LISTENERS.name())
     }
 
     /// The settings of this moment. Not to be held across an await.

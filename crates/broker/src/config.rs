@@ -8,6 +8,8 @@ use semel_model::BrokerId;
 use semel_service::telemetry::TelemetryConfig;
 use serde::{Deserialize, Deserializer};
 
+use crate::listeners;
+
 /// Everything a broker needs to run. [`Config::validate`] names what is missing or wrong.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -15,7 +17,8 @@ pub struct Config {
     pub id: BrokerId,
     /// `log.dirs`, at least one, each on a disk of its own if there are several.
     pub log_dirs: Vec<PathBuf>,
-    /// Where Kafka clients connect, and what they are told.
+    /// Where Kafka clients connect, and what they are told. With named listeners it is the first, and the others are in
+    /// [`settings`](Self::settings): see [`kafka_listeners`](Self::kafka_listeners).
     pub kafka: ListenerConfig,
     /// What other nodes and gRPC clients are told, `host:port`; `None` is the bound address, or `localhost` if that is
     /// all addresses.
@@ -87,9 +90,11 @@ impl Config {
         if self.controllers.is_empty() {
             return Err(ConfigError::NoControllers);
         }
+        let listeners = self.kafka_listeners();
+        let further = listeners.iter().skip(1).map(|one| ("advertised.listeners", &one.advertised));
         let advertised =
             [("kafka.advertised", &self.kafka.advertised), ("grpc.advertised", &self.grpc_advertised)];
-        for (setting, address) in advertised {
+        for (setting, address) in advertised.into_iter().chain(further) {
             let Some(address) = address else { continue };
             if address.contains(['{', '}']) {
                 return Err(ConfigError::Placeholder { setting, address: address.clone() });
@@ -140,7 +145,7 @@ pub struct File {
     /// See [`Config::settings`].
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
-    /// Certificates: with them gRPC is mutual TLS, and Kafka clients speak TLS.
+    /// Certificates: with them gRPC is TLS, and so is the Kafka listener unless listeners are named.
     pub tls: Option<semel_service::tls::Settings>,
     /// Logs and traces.
     #[serde(default)]
@@ -174,7 +179,7 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D:
 }
 
 /// Fills in what [`Listener::advertised`] allows; what it doesn't know stays as it is.
-fn addressed(template: &str, id: i32) -> String {
+pub(crate) fn addressed(template: &str, id: i32) -> String {
     let (mut text, mut rest) = (String::new(), template);
     while let Some((before, (inner, after))) =
         rest.split_once('{').and_then(|(before, after)| Some((before, after.split_once('}')?)))
@@ -238,7 +243,9 @@ impl File {
             id: BrokerId(self.node_id),
             log_dirs: self.log_dirs.clone(),
             kafka: ListenerConfig {
-                name: security_protocol(self.tls.is_some(), &self.settings).to_owned(),
+                name: listeners::first_name(&self.settings)
+                    .unwrap_or(security_protocol(self.tls.is_some(), &self.settings))
+                    .to_owned(),
                 bind: self.kafka.listen.clone(),
                 advertised: told(&self.kafka),
             },

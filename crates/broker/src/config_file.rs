@@ -3,21 +3,23 @@
 use std::path::Path;
 
 use semel_log::survey::KAFKA_METADATA;
-use semel_metadata::{
-    ClusterImage,
-    config::{broker::SSL_CLIENT_AUTH, resolve_broker},
+use semel_metadata::{ClusterImage, config::resolve_broker};
+use semel_service::{
+    config::{self, Key, Kind, Origin, Report, Sources, Topology, host_of},
+    tls,
 };
-use semel_service::config::{self, Key, Kind, Origin, Report, Sources, Topology};
 
 use crate::{
-    config::{Config, ConfigError, File},
+    config::{Config, File},
     error::StartError,
+    kafka_listener,
+    listeners::ListenerPlans,
     startup,
 };
 
 impl File {
     /// Reads the file and the `SEMEL_` variables. Kafka's settings for the node's id, directories, listeners, rack and quorum fill
-    /// in the keys that are absent, and are not among [`File::settings`].
+    /// in the keys that are absent, and are not among [`File::settings`], but for named listeners.
     pub fn load(
         path: &Path,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -64,10 +66,31 @@ impl Config {
         }
         let effective = resolve_broker(&ClusterImage::new(), self.id, &self.review()?.settings);
         startup::gateway_config(&effective, u64::MAX).validate()?;
-        if !has_tls && effective.value(SSL_CLIENT_AUTH) != "none" {
-            return Err(ConfigError::InvalidSetting("ssl.client.auth needs [tls]".to_owned()).into());
+        kafka_listener::check(&ListenerPlans::of(self, has_tls)?)
+    }
+
+    /// Warnings of what is left open, and of listeners' own certificates that clients will refuse. What keeps the broker from
+    /// starting is left to [`check`](Self::check).
+    ///
+    /// Errors: with `is_strict`, such a certificate.
+    pub fn inspect(&self, has_tls: bool, is_strict: bool) -> Result<Vec<String>, tls::Error> {
+        let Ok(ListenerPlans { kafka, mut warnings, .. }) = ListenerPlans::of(self, has_tls) else {
+            return Ok(Vec::new());
+        };
+        for plan in kafka {
+            let (Ok(Some(own)), Some(dir)) = (plan.own_certificates(), plan.tls_dir) else { continue };
+            for flaw in own.flaws(plan.config.advertised.as_deref().map(host_of))? {
+                if is_strict {
+                    return Err(tls::Error::Unusable { dir, cause: flaw.message.into() });
+                }
+                warnings.push(format!(
+                    "clients will refuse the certificate in {}: {}",
+                    dir.display(),
+                    flaw.message
+                ));
+            }
         }
-        Ok(())
+        Ok(warnings)
     }
 }
 

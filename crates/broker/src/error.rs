@@ -24,6 +24,15 @@ pub enum StartError {
         #[source]
         cause: std::io::Error,
     },
+    /// The settings or certificates of a listener can't be used.
+    #[error("listener {name} cannot be secured")]
+    Security {
+        /// The listener's, or `GRPC`.
+        name: String,
+        /// What is wrong.
+        #[source]
+        cause: Box<dyn std::error::Error + Send + Sync>,
+    },
     /// An advertised address is not `host:port`.
     #[error("{setting} {address:?} is not host:port")]
     Advertised {

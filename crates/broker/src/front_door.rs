@@ -1,8 +1,9 @@
 //! The broker's gRPC services, which outlast the broker.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use semel_broker_grpc::{ENVELOPE_BYTES, Gate, GrpcApi};
+use semel_broker_authn::Authenticator;
+use semel_broker_grpc::{AuthenticationApi, ENVELOPE_BYTES, Gate, GrpcApi};
 use semel_broker_ops::Operations;
 use semel_broker_replication::{Leader, Replication, Uncopied};
 use semel_metadata::{
@@ -56,6 +57,7 @@ impl Limits {
 pub struct FrontDoor {
     api: Arc<GrpcApi>,
     leader: Arc<Gate<Leader>>,
+    authentication: AuthenticationApi,
 }
 
 impl Default for FrontDoor {
@@ -77,6 +79,7 @@ impl FrontDoor {
         Self {
             api: Arc::new(GrpcApi::new(limits.message_bytes_max, limits.produce_bytes_max)),
             leader: Arc::default(),
+            authentication: AuthenticationApi::default(),
         }
     }
 
@@ -85,7 +88,13 @@ impl FrontDoor {
     pub fn add_to(&self, server: Server) -> Server {
         let gate = self.leader.clone();
         let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
-        self.api.add_to(server).add_service(Uncopied::new(replication, REPLICATION_BYTES_MAX))
+        self.api
+            .add_to(self.authentication.add_to(server))
+            .add_service(Uncopied::new(replication, REPLICATION_BYTES_MAX))
+    }
+
+    pub(crate) fn open_logins(&self, authenticator: Arc<Authenticator>, failure_delay: Duration) {
+        self.authentication.open(authenticator, failure_delay);
     }
 
     pub(crate) fn open(&self, operations: Operations, leader: Arc<Leader>) {

@@ -1,66 +1,120 @@
-//! The Kafka listener: bound before the broker registers, served once it is unfenced.
+//! The Kafka listeners: bound before the broker registers, served once it is unfenced. One gateway serves all, within one set of limits.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{error::Error, net::SocketAddr, sync::Arc};
 
-use semel_broker_kafka::{KafkaBackend, security};
+use semel_broker_authn::Authenticator;
+use semel_broker_kafka::{KafkaBackend, listener_security};
 use semel_broker_membership::Membership;
-use semel_broker_ops::{Cluster, Operations};
+use semel_broker_ops::Operations;
 use semel_env::{Clock, Entropy as _, RealEntropy};
 use semel_kafka_gateway::{
     Config as GatewayConfig, ConnectionLimits, Gateway, Listening, bind, fetch_session::SessionCache,
 };
-use semel_metadata::config::Effective;
-use semel_service::{metrics::Registry, runtime};
+use semel_metadata::{config::Effective, listeners::GRPC};
+use semel_service::{metrics::Registry, runtime, tls};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::{Config, ConfigError},
     error::StartError,
+    listeners::{ListenerPlan, ListenerPlans},
     startup,
 };
+
+/// gRPC may inherit PLAIN without having TLS. It is then refused at each call: left out, it could leave gRPC without a login.
+const GRPC_MAY_HAVE_TLS: bool = true;
 
 /// A bound socket that nobody accepts from yet.
 pub(crate) struct BoundSocket {
     listening: Listening,
+    pub(crate) plan: ListenerPlan,
     pub(crate) address: SocketAddr,
     /// The host and port that clients are told.
     pub(crate) advertised: (String, u16),
 }
 
-/// A listener with its limits and its security.
-pub(crate) struct KafkaListener {
-    listening: Listening,
+/// The listeners with their limits and their security.
+pub(crate) struct KafkaListeners {
+    listening: Vec<Listening>,
     config: GatewayConfig,
     pub(crate) limits: ConnectionLimits,
     /// How many files the process may have open.
     pub(crate) open_files: u64,
 }
 
+/// Whether each listener could be secured, without side effects.
+pub(crate) fn check(plans: &ListenerPlans) -> Result<(), StartError> {
+    for plan in &plans.kafka {
+        let name = &plan.config.name;
+        plan.own_certificates().map_err(insecure(name))?;
+        Authenticator::check(&plan.settings, plan.speaks.is_some()).map_err(insecure(name))?;
+    }
+    Authenticator::check(&plans.grpc, GRPC_MAY_HAVE_TLS).map_err(insecure(GRPC))
+}
+
+/// What verifies the logins of gRPC clients.
+pub(crate) fn grpc_authenticator(
+    settings: &Effective,
+    membership: &Arc<Membership>,
+    registry: &Registry,
+) -> Result<Arc<Authenticator>, StartError> {
+    Authenticator::new(GRPC, settings, GRPC_MAY_HAVE_TLS, membership.clone(), registry)
+        .map_err(insecure(GRPC))
+}
+
+fn insecure<E: Error + Send + Sync + 'static>(name: &str) -> impl FnOnce(E) -> StartError {
+    move |cause| StartError::Security { name: name.to_owned(), cause: Box::new(cause) }
+}
+
 impl BoundSocket {
-    pub(crate) async fn bind(config: &Config) -> Result<Self, StartError> {
-        let failed = |cause| StartError::Listen { address: config.kafka.bind.clone(), cause };
-        let listening = bind(&config.kafka).await.map_err(failed)?;
-        let address = listening.local_addr().map_err(failed)?;
-        let advertised = config.kafka.advertised(address).ok_or_else(|| StartError::Advertised {
-            setting: "kafka.advertised",
-            address: config.kafka.advertised.clone().unwrap_or_default(),
-        })?;
-        Ok(Self { listening, address, advertised })
+    /// In the order of `plans`.
+    pub(crate) async fn bind_all(plans: Vec<ListenerPlan>) -> Result<Vec<Self>, StartError> {
+        let mut sockets = Vec::new();
+        for plan in plans {
+            let failed = |cause| StartError::Listen { address: plan.config.bind.clone(), cause };
+            let listening = bind(&plan.config).await.map_err(failed)?;
+            let address = listening.local_addr().map_err(failed)?;
+            let advertised = plan.config.advertised(address).ok_or_else(|| StartError::Advertised {
+                setting: if sockets.is_empty() { "kafka.advertised" } else { "advertised.listeners" },
+                address: plan.config.advertised.clone().unwrap_or_default(),
+            })?;
+            sockets.push(Self { listening, plan, address, advertised });
+        }
+        Ok(sockets)
     }
 
-    /// Applies the broker's settings. Raises the process's limit of open files.
-    pub(crate) fn configure(self, membership: &Arc<Membership>) -> Result<KafkaListener, StartError> {
-        let (settings, open_files) = (&membership.settings.now().all, runtime::raise_open_files());
-        let config = startup::gateway_config(settings, open_files);
-        config.validate()?;
-        let security = security(settings, Arc::new(Cluster::new(membership.clone())), Arc::new(RealEntropy))
-            .map_err(|error| ConfigError::InvalidSetting(error.to_string()))?;
-        let limits = ConnectionLimits::new(config.connections_max, config.connections_per_ip_max);
-        Ok(KafkaListener { listening: self.listening.secured(security), config, limits, open_files })
+    fn secure(self, membership: &Arc<Membership>, registry: &Registry) -> Result<Listening, StartError> {
+        let (plan, name) = (&self.plan, &self.plan.config.name);
+        let own = plan.own_certificates().map_err(insecure(name))?;
+        own.iter().for_each(|own| tls::watch(own, &self.advertised.0));
+        let certificates = own.or_else(|| tls::own().cloned());
+        assert!(
+            plan.speaks.is_none() || certificates.is_some(),
+            "a listener was planned with TLS that the process lacks"
+        );
+        let tls = certificates.zip(plan.speaks);
+        let authenticator =
+            Authenticator::new(name, &plan.settings, tls.is_some(), membership.clone(), registry)
+                .map_err(insecure(name))?;
+        Ok(self.listening.secured(listener_security(authenticator, tls)))
     }
 }
 
-impl KafkaListener {
+impl KafkaListeners {
+    /// Applies the broker's settings. Raises the process's limit of open files.
+    pub(crate) fn configure(
+        sockets: Vec<BoundSocket>,
+        membership: &Arc<Membership>,
+        registry: &Registry,
+    ) -> Result<Self, StartError> {
+        let open_files = runtime::raise_open_files();
+        let config = startup::gateway_config(&membership.settings.now().all, open_files);
+        config.validate()?;
+        let listening =
+            sockets.into_iter().map(|one| one.secure(membership, registry)).collect::<Result<_, _>>()?;
+        let limits = ConnectionLimits::new(config.connections_max, config.connections_per_ip_max);
+        Ok(Self { listening, config, limits, open_files })
+    }
+
     /// The future that serves until `stop`, and then answers the requests in flight.
     pub(crate) fn serve(
         self,
@@ -78,7 +132,7 @@ impl KafkaListener {
             registry,
         )?;
         Ok(async move {
-            match gateway.serve(vec![self.listening], stop).await {
+            match gateway.serve(self.listening, stop).await {
                 Ok(0) => {}
                 Ok(cut) => tracing::warn!(connections = cut, "closed connections with requests in flight"),
                 Err(error) => tracing::error!(%error, "kafka listener failed"),

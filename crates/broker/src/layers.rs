@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     error::StartError,
-    kafka_listener::KafkaListener,
+    kafka_listener::KafkaListeners,
     log_dirs::{LogDirs, mark_again},
     metadata_follower::MetadataFollower,
 };
@@ -46,7 +46,7 @@ impl Layers {
         membership: Arc<Membership>,
         identity: Identity,
         dirs: LogDirs,
-        listener: &KafkaListener,
+        listener: &KafkaListeners,
         registry: &Registry,
     ) -> Result<Self, StartError> {
         let clock: Arc<dyn Clock> = Arc::new(RealClock::new());

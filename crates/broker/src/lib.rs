@@ -12,6 +12,7 @@ mod front_door;
 mod join;
 mod kafka_listener;
 mod layers;
+mod listeners;
 mod log_dirs;
 mod metadata_follower;
 pub mod process;
@@ -24,15 +25,16 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use semel_broker_health::{HealthCheck, monitor};
 use semel_broker_membership::Membership;
 use semel_broker_ops::Operations;
-use semel_metadata::config::broker::CONTROLLED_SHUTDOWN_ENABLE;
-use semel_service::{controllers::ControllerClient, health::Health, metrics::Registry, runtime};
+use semel_metadata::config::broker::{CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONTROLLED_SHUTDOWN_ENABLE};
+use semel_service::{controllers::ControllerClient, health::Health, metrics::Registry, runtime, tls};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     join::Advertised,
-    kafka_listener::BoundSocket,
+    kafka_listener::{BoundSocket, KafkaListeners, grpc_authenticator},
     layers::{Layers, Maintenance},
+    listeners::ListenerPlans,
 };
 
 pub use config::{Config, ConfigError, File, Listener, security_protocol};
@@ -46,7 +48,8 @@ pub struct Broker {
     layers: Layers,
     maintenance: Maintenance,
     door: FrontDoor,
-    kafka: SocketAddr,
+    /// The name and address of each listener; at least one.
+    kafka: Vec<(String, SocketAddr)>,
     /// `None`: `controlled.shutdown.enable` is off.
     stop_patience: Option<Duration>,
     stop_kafka: CancellationToken,
@@ -93,16 +96,18 @@ impl Broker {
         let Surroundings { registry, health, grpc, stop } = surroundings;
         let ready = health.component("broker");
         ready.not_ready("opening log directories");
-        let socket = BoundSocket::bind(&config).await?;
-        let kafka = socket.address;
+        let plans = ListenerPlans::of(&config, tls::own().is_some())?;
+        let sockets = BoundSocket::bind_all(plans.kafka).await?;
+        let kafka = sockets.iter().map(|one| (one.plan.config.name.clone(), one.address)).collect();
         let advertised =
-            Advertised { kafka: socket.advertised.clone(), grpc: startup::grpc_address(&config, grpc)? };
-        let statics = Arc::new(startup::static_configs(&config, &advertised.kafka.0, advertised.kafka.1));
+            Advertised { kafka: sockets[0].advertised.clone(), grpc: startup::grpc_address(&config, grpc)? };
+        let statics = Arc::new(startup::static_configs(&config, &sockets));
         let membership =
             Arc::new(Membership::new(config.id, statics, ControllerClient::new(config.controllers.clone())));
         // What is read from this is of the node's own scope: no metadata changes it.
         let own = membership.settings.now().all.clone();
-        let listener = socket.configure(&membership)?;
+        let listener = KafkaListeners::configure(sockets, &membership, &registry)?;
+        let logins = grpc_authenticator(&plans.grpc, &membership, &registry)?;
         // Requests of a megabyte come and go all the time: a third of their cost was to have memory for them.
         semel_env::keep_freed_memory(8 << 20);
 
@@ -116,13 +121,20 @@ impl Broker {
 
         let Layers { membership, partitions, clock, tasks, .. } = &layers;
         let check = Arc::new(HealthCheck::new(membership.clone(), partitions.clone(), clock.clone()));
-        let operations =
-            Operations::new(membership, partitions, layers.relocations.clone(), check.clone(), clock);
+        let operations = Operations::new(
+            membership,
+            partitions,
+            layers.relocations.clone(),
+            check.clone(),
+            clock,
+            &registry,
+        );
         let stop_kafka = CancellationToken::new();
         let serving =
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_kafka.clone())?;
         let maintenance = Maintenance::start(&layers).map_err(StartError::Thread)?;
         tasks.spawn("health", monitor(check, &registry, &health, &layers.stop));
+        door.open_logins(logins, membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
         door.open(operations, layers.leader.clone());
         let kafka_task = tokio::spawn(serving);
         let is_heard = registry.gauge(
@@ -137,10 +149,18 @@ impl Broker {
         Ok(Self { layers, maintenance, door: door.clone(), kafka, stop_patience, stop_kafka, kafka_task })
     }
 
-    /// Where Kafka clients are served.
+    /// Where Kafka clients are served: the first listener.
     #[must_use]
     pub fn kafka_address(&self) -> SocketAddr {
-        self.kafka
+        self.kafka[0].1
+    }
+
+    /// The addresses of a ready line: `kafka=`, `grpc=` and `http=`, and then `kafka-NAME=` for each further listener.
+    #[must_use]
+    pub fn ready_fields(&self, grpc: SocketAddr, http: SocketAddr) -> String {
+        let further =
+            self.kafka.iter().skip(1).map(|(name, at)| format!(" kafka-{}={at}", name.to_lowercase()));
+        format!("kafka={} grpc={grpc} http={http}{}", self.kafka_address(), further.collect::<String>())
     }
 
     /// Stops in order: replicas elsewhere that are catching up are waited for where they are needed

@@ -4,8 +4,10 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
+use semel_metadata::config::Role;
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
+    config, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry,
+    tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -48,12 +50,16 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let advertised = broker.grpc_advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
     report.warn(tls::check(file.tls.as_ref(), usage)?);
+    let identity = Identity::load(Role::Broker, &broker.settings, file.tls.as_ref())?;
+    report.warn(identity.warnings());
+    report.warn(broker.inspect(file.tls.is_some(), arguments.check_config)?);
     if arguments.check_config {
         report.warn(telemetry::check(&file.telemetry)?);
-        report.print(semel_metadata::config::Role::Broker, &broker.settings)?;
+        report.print(Role::Broker, &broker.settings)?;
         return Ok(broker.check(file.tls.is_some())?);
     }
     tls::install(file.tls.as_ref())?;
+    identity.install(usage)?;
     let runtime = runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let _entered = runtime.enter();
     let telemetry = telemetry::init(&file.telemetry)?;
@@ -84,10 +90,7 @@ async fn serve(file: &File) -> anyhow::Result<()> {
         Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() };
     match Broker::start(config, surroundings, &door).await {
         Ok(broker) => {
-            println!(
-                "semel-broker ready kafka={} grpc={grpc_address} http={http_address}",
-                broker.kafka_address()
-            );
+            println!("semel-broker ready {}", broker.ready_fields(grpc_address, http_address));
             stop.cancelled().await;
             health.set_stopping();
             broker.stop().await;

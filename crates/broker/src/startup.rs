@@ -3,26 +3,44 @@
 use std::{net::SocketAddr, time::Duration};
 
 use semel_kafka_gateway::{Config as GatewayConfig, ListenerConfig, fetch_session::SessionConfig};
-use semel_metadata::config::{Effective, StaticConfigs, broker::*};
+use semel_metadata::{
+    config::{Effective, StaticConfigs, broker::*},
+    listeners::Override,
+};
+use semel_service::config::without_userinfo;
 
-use crate::{config::Config, error::StartError};
+use crate::{config::Config, error::StartError, kafka_listener::BoundSocket, listeners};
 
 /// Kafka's number for "no limit".
 const NO_LIMIT: usize = i32::MAX as usize;
 
 /// The file's settings, and by Kafka's names what it says of this broker in its own words: what clients are told of both.
-pub(crate) fn static_configs(config: &Config, kafka_host: &str, kafka_port: u16) -> StaticConfigs {
-    let Config { id, kafka, .. } = config;
+pub(crate) fn static_configs(config: &Config, sockets: &[BoundSocket]) -> StaticConfigs {
+    let id = config.id;
+    let list = |address: fn(&BoundSocket) -> String| {
+        let entries: Vec<_> =
+            sockets.iter().map(|one| format!("{}://{}", one.plan.config.name, address(one))).collect();
+        entries.join(",")
+    };
     let log_dirs: Vec<_> = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect();
     let own = [
-        (ADVERTISED_LISTENERS.name(), format!("{}://{kafka_host}:{kafka_port}", kafka.name)),
+        (ADVERTISED_LISTENERS.name(), list(|one| joined(&one.advertised.0, one.advertised.1))),
         (BROKER_ID.name(), id.to_string()),
         (BROKER_RACK.name(), config.rack.clone().unwrap_or_default()),
-        (LISTENERS.name(), format!("{}://{}", kafka.name, kafka.bind)),
+        (LISTENERS.name(), list(|one| one.plan.config.bind.clone())),
         (LOG_DIRS.name(), log_dirs.join(",")),
         (NODE_ID.name(), id.to_string()),
     ];
     let mut settings = config.settings.clone();
+    // Listeners have taken theirs, and DescribeConfigs shows the rest.
+    settings.retain(|name, _| Override::parse(name).is_none());
+    if let Some(url) = settings.get_mut(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name()) {
+        *url = without_userinfo(url);
+    }
+    // By it the heartbeats know whether the addresses are published.
+    if !listeners::are_named(&settings) {
+        settings.remove(LISTENER_SECURITY_PROTOCOL_MAP.name());
+    }
     settings.extend(own.map(|(name, value)| (name.to_owned(), value)));
     settings.retain(|name, value| name != BROKER_RACK.name() || !value.is_empty());
     settings
@@ -43,7 +61,11 @@ pub(crate) fn grpc_address(config: &Config, bound: SocketAddr) -> Result<String,
     if config.grpc_advertised.is_none() && bound.ip().is_unspecified() {
         tracing::warn!(%bound, told = host, "grpc.advertised is not set: only clients on this host can connect");
     }
-    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    Ok(joined(&host, port))
+}
+
+fn joined(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// How the Kafka listener treats connections.
@@ -127,6 +149,17 @@ mod tests {
         assert_eq!((config.connections_max, config.connections_per_ip_max), (50_000, 7));
         assert_eq!((config.request_bytes_max, config.idle_max), (200 << 20, Duration::from_secs(1)));
         assert_eq!(session_config(&settings).slots, 3);
+    }
+
+    #[test]
+    fn what_clients_are_told_has_no_password() {
+        let mut config = crate::config::tests::config();
+        for prefix in ["", "listener.name.grpc."] {
+            let name = format!("{prefix}sasl.oauthbearer.jwks.endpoint.url");
+            config.settings.insert(name, "https://user:hunter2@issuer.example/keys".to_owned());
+        }
+        let told = format!("{:?}", static_configs(&config, &[]));
+        assert!(told.contains("issuer.example/keys") && !told.contains("hunter2"), "{told}");
     }
 
     #[test]

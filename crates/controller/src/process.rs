@@ -9,8 +9,10 @@ use std::{
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser as _};
+use semel_metadata::config::Role;
 use semel_service::{
-    config::Report, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
+    config::Report, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown,
+    telemetry, tls,
 };
 
 use crate::{Controller, Environment, Stopped, settings};
@@ -44,14 +46,17 @@ fn run() -> anyhow::Result<ExitCode> {
     let usage =
         tls::Usage { advertised: settings.advertised(), is_client: !settings.is_alone(), is_strict: checks };
     report.warn(tls::check(settings.tls.as_ref(), usage)?);
+    let identity = Identity::load(Role::Controller, &settings.given(), settings.tls.as_ref())?;
+    report.warn(identity.warnings());
     if checks {
         report.warn(telemetry::check(&settings.telemetry())?);
-        report.print(semel_metadata::config::Role::Controller, &settings.given())?;
+        report.print(Role::Controller, &settings.given())?;
         // The listener's name may resolve only where the controller will run.
         settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
         return Ok(ExitCode::SUCCESS);
     }
     tls::install(settings.tls.as_ref())?;
+    identity.install(usage)?;
     let runtime = runtime::build(settings.threads(), "semel-controller")?;
     let code = runtime.block_on(serve(settings, &report));
     runtime.shutdown_timeout(Duration::from_secs(1));

@@ -8,6 +8,7 @@ use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId};
 use semel_model::PartitionIndex;
 use semel_service::{
     controllers::{ControllerClient, MetadataWatcher, Proofs},
+    grpc::LoginVerifier,
     shutdown::ShutdownTracker,
 };
 use semel_shard::{
@@ -21,6 +22,7 @@ use crate::{
     config::{Config, Surroundings},
     error::StartError,
     log::ShardLog,
+    logins::BrokerLogins,
     membership::{Membership, Standings, Wish, keep_up},
     metrics::{self, Gauge, Metrics},
     nodes::Nodes,
@@ -147,6 +149,12 @@ impl<R: Role> Host<R> {
         inner.tasks.spawn("coordinator metadata", stop.clone().run_until_cancelled_owned(supervisor.run()));
         inner.tasks.spawn("coordinator session", stop.run_until_cancelled_owned(keep_up(membership)));
         Ok(Self { inner })
+    }
+
+    /// Has brokers verify the logins of this coordinator's clients.
+    #[must_use]
+    pub fn login_verifier(&self) -> Arc<dyn LoginVerifier> {
+        Arc::new(BrokerLogins::new(self.follow(), self.nodes().clone()))
     }
 
     /// Asks a shard, and waits for the answer as long as it takes: a parked request until another one wakes it.

@@ -20,6 +20,7 @@ mod config_file;
 pub mod error;
 pub mod host;
 mod log;
+mod logins;
 mod membership;
 mod metrics;
 pub mod nodes;

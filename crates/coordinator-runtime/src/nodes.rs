@@ -13,7 +13,7 @@ use semel_proto::{
         CoordinatorCallRequest, CoordinatorCallResponse, ShardAppendRequest, ShardAppendResponse,
         WriteMarkersRequest, WriteMarkersResponse,
         group_coordinator_service_client::GroupCoordinatorServiceClient,
-        shard_log_service_client::ShardLogServiceClient,
+        login_service_client::LoginServiceClient, shard_log_service_client::ShardLogServiceClient,
         transaction_coordinator_service_client::TransactionCoordinatorServiceClient,
     },
     v1::{Error, ErrorCode, log_service_client::LogServiceClient},
@@ -115,6 +115,17 @@ impl Nodes {
     pub fn log(&self, image: &ClusterImage, broker: BrokerId) -> Result<LogServiceClient<Channel>, Error> {
         let channel = self.channel(address_of(image, broker)?)?;
         Ok(LogServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    /// A broker's [`LoginServiceClient`].
+    ///
+    /// Errors: BROKER_NOT_AVAILABLE if the broker is not registered or fenced.
+    pub(crate) fn logins(
+        &self,
+        image: &ClusterImage,
+        broker: BrokerId,
+    ) -> Result<LoginServiceClient<Channel>, Error> {
+        self.channel(address_of(image, broker)?).map(LoginServiceClient::new)
     }
 
     /// Forgets connections to nodes that the cluster no longer has, or has fenced: there are never more than it has nodes.

@@ -1,12 +1,13 @@
 //! A coordinator as a process of its own, from a configuration file.
 
-use std::{future::Future, net::SocketAddr, path::PathBuf, process::ExitCode};
+use std::{future::Future, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc};
 
 use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use semel_metadata::config::Role;
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls,
+    config, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry,
+    tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +38,9 @@ pub trait Coordinator: Sized + Send + Sync + 'static {
 
     /// Adds the role's services.
     fn add_to(&self, server: grpc::Server) -> grpc::Server;
+
+    /// What verifies its clients' logins in a process without a broker: [`Host::login_verifier`](crate::Host::login_verifier).
+    fn login_verifier(&self) -> Arc<dyn grpc::LoginVerifier>;
 
     /// Hands the shards over and ends: [`Host::stop`](crate::Host::stop).
     fn stop(self) -> impl Future<Output = ()> + Send;
@@ -82,6 +86,8 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     let advertised = file.grpc.advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
     report.warn(tls::check(file.tls.as_ref(), usage)?);
+    let identity = Identity::load(C::ROLE, &file.settings, file.tls.as_ref())?;
+    report.warn(identity.warnings());
     if arguments.check_config {
         report.warn(telemetry::check(&file.telemetry)?);
         report.print(C::ROLE, &file.settings)?;
@@ -90,6 +96,7 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
         return Ok(C::check(&config)?);
     }
     tls::install(file.tls.as_ref())?;
+    identity.install(usage)?;
     let runtime = runtime::build(None, C::NAME).context("cannot start the runtime")?;
     let _entered = runtime.enter();
     let telemetry = telemetry::init(&file.telemetry)?;
@@ -116,7 +123,8 @@ async fn serve<C: Coordinator>(file: &File) -> anyhow::Result<()> {
     let config = config_of(file, grpc_address);
     let surroundings = Surroundings::real(registry.clone(), health.clone());
     let coordinator = C::start(config, &surroundings)?;
-    let server = coordinator.add_to(grpc::Server::new(grpc::ServerConfig::default(), &registry, &health));
+    let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
+    let server = coordinator.add_to(server.verify_logins_by(coordinator.login_verifier()));
     let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
 
     let mut state = health.subscribe();

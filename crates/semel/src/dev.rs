@@ -2,6 +2,7 @@
 //! over gRPC on loopback, as they do on separate hosts: there is no second code path.
 
 mod config;
+mod secret;
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +18,9 @@ use semel_env::{Disk as _, RealDisk};
 use semel_group_coordinator::GroupCoordinator;
 use semel_metadata::config::{Role, broker::GROUP_INITIAL_REBALANCE_DELAY_MS, broker_setting, review};
 use semel_model::ControllerId;
-use semel_service::{grpc, health::Health, http, metrics::Registry, net, runtime, shutdown, telemetry, tls};
+use semel_service::{
+    grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry, tls,
+};
 use semel_transaction_coordinator::TransactionCoordinator;
 use tokio_util::sync::CancellationToken;
 
@@ -32,19 +35,32 @@ const UNBOUND: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST
 const SERVER_GRACE: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -> anyhow::Result<()> {
-    let (node, mut report) = arguments.load(certificates, semel_service::config::variables())?;
+    let (mut node, mut report) = arguments.load(certificates, semel_service::config::variables())?;
     // Its roles call each other at the local address, whatever is advertised.
     let own = node.grpc.listen.parse().ok().map(local);
     let usage = tls::Usage { advertised: own.as_deref(), is_client: true, is_strict: arguments.check_config };
     report.warn(tls::check(node.tls.as_ref(), usage)?);
+    let own_secret = node.take_own_secret(&mut report);
+    report.warn(node.broker(UNBOUND).inspect(node.tls.is_some(), arguments.check_config)?);
+    let identity = || Identity::load(Role::Broker, &node.settings, node.tls.as_ref());
     if arguments.check_config {
+        // A secret that is still to be made has nothing to check.
+        if own_secret.is_none_or(|path| path.exists()) {
+            report.warn(identity()?.warnings());
+        }
         report.warn(telemetry::check(&node.telemetry)?);
         report.print(Role::Broker, &node.settings)?;
         return check(&node);
     }
     // Before the controller writes anything: the directories may be Kafka's.
     node.broker(UNBOUND).check(node.tls.is_some())?;
+    if let Some(path) = own_secret {
+        secret::create(&path).with_context(|| format!("cannot make the node secret {}", path.display()))?;
+    }
+    let identity = identity()?;
+    report.warn(identity.warnings());
     tls::install(node.tls.as_ref())?;
+    identity.install(usage)?;
     let runtime = runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
@@ -113,7 +129,7 @@ async fn serve(node: &Node) -> anyhow::Result<()> {
         Err(error) => return Err(error.into()),
     };
     if let Some(broker) = broker {
-        println!("semel ready kafka={} grpc={grpc_address} http={http_address}", broker.kafka_address());
+        println!("semel ready {}", broker.ready_fields(grpc_address, http_address));
         stop.cancelled().await;
         health.set_stopping();
         // They write to the broker's logs until they have left.

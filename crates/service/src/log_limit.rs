@@ -83,8 +83,10 @@ impl LogLimit {
     }
 
     fn admits(&self, metadata: &Metadata<'_>) -> bool {
-        // Whoever asks for more than INFO wants all of it.
-        if *metadata.level() > Level::INFO {
+        // Whoever asks for more than INFO wants all of it. No change or denial may be hidden in a flood of others.
+        if *metadata.level() > Level::INFO
+            || [crate::audit::CHANGES, crate::audit::DENIALS].contains(&metadata.target())
+        {
             return true;
         }
         let verdict = self.count(metadata.name(), Instant::now());
@@ -107,9 +109,11 @@ mod tests {
         tracing::subscriber::with_default(subscriber, || {
             (0..2 * LINES).for_each(|_| tracing::warn!("flood"));
             tracing::warn!("next");
+            (0..2 * LINES).for_each(|_| tracing::info!(target: crate::audit::CHANGES, "granted"));
         });
         let text = std::fs::read_to_string(file.path()).unwrap();
         assert_eq!((text.matches("flood").count() as u64, text.matches("next").count()), (LINES, 1));
+        assert_eq!(text.matches("granted").count() as u64, 2 * LINES);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -19,7 +19,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::shutdown::Watcher;
+use crate::{
+    grpc::{Handshake, Peer},
+    node::{self, Transport},
+    shutdown::Watcher,
+};
 
 /// Binds `address` with `SO_REUSEADDR`, so that a restart doesn't wait for old connections to time out.
 ///
@@ -61,6 +65,8 @@ pub struct Acceptor {
     permits: Arc<Semaphore>,
     cut: CancellationToken,
     tls: Option<(Tls, Speaks)>,
+    /// Whether plain text is taken beside TLS.
+    takes_both: bool,
 }
 
 impl Acceptor {
@@ -72,12 +78,15 @@ impl Acceptor {
             permits: Arc::new(Semaphore::new(connections_max.clamp(1, Semaphore::MAX_PERMITS))),
             cut,
             tls: None,
+            takes_both: false,
         }
     }
 
-    /// With the certificates of this process, if it has any.
+    /// With the certificates of this process, if it has any. An open node has nothing but a caller's certificate to keep strangers out.
     pub(crate) fn for_grpc(self) -> Self {
-        Self { tls: crate::tls::own().map(|tls| (tls.clone(), Speaks::Grpc)), ..self }
+        let takes_both = matches!(node::own().transport(), Transport::AcceptsTls | Transport::PrefersTls);
+        let speaks = if node::own().is_closed() { Speaks::GrpcRequested } else { Speaks::Grpc };
+        Self { tls: crate::tls::own().map(|tls| (tls.clone(), speaks)), takes_both, ..self }
     }
 
     /// The next connection. Never fails: an error is logged and waited out.
@@ -92,8 +101,12 @@ impl Acceptor {
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%peer, %error, "cannot set TCP_NODELAY");
                     }
-                    let stream = Socket::accepted(stream, self.tls.as_ref());
-                    return Connection { stream, peer, cut: Watcher::new(self.cut.clone()), _permit: permit };
+                    let stream = match &self.tls {
+                        Some(tls) if self.takes_both => Socket::accepted_or_plain(stream, tls),
+                        tls => Socket::accepted(stream, tls.as_ref()),
+                    };
+                    let (peer, cut) = (Peer::new(peer), Watcher::new(self.cut.clone()));
+                    return Connection { stream, peer, cut, _permit: permit };
                 }
                 Err(error) => error,
             };
@@ -123,7 +136,7 @@ impl axum::serve::Listener for Acceptor {
 
     async fn accept(&mut self) -> (Connection, SocketAddr) {
         let connection = self.next().await;
-        let peer = connection.peer;
+        let peer = connection.peer.address();
         (connection, peer)
     }
 
@@ -136,7 +149,7 @@ impl axum::serve::Listener for Acceptor {
 #[derive(Debug)]
 pub struct Connection {
     stream: Socket,
-    peer: SocketAddr,
+    peer: Peer,
     cut: Watcher,
     _permit: Option<OwnedSemaphorePermit>,
 }
@@ -157,7 +170,10 @@ impl AsyncRead for Connection {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        let Self { stream, peer, .. } = &*self;
+        peer.greeted(|| Handshake { is_encrypted: stream.is_encrypted(), subject: stream.peer_subject() });
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -190,9 +206,9 @@ impl AsyncWrite for Connection {
 }
 
 impl tonic::transport::server::Connected for Connection {
-    type ConnectInfo = tonic::transport::server::TcpConnectInfo;
+    type ConnectInfo = Peer;
 
-    fn connect_info(&self) -> Self::ConnectInfo {
-        Self::ConnectInfo { local_addr: None, remote_addr: Some(self.peer) }
+    fn connect_info(&self) -> Peer {
+        self.peer.clone()
     }
 }

@@ -1,13 +1,17 @@
 //! The certificates of this process.
 //!
 //! They are the process's and no argument, so that no server or channel can be left out: once they are installed, all gRPC that it
-//! serves or calls is mutual TLS.
+//! serves or calls is TLS, unless `semel.tls.mode` says that the cluster is on its way there.
 
 use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 pub use semel_tls::{Error, Settings, Speaks, Tls};
 
+use crate::node::{self, Transport};
+
 static OWN: OnceLock<Tls> = OnceLock::new();
+static OF_LISTENERS: Mutex<Vec<Tls>> = Mutex::new(Vec::new());
 
 /// To be called once, before anything listens or connects. `None`: plain text.
 pub fn install(settings: Option<&Settings>) -> Result<(), Error> {
@@ -51,4 +55,22 @@ pub fn check(settings: Option<&Settings>, usage: Usage<'_>) -> Result<Vec<String
 #[must_use]
 pub fn own() -> Option<&'static Tls> {
     OWN.get()
+}
+
+/// What this process calls others with; `None`: plain text.
+#[must_use]
+pub fn for_calls() -> Option<&'static Tls> {
+    own().filter(|_| node::own().transport() != Transport::AcceptsTls)
+}
+
+/// Has a listener's own certificates watched as the node's are: health checks tell when they expire, and renewals are inspected for
+/// `host`.
+pub fn watch(tls: &Tls, host: &str) {
+    tls.inspect_renewals(Some(host));
+    OF_LISTENERS.lock().push(tls.clone());
+}
+
+/// The node's, and those that are [`watch`]ed.
+pub(crate) fn all() -> Vec<Tls> {
+    own().into_iter().chain(OF_LISTENERS.lock().iter()).cloned().collect()
 }

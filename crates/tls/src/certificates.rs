@@ -3,7 +3,7 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::SystemTime,
 };
 
@@ -16,7 +16,7 @@ use rustls::{
 };
 use serde::Deserialize;
 
-use crate::{files, inspect::explain};
+use crate::{files, inspect::explain, subject};
 
 /// As Kubernetes and cert-manager name them: the chain, its key, the authorities.
 const FILES: [&str; 3] = ["tls.crt", "tls.key", "ca.crt"];
@@ -65,6 +65,21 @@ pub enum Speaks {
     ToCertified,
     /// Its own protocol, with everybody.
     ToAnybody,
+    /// Its own protocol, with everybody; a certificate is asked for, and must be of a trusted authority if one is shown.
+    ToRequested,
+    /// HTTP/2, with the same clients.
+    GrpcRequested,
+}
+
+/// Which of the files are needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// All: it is server and client.
+    Node,
+    /// `ca.crt` only to verify clients.
+    Listener,
+    /// `tls.crt` and `tls.key` only to log in by them.
+    Client,
 }
 
 /// One's own certificate, and the authorities that one trusts. Cheap to clone; all clones are one.
@@ -72,7 +87,10 @@ pub enum Speaks {
 pub struct Tls {
     pub(crate) dir: Arc<Path>,
     pub(crate) server_name: Option<ServerName<'static>>,
+    pub(crate) purpose: Purpose,
     loaded: Arc<Mutex<(Stamps, Configs)>>,
+    /// Set if renewals are inspected: the host that peers connect to, where it is known.
+    inspected_for: Arc<OnceLock<Option<String>>>,
 }
 
 /// When each file was written, and its size.
@@ -81,18 +99,53 @@ type Stamps = [Option<(SystemTime, u64)>; 3];
 #[derive(Clone)]
 pub(crate) struct Configs {
     pub(crate) client: Arc<ClientConfig>,
-    /// In the order of [`Speaks`].
-    pub(crate) servers: [Arc<ServerConfig>; 3],
+    /// In the order of [`Speaks`]; `None` where a file for it is missing.
+    pub(crate) servers: [Option<Arc<ServerConfig>>; 5],
+    subject: Option<Arc<str>>,
 }
 
 impl Tls {
     /// Reads the files. They are looked at again for each new connection, so renewing them needs no restart.
     pub fn load(settings: &Settings) -> Result<Self, Error> {
+        Self::load_for(Purpose::Node, settings)
+    }
+
+    /// As [`load`](Self::load), for a client: it needs `ca.crt` only, and shows `tls.crt` if that and `tls.key` are there.
+    pub fn load_client(settings: &Settings) -> Result<Self, Error> {
+        Self::load_for(Purpose::Client, settings)
+    }
+
+    /// As [`load`](Self::load), for a listener with certificates of its own. `ca.crt` has the CAs of its clients, and need not
+    /// have issued `tls.crt`; without it only [`Speaks::ToAnybody`] takes connections.
+    pub fn load_listener(settings: &Settings) -> Result<Self, Error> {
+        Self::load_for(Purpose::Listener, settings)
+    }
+
+    /// Whether it has the files for such a listener.
+    #[must_use]
+    pub fn can_serve(&self, speaks: Speaks) -> bool {
+        self.configs().servers[speaks as usize].is_some()
+    }
+
+    /// The subject of its own certificate, in the form of [`Socket::peer_subject`](crate::Socket::peer_subject).
+    #[must_use]
+    pub fn subject(&self) -> Option<Arc<str>> {
+        self.configs().subject
+    }
+
+    /// From now on the [`flaws`](Self::flaws) of renewed certificates are logged.
+    pub fn inspect_renewals(&self, host: Option<&str>) {
+        self.inspected_for.get_or_init(|| host.map(str::to_owned));
+    }
+
+    pub(crate) fn load_for(purpose: Purpose, settings: &Settings) -> Result<Self, Error> {
         let name = |name: &String| name.clone().try_into().map_err(|_| Error::ServerName(name.clone()));
         Ok(Self {
             dir: settings.dir.as_path().into(),
             server_name: settings.server_name.as_ref().map(name).transpose()?,
-            loaded: Arc::new(Mutex::new((stamps(&settings.dir), read(&settings.dir)?))),
+            purpose,
+            loaded: Arc::new(Mutex::new((stamps(&settings.dir), read(&settings.dir, purpose)?))),
+            inspected_for: Arc::default(),
         })
     }
 
@@ -100,10 +153,11 @@ impl Tls {
         let now = stamps(&self.dir);
         let (seen, configs) = &mut *self.loaded.lock();
         if now != *seen {
-            match read(&self.dir) {
+            match read(&self.dir, self.purpose) {
                 Ok(renewed) => {
                     tracing::info!(dir = %self.dir.display(), "certificates renewed");
                     (*seen, *configs) = (now, renewed);
+                    self.log_flaws();
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot load the renewed certificates, keeping the previous ones");
@@ -115,6 +169,14 @@ impl Tls {
             }
         }
         configs.clone()
+    }
+
+    /// They are used all the same: the previous ones may be about to expire, and peers may have another `ca.crt`.
+    fn log_flaws(&self) {
+        let Some(host) = self.inspected_for.get() else { return };
+        for flaw in self.flaws(host.as_deref()).unwrap_or_default() {
+            tracing::warn!(dir = %self.dir.display(), flaw = flaw.message, "peers will refuse the renewed certificate");
+        }
     }
 }
 
@@ -131,29 +193,41 @@ fn stamps(dir: &Path) -> Stamps {
     })
 }
 
-/// The contents of the three files.
+/// The contents of the three files. One that is missing and not needed counts as empty.
 pub(crate) struct Material {
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    key: Option<PrivateKeyDer<'static>>,
     pub(crate) roots: RootCertStore,
 }
 
 impl Material {
-    pub(crate) fn read(dir: &Path) -> Result<Self, Error> {
+    pub(crate) fn read(dir: &Path, purpose: Purpose) -> Result<Self, Error> {
         let [chain, key, authorities] = FILES;
-        let (chain, mut roots) = (files::certificates(dir, chain)?, RootCertStore::empty());
-        for authority in files::certificates(dir, authorities)? {
-            roots.add(authority).map_err(|_| Error::Unusable {
-                dir: dir.to_owned(),
-                cause: "ca.crt is damaged: one of its sections is no X.509 certificate".into(),
-            })?;
+        let mut material = Self { chain: Vec::new(), key: None, roots: RootCertStore::empty() };
+        // Half a pair is a mistake, and must not turn a user into nobody.
+        let has_own = purpose != Purpose::Client || !is_absent(dir, chain) || !is_absent(dir, key);
+        if has_own {
+            material.chain = files::certificates(dir, chain)?;
         }
-        Ok(Self { chain, key: files::private_key(dir, key)?, roots })
+        if purpose != Purpose::Listener || !is_absent(dir, authorities) {
+            for authority in files::certificates(dir, authorities)? {
+                material.roots.add(authority).map_err(|_| Error::Unusable {
+                    dir: dir.to_owned(),
+                    cause: "ca.crt is damaged: one of its sections is no X.509 certificate".into(),
+                })?;
+            }
+        }
+        material.key = has_own.then(|| files::private_key(dir, key)).transpose()?;
+        Ok(material)
     }
 }
 
-fn read(dir: &Path) -> Result<Configs, Error> {
-    configure(Material::read(dir)?).map_err(|cause| Error::Unusable {
+pub(crate) fn is_absent(dir: &Path, name: &str) -> bool {
+    dir.join(name).try_exists().is_ok_and(|exists| !exists)
+}
+
+fn read(dir: &Path, purpose: Purpose) -> Result<Configs, Error> {
+    configure(Material::read(dir, purpose)?).map_err(|cause| Error::Unusable {
         dir: dir.to_owned(),
         cause: cause.downcast_ref().map(explain).map_or(cause, Into::into),
     })
@@ -172,20 +246,36 @@ fn configure(
     Material { chain, key, roots }: Material,
 ) -> Result<Configs, Box<dyn std::error::Error + Send + Sync>> {
     let (provider, roots) = (provider(), Arc::new(roots));
-    let server = |clients| {
-        ServerConfig::builder_with_provider(provider.clone())
+    let http2 = || vec![b"h2".to_vec()];
+    let client = ClientConfig::builder_with_provider(provider.clone())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots.clone());
+    let mut client = match &key {
+        Some(key) => client.with_client_auth_cert(chain.clone(), key.clone_key())?,
+        None => client.with_no_client_auth(),
+    };
+    client.alpn_protocols = http2();
+
+    let verifier = || WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+    let required = (!roots.is_empty()).then(|| verifier().build()).transpose()?;
+    let requested = (!roots.is_empty()).then(|| verifier().allow_unauthenticated().build()).transpose()?;
+    let kinds = [
+        (Speaks::Grpc, required.clone(), http2()),
+        (Speaks::ToCertified, required, Vec::new()),
+        (Speaks::ToAnybody, Some(WebPkiClientVerifier::no_client_auth()), Vec::new()),
+        (Speaks::ToRequested, requested.clone(), Vec::new()),
+        (Speaks::GrpcRequested, requested, http2()),
+    ];
+    let mut servers = [const { None }; 5];
+    for (speaks, clients, protocols) in kinds {
+        let Some((clients, key)) = clients.zip(key.as_ref()) else { continue };
+        let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(clients)
-            .with_single_cert(chain.to_vec(), key.clone_key())
-    };
-    let certified = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
-    let mut grpc = server(certified.clone())?;
-    let mut client = ClientConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(chain.to_vec(), key.clone_key())?;
-    grpc.alpn_protocols = vec![b"h2".to_vec()];
-    client.alpn_protocols.clone_from(&grpc.alpn_protocols);
-    let servers = [grpc, server(certified)?, server(WebPkiClientVerifier::no_client_auth())?];
-    Ok(Configs { client: Arc::new(client), servers: servers.map(Arc::new) })
+            .with_single_cert(chain.clone(), key.clone_key())?;
+        server.alpn_protocols = protocols;
+        servers[speaks as usize] = Some(Arc::new(server));
+    }
+    let subject = chain.first().and_then(|own| subject::of(own)).map(Arc::from);
+    Ok(Configs { client: Arc::new(client), servers, subject })
 }

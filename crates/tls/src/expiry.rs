@@ -7,7 +7,7 @@ use der::{
     asn1::{AnyRef, GeneralizedTime, UtcTime},
 };
 
-use crate::{Error, Settings, Tls};
+use crate::{Error, Settings, Tls, certificates::is_absent};
 
 /// When handshakes begin to fail because of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,19 +21,23 @@ pub struct Expiry {
 
 impl Tls {
     /// Reads the files as they are now. Of `tls.crt` the certificate that ends first counts. Of `ca.crt` the CA that issued that
-    /// chain does: a bundle may keep retired CAs.
+    /// chain does: a bundle may keep retired CAs. For a listener without `ca.crt` both are of `tls.crt`.
     ///
     /// Errors: as [`Tls::load`]. The process then still uses earlier certificates, which these files say nothing about.
     pub fn expiries(&self) -> Result<[Expiry; 2], Error> {
-        Self::load(&Settings { dir: self.dir.to_path_buf(), server_name: None })?;
+        Self::load_for(self.purpose, &Settings { dir: self.dir.to_path_buf(), server_name: None })?;
         let [chain_path, ca_path] = ["tls.crt", "ca.crt"].map(|name| self.dir.join(name));
-        let (chain, cas) = (self.validities("tls.crt")?, self.validities("ca.crt")?);
+        let chain = self.validities("tls.crt")?;
+        let chain_end = chain.iter().map(|one| one.not_after).min();
+        let own = Expiry { path: chain_path, not_after: chain_end.unwrap_or_default() };
+        if is_absent(&self.dir, "ca.crt") {
+            return Ok([own.clone(), own]);
+        }
+        let cas = self.validities("ca.crt")?;
         let is_issuer = |ca: &&Validity| chain.iter().any(|one| one.issuer == ca.subject);
         let last_end = |cas: &mut dyn Iterator<Item = &Validity>| cas.map(|ca| ca.not_after).max();
         let ca_end = last_end(&mut cas.iter().filter(is_issuer)).or_else(|| last_end(&mut cas.iter()));
-        let chain_end = chain.iter().map(|one| one.not_after).min();
-        Ok([(chain_path, chain_end), (ca_path, ca_end)]
-            .map(|(path, end)| Expiry { path, not_after: end.unwrap_or_default() }))
+        Ok([own, Expiry { path: ca_path, not_after: ca_end.unwrap_or_default() }])
     }
 
     fn validities(&self, name: &str) -> Result<Vec<Validity>, Error> {
@@ -46,15 +50,15 @@ impl Tls {
     }
 }
 
-struct Validity {
+pub(crate) struct Validity {
     issuer: Vec<u8>,
-    subject: Vec<u8>,
+    pub(crate) subject: Vec<u8>,
     not_after: Duration,
 }
 
 impl Validity {
     /// RFC 5280, 4.1: `[0] version` (optional), serial number, signature algorithm, issuer, validity, subject.
-    fn parse(certificate: &[u8]) -> der::Result<Self> {
+    pub(crate) fn parse(certificate: &[u8]) -> der::Result<Self> {
         let signed = SliceReader::new(AnyRef::from_der(certificate)?.value())?.decode::<AnyRef<'_>>()?;
         let mut fields = SliceReader::new(signed.value())?;
         let mut next = || fields.decode::<AnyRef<'_>>();

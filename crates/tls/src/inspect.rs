@@ -1,6 +1,6 @@
 //! Whether other nodes will accept a node's certificate. They would only close the connection, so it is tried here at the start.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use rustls::{
     CertificateError, InconsistentKeys, RootCertStore,
@@ -9,7 +9,7 @@ use rustls::{
     server::{ParsedCertificate, WebPkiClientVerifier},
 };
 
-use crate::certificates::{Error, Material, Settings, provider};
+use crate::certificates::{Error, Material, Purpose, Settings, Tls, provider};
 
 const BOTH_USAGES: &str =
     "a node is server and client, so issue it with extendedKeyUsage=serverAuth,clientAuth";
@@ -27,14 +27,29 @@ pub struct Flaw {
 /// Verifies a node's certificate as a peer with the same `ca.crt` would, as a client's and as a server's. `host` is where peers
 /// connect, if that is known.
 pub fn inspect(settings: &Settings, host: Option<&str>) -> Result<Vec<Flaw>, Error> {
-    let Material { chain, roots, .. } = Material::read(&settings.dir)?;
-    let unusable = |cause| Error::Unusable { dir: settings.dir.clone(), cause };
+    flaws(&settings.dir, Purpose::Node, settings.server_name.as_deref().or(host))
+}
+
+impl Tls {
+    /// As [`inspect`], of the files as they are now. A listener's certificate is verified as a server's only, whoever issued it.
+    pub fn flaws(&self, host: Option<&str>) -> Result<Vec<Flaw>, Error> {
+        let name = self.server_name.as_ref().map(ServerName::to_str);
+        flaws(&self.dir, self.purpose, name.as_deref().or(host))
+    }
+}
+
+fn flaws(dir: &Path, purpose: Purpose, name: Option<&str>) -> Result<Vec<Flaw>, Error> {
+    let Material { chain, roots, .. } = Material::read(dir, purpose)?;
+    let unusable = |cause| Error::Unusable { dir: dir.to_owned(), cause };
     let Some((own, intermediates)) = chain.split_first() else { return Ok(Vec::new()) };
     let parsed = ParsedCertificate::try_from(own).map_err(|error| unusable(explain(&error).into()))?;
     let (provider, roots, now): (_, Arc<RootCertStore>, _) = (provider(), Arc::new(roots), UnixTime::now());
-    let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
-    let as_client =
-        clients.map_err(|error| unusable(error.into()))?.verify_client_cert(own, intermediates, now);
+    let as_client = if purpose == Purpose::Listener {
+        Ok(())
+    } else {
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
+        clients.map_err(|error| unusable(error.into()))?.verify_client_cert(own, intermediates, now).map(drop)
+    };
     let algorithms = provider.signature_verification_algorithms.all;
     let as_server =
         verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms);
@@ -49,6 +64,9 @@ pub fn inspect(settings: &Settings, host: Option<&str>) -> Result<Vec<Flaw>, Err
     for (usage, error) in [("clientAuth", as_client.err()), ("serverAuth", as_server.err())] {
         match error {
             Some(rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature,
+            )) if purpose == Purpose::Listener => {}
+            Some(rustls::Error::InvalidCertificate(
                 CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
             )) => add(
                 format!("tls.crt lacks the extended key usage {usage}: {BOTH_USAGES}"),
@@ -58,10 +76,14 @@ pub fn inspect(settings: &Settings, host: Option<&str>) -> Result<Vec<Flaw>, Err
             None => {}
         }
     }
-    if let Some(name) = settings.server_name.as_deref().or(host.map(|host| host.trim_matches(['[', ']'])))
+    if let Some(name) = name.map(|name| name.trim_matches(['[', ']']))
         && ServerName::try_from(name).is_ok_and(|name| verify_server_name(&parsed, &name).is_err())
     {
-        let remedy = "add it as a subjectAltName, or set tls.server-name to a name that is one";
+        let remedy = if purpose == Purpose::Listener {
+            "add it as a subjectAltName"
+        } else {
+            "add it as a subjectAltName, or set tls.server-name to a name that is one"
+        };
         add(format!("tls.crt is not valid for {name}: {remedy}"), false);
     }
     Ok(flaws)

@@ -3,7 +3,7 @@
 //! This crate must never know what is spoken through a socket.
 //!
 //! Invariants:
-//! - who has certificates never falls back to plain text, and trusts no authority but those of its `ca.crt`;
+//! - who has certificates never falls back to plain text, unless it is told to take both, and trusts no authority but those of its `ca.crt`;
 //! - files that change count from the next connection on; while they make no sense the last good ones do;
 //! - a handshake holds up its own connection only, and not for long.
 //!
@@ -14,6 +14,7 @@ mod expiry;
 mod files;
 mod inspect;
 mod socket;
+mod subject;
 
 pub use certificates::{Error, Settings, Speaks, Tls};
 pub use expiry::Expiry;

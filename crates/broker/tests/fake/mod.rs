@@ -320,6 +320,10 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn alter_acls(&self, _: Request<pb::AlterAclsRequest>) -> Result<Response<pb::AlterAclsResponse>, Status> {
+        unused()
+    }
+
     async fn allocate_producer_ids(
         &self,
         _: Request<pb::AllocateProducerIdsRequest>,

@@ -9,11 +9,18 @@ use super::{
 /// The `replica.selector.class` by which consumers read from a replica in their own rack (KIP-392).
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
+/// The `authorizer.class.name` that turns ACLs on.
+pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
 settings! {
     BROKER_SETTINGS, BROKER_CONFIGS;
 
     /// Where Kafka clients are told to connect.
     ADVERTISED_LISTENERS: String = plain("advertised.listeners", UNSET).of_node();
+    /// Whether a resource that no ACL names is open to everybody.
+    ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool = plain("allow.everyone.if.no.acl.found", "false").decided_by(Controller);
+    /// Turns ACLs on, for the whole cluster. Kafka's one class is the only value.
+    AUTHORIZER_CLASS_NAME: String = plain("authorizer.class.name", UNSET).one_of(&["", STANDARD_AUTHORIZER]).decided_by(Controller);
     /// Whether a topic is created when a client asks for it.
     AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "true");
     /// Whether leadership goes back to the preferred replica.
@@ -35,8 +42,12 @@ settings! {
         plain("compression.type", "producer").one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]).live();
     /// The level used when the broker compresses with zstd.
     COMPRESSION_ZSTD_LEVEL: i32 = plain("compression.zstd.level", "3").within(-131_072, 22).live();
+    /// How long a client waits to hear that its login has failed.
+    CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: i32 = millis("connection.failed.authentication.delay.ms", "100").at_least(0).of_node();
     /// After how long an idle connection is closed; -1: never.
     CONNECTIONS_MAX_IDLE_MS: i64 = millis("connections.max.idle.ms", "600000").of_node();
+    /// After how long a client must log in again (KIP-368); 0: only when its token expires.
+    CONNECTIONS_MAX_REAUTH_MS: i64 = millis("connections.max.reauth.ms", "0").at_least(0).of_node();
     /// Whether leaderships are handed over before a broker stops.
     CONTROLLED_SHUTDOWN_ENABLE: bool = plain("controlled.shutdown.enable", "true").of_node();
     /// How many replicas a topic gets when nothing else is said.
@@ -147,6 +158,8 @@ settings! {
         seconds("leader.imbalance.check.interval.seconds", "300").at_least(1).decided_by(Controller);
     /// Bytes a second that this broker sends to throttled replicas of the partitions it leads.
     LEADER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("leader.replication.throttled.rate", NO_LIMIT).at_least(0).live();
+    /// The protocol of each listener, as NAME:PROTOCOL.
+    LISTENER_SECURITY_PROTOCOL_MAP: String = plain("listener.security.protocol.map", UNSET).of_node();
     /// Where the broker listens for Kafka clients.
     LISTENERS: String = plain("listeners", UNSET).of_node();
     /// How long the cleaner rests when no log is worth compacting.
@@ -206,6 +219,8 @@ settings! {
     LOG_SEGMENT_BYTES: i32 = bytes("log.segment.bytes", "1073741824").at_least(1_048_576).live();
     /// How long a removed segment's file stays on disk.
     LOG_SEGMENT_DELETE_DELAY_MS: i64 = millis("log.segment.delete.delay.ms", "60000").at_least(0).live();
+    /// How many Kafka connections the broker accepts in a second; further ones wait.
+    MAX_CONNECTION_CREATION_RATE: i32 = plain("max.connection.creation.rate", "2147483647").at_least(1).live();
     /// How many Kafka connections the broker keeps.
     MAX_CONNECTIONS: i32 = plain("max.connections", "2147483647").at_least(1).live();
     /// How many Kafka connections one address may have.
@@ -257,9 +272,24 @@ settings! {
     /// Which replica a consumer reads: the leader or, by the rack-aware selector, an in-sync one of its own rack.
     REPLICA_SELECTOR_CLASS: String =
         plain("replica.selector.class", UNSET).one_of(&["", "org.apache.kafka.common.replica.LeaderSelector", RACK_AWARE_SELECTOR]);
-    /// If any are named, Kafka clients must prove by one of them that they are a user.
+    /// The mechanisms by which clients log in. PLAIN needs TLS.
     SASL_ENABLED_MECHANISMS: Vec<String> =
-        plain("sasl.enabled.mechanisms", UNSET).one_of(&["SCRAM-SHA-256", "SCRAM-SHA-512"]).of_node();
+        plain("sasl.enabled.mechanisms", UNSET).one_of(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]).of_node();
+    /// By how much the clocks of the broker and of a token's issuer may differ.
+    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS: i32 = seconds("sasl.oauthbearer.clock.skew.seconds", "30").within(0, 3600).of_node();
+    /// The audiences of which a token must name one; required with OAUTHBEARER.
+    SASL_OAUTHBEARER_EXPECTED_AUDIENCE: Vec<String> = plain("sasl.oauthbearer.expected.audience", UNSET).of_node();
+    /// The issuer that a token must name; required with OAUTHBEARER.
+    SASL_OAUTHBEARER_EXPECTED_ISSUER: String = plain("sasl.oauthbearer.expected.issuer", UNSET).of_node();
+    /// How often the issuer's keys are fetched again. A token with an unknown key has them fetched sooner.
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: i64 = millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", "3600000").at_least(1000).of_node();
+    /// Where the issuer's keys are: an https, http or file URL; required with OAUTHBEARER.
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL: String = plain("sasl.oauthbearer.jwks.endpoint.url", UNSET).of_node();
+    /// The claim of a token that names its user.
+    SASL_OAUTHBEARER_SUB_CLAIM_NAME: String = plain("sasl.oauthbearer.sub.claim.name", "sub").of_node();
+    /// `log`: requests that ACLs deny are logged and served, for turning ACLs on in a running cluster. Changes of ACLs, users and
+    /// brokers' settings are denied all the same.
+    SEMEL_ACL_MODE: String = plain("semel.acl.mode", "enforce").one_of(&["enforce", "log"]).live().decided_by(Controller);
     /// How many replicas a broker may have. New topics and partitions that would give one more are refused; moves and restores are not.
     SEMEL_BROKER_MAX_REPLICAS: i32 = plain("semel.broker.max.replicas", "32000").at_least(1).live().decided_by(Controller);
     /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
@@ -283,9 +313,22 @@ settings! {
     SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();
     /// How often a broker reads all its closed segments to find damage; -1: never.
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
+    /// `log`: a gRPC caller that would be refused for being neither a node nor a user is logged, and served as a node. For closing gRPC
+    /// in a running cluster. Each node has its own.
+    SEMEL_NODE_AUTHENTICATION: String = plain("semel.node.authentication", "required").one_of(&["required", "log"]).of_node();
+    /// The subjects of the certificates that are nodes, separated by semicolons. It closes gRPC; every node needs it, or a secret.
+    SEMEL_NODE_PRINCIPALS: String = plain("semel.node.principals", UNSET).of_node();
+    /// A file with the secrets that nodes share, one on each line: the first is used, all are accepted. It closes gRPC; every node
+    /// needs it, or principals.
+    SEMEL_NODE_SECRET_FILE: String = plain("semel.node.secret.file", UNSET).of_node();
+    /// A PEM file with the CAs that sasl.oauthbearer.jwks.endpoint.url is trusted by; unless set, the system's.
+    SEMEL_OAUTHBEARER_JWKS_CA_FILE: String = plain("semel.oauthbearer.jwks.ca.file", UNSET).of_node();
     /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused
     /// until others expire.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
+    /// For moving gRPC to TLS by rolling restarts. `accept`: the node takes TLS and plain text, and calls in plain text; `prefer`: it
+    /// takes both, and calls by TLS. Each node has its own.
+    SEMEL_TLS_MODE: String = plain("semel.tls.mode", "required").one_of(&["required", "accept", "prefer"]).of_node();
     /// How long a deleted topic can be restored, and so takes up disk; 0: not at all.
     SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "60000").at_least(0).live();
     /// Whether a request is refused that comes through an older connection than its producer's newest.
@@ -295,7 +338,11 @@ settings! {
     /// The largest request accepted.
     SOCKET_REQUEST_MAX_BYTES: i32 = bytes("socket.request.max.bytes", "104857600").at_least(1).of_node();
     /// Whether Kafka clients must show a certificate of a trusted CA.
-    SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "required"]).of_node();
+    SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "requested", "required"]).of_node();
+    /// Rules that turn the subject of a client's certificate into a user's name; DEFAULT keeps the subject.
+    SSL_PRINCIPAL_MAPPING_RULES: String = plain("ssl.principal.mapping.rules", "DEFAULT").of_node();
+    /// The principals that may do everything, separated by semicolons: `User:admin;User:CN=ops`.
+    SUPER_USERS: String = plain("super.users", UNSET).decided_by(Controller);
     /// The longest transaction timeout a producer may ask for.
     TRANSACTION_MAX_TIMEOUT_MS: i64 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
     /// Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).

@@ -4,7 +4,7 @@ use std::fmt;
 
 use semel_model::BrokerId;
 
-use super::{Role, Scope, Support, broker_setting};
+use super::{Role, Scope, Support, broker::ADVERTISED_LISTENERS, broker_setting};
 use crate::{ClusterImage, Configs, CoordinatorKind};
 
 /// In bytes, as for a value that is set at run time.
@@ -43,14 +43,15 @@ impl fmt::Display for FileOwner {
     }
 }
 
-/// Those of a file's settings that are known, act, and are cluster-wide.
+/// Those of a file's settings that are known, act, and are cluster-wide; and a broker's `advertised.listeners`, which the other
+/// brokers tell their clients.
 pub fn cluster_wide<'a>(
     file: impl IntoIterator<Item = (&'a String, &'a String)>,
 ) -> impl Iterator<Item = (String, String)> {
     let is_shared = |(name, value): &(&String, &String)| {
-        value.len() <= VALUE_LENGTH_MAX
-            && broker_setting(name)
-                .is_some_and(|one| one.scope == Scope::Cluster && one.support == Support::Acts)
+        let acts = broker_setting(name)
+            .is_some_and(|one| one.scope == Scope::Cluster && one.support == Support::Acts);
+        value.len() <= VALUE_LENGTH_MAX && (acts || *name == ADVERTISED_LISTENERS.name())
     };
     file.into_iter().filter(is_shared).map(|(name, value)| (name.clone(), value.clone()))
 }

@@ -30,11 +30,6 @@ pub(super) static KAFKA_ONLY: LazyLock<BTreeMap<&'static str, Setting>> = LazyLo
 const FAMILIES: &[Family] = &[
     Family {
         support: Support::Critical,
-        doc: "Not supported by Semel: it has no ACLs, so every client could do everything.",
-        names: "authorizer.class.name",
-    },
-    Family {
-        support: Support::Critical,
         doc: "Not supported by Semel: it runs no Java classes, so what this one guards would be unguarded.",
         names: "\
             alter.config.policy.class.name config.providers create.topic.policy.class.name \
@@ -55,8 +50,8 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Critical,
-        doc: "Not supported by Semel: users are made by `semel user`, and log in once for each connection.",
-        names: "connections.max.reauth.ms=0 sasl.jaas.config",
+        doc: "Not supported by Semel: users are made by `semel user`.",
+        names: "sasl.jaas.config",
     },
     Family {
         support: Support::Critical,
@@ -88,9 +83,9 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Unsupported,
-        doc: "Not supported by Semel: clients log in by SCRAM or by a certificate only.",
+        doc: "Not supported by Semel: it has no Kerberos and no delegation tokens, and only verifies the tokens of OAUTHBEARER, always with issuer and audience.",
         names: "\
-            connection.failed.authentication.delay.ms=100 delegation.token.expiry.check.interval.ms=3600000 \
+            delegation.token.expiry.check.interval.ms=3600000 \
             delegation.token.expiry.time.ms=86400000 delegation.token.max.lifetime.ms=604800000 delegation.token.secret.key \
             sasl.client.callback.handler.class sasl.kerberos.kinit.cmd=/usr/bin/kinit sasl.kerberos.min.time.before.relogin=60000 \
             sasl.kerberos.principal.to.local.rules=DEFAULT sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter=0.05 \
@@ -105,14 +100,12 @@ const FAMILIES: &[Family] = &[
             sasl.oauthbearer.assertion.claim.nbf.seconds=60 sasl.oauthbearer.assertion.claim.sub sasl.oauthbearer.assertion.file \
             sasl.oauthbearer.assertion.private.key.file sasl.oauthbearer.assertion.private.key.passphrase \
             sasl.oauthbearer.assertion.template.file sasl.oauthbearer.client.credentials.client.id \
-            sasl.oauthbearer.client.credentials.client.secret sasl.oauthbearer.clock.skew.seconds=30 \
-            sasl.oauthbearer.expected.audience sasl.oauthbearer.expected.issuer sasl.oauthbearer.jwks.endpoint.refresh.ms=3600000 \
+            sasl.oauthbearer.client.credentials.client.secret \
             sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms=10000 sasl.oauthbearer.jwks.endpoint.retry.backoff.ms=100 \
-            sasl.oauthbearer.jwks.endpoint.url \
             sasl.oauthbearer.jwt.retriever.class=org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever \
             sasl.oauthbearer.jwt.validator.class=org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator \
-            sasl.oauthbearer.scope sasl.oauthbearer.scope.claim.name=scope sasl.oauthbearer.sub.claim.name=sub \
-            sasl.oauthbearer.token.endpoint.url sasl.server.max.receive.size=524288 ssl.principal.mapping.rules=DEFAULT",
+            sasl.oauthbearer.scope sasl.oauthbearer.scope.claim.name=scope \
+            sasl.oauthbearer.token.endpoint.url sasl.server.max.receive.size=524288",
     },
     Family {
         support: Support::NoEffect,
@@ -124,8 +117,8 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Unsupported,
-        doc: "Not supported by Semel: connections are limited by max.connections and max.connections.per.ip only.",
-        names: "max.connection.creation.rate=2147483647 max.connections.per.ip.overrides",
+        doc: "Not supported by Semel: max.connections.per.ip is the same for every address.",
+        names: "max.connections.per.ip.overrides",
     },
     Family {
         support: Support::Unsupported,
@@ -190,7 +183,7 @@ const FAMILIES: &[Family] = &[
         doc: "Has no effect in Semel: addresses and directories have keys of their own, which a server.properties is mapped to.",
         names: "\
             controller.listener.names controller.quorum.bootstrap.servers controller.quorum.voters early.start.listeners \
-            inter.broker.listener.name listener.security.protocol.map log.dir metadata.log.dir",
+            inter.broker.listener.name log.dir metadata.log.dir",
     },
     Family {
         support: Support::NoEffect,
@@ -241,11 +234,6 @@ const FAMILIES: &[Family] = &[
             offsets.commit.timeout.ms request.timeout.ms server.max.startup.time.ms socket.connection.setup.timeout.max.ms \
             socket.connection.setup.timeout.ms transaction.abort.timed.out.transaction.cleanup.interval.ms \
             unclean.leader.election.interval.ms",
-    },
-    Family {
-        support: Support::Unsupported,
-        doc: "Not supported by Semel: it has no ACLs.",
-        names: "allow.everyone.if.no.acl.found=true super.users",
     },
     Family {
         support: Support::NoEffect,

@@ -5,8 +5,17 @@ use std::collections::BTreeMap;
 use super::{
     InvalidConfig, Role, Scope, Setting, StaticConfigs, Support, broker, broker_setting, suggestion,
 };
+use crate::listeners::Override;
 
 const OF_BROKERS: &str = "Acts only in a broker's own file.";
+
+/// How a process secures its gRPC: these act in the own file of every role, and in no other.
+const OF_EVERY_NODE: [&str; 4] = [
+    broker::SEMEL_NODE_AUTHENTICATION.name(),
+    broker::SEMEL_NODE_PRINCIPALS.name(),
+    broker::SEMEL_NODE_SECRET_FILE.name(),
+    broker::SEMEL_TLS_MODE.name(),
+];
 
 /// The result of [`review`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +35,12 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
     let mut reviewed = Reviewed::default();
     let mut passed_over: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, value) in file {
+        if let Some(own) = Override::parse(name).filter(|_| role == Role::Broker) {
+            let value =
+                broker_setting(own.setting).map_or(Ok(value.trim().to_owned()), |of| of.canonical(value))?;
+            reviewed.settings.insert(name.clone(), value);
+            continue;
+        }
         let setting = match find(name) {
             Ok(setting) => setting,
             Err(InvalidConfig::Critical { .. }) if role != Role::Broker => {
@@ -51,6 +66,9 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
             Support::NoEffect | Support::Unsupported | Support::Critical => {
                 passed_over.entry(setting.def.doc).or_default().push(name);
             }
+            Support::Acts if OF_EVERY_NODE.contains(&setting.def.name) => {
+                reviewed.settings.insert(name.clone(), setting.canonical(value)?);
+            }
             Support::Acts if setting.scope == Scope::Node && role != Role::Broker => {
                 passed_over.entry(OF_BROKERS).or_default().push(name);
             }
@@ -71,7 +89,7 @@ fn find(name: &str) -> Result<&'static Setting, InvalidConfig> {
         return Ok(setting);
     }
     if name.starts_with("listener.name.") {
-        let why = "Not supported by Semel: a broker has one Kafka listener, without settings of its own.";
+        let why = "Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir.";
         return Err(InvalidConfig::Critical { name: name.to_owned(), why });
     }
     Err(InvalidConfig::UnknownName { what: "broker", name: name.to_owned() })
@@ -138,7 +156,7 @@ mod tests {
     #[test]
     fn a_broker_names_what_does_not_act() {
         let file = "log.retention.hours=30d num.network.threads=3 num.io.threads=8 ssl.key.password=hunter2 log.cleaner.enable=true \
-                    max.connection.creation.rate=5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s \
+                    max.connections.per.ip.overrides=a:5 log.retention.ms=soon log.roll.ms=0 broker.session.timeout.ms=2s \
                     broker.heartbeat.interval.ms=2s";
         expect![[r#"
             broker.heartbeat.interval.ms=2000
@@ -148,7 +166,7 @@ mod tests {
             invalid value 0 for configuration log.roll.ms: must be at least 1; it is ignored
             ignored: ssl.key.password. Has no effect in Semel: TLS is set up by PEM files in tls.dir.
             ignored: num.io.threads, num.network.threads. Has no effect in Semel: it sizes its threads, queues and buffers itself.
-            ignored: max.connection.creation.rate. Not supported by Semel: connections are limited by max.connections and max.connections.per.ip only.
+            ignored: max.connections.per.ip.overrides. Not supported by Semel: max.connections.per.ip is the same for every address.
             broker.session.timeout.ms is ignored: it must be longer than broker.heartbeat.interval.ms"#]].assert_eq(&said(Role::Broker, file));
     }
 
@@ -157,31 +175,32 @@ mod tests {
         let files = [
             "min.insync.replica=2",
             "num.partitions=0",
-            "authorizer.class.name=x",
+            "listener.name.a.connections.max.reauth.ms=-1",
             "log.cleaner.enable=false",
             "listener.name.a.sasl.jaas.config=hunter2",
         ];
         expect![[r#"
             refused: unknown broker config name: min.insync.replica; did you mean min.insync.replicas?
             refused: invalid value 0 for configuration num.partitions: must be at least 1
-            refused: authorizer.class.name cannot be passed over. Not supported by Semel: it has no ACLs, so every client could do everything. Remove it to start without it
+            refused: invalid value -1 for configuration connections.max.reauth.ms: must be at least 0
             refused: log.cleaner.enable cannot be passed over. Not supported by Semel: compacted topics are always compacted. Remove it to start without it
-            refused: listener.name.a.sasl.jaas.config cannot be passed over. Not supported by Semel: a broker has one Kafka listener, without settings of its own. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
+            refused: listener.name.a.sasl.jaas.config cannot be passed over. Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
     }
 
     #[test]
     fn a_coordinator_starts_on_all_but_its_own_unreadable_values() {
-        let file = "ofsets.retention.minutes=5 num.partitions=0 node.id=1 authorizer.class.name=x log.retention.hours=x \
+        let file = "ofsets.retention.minutes=5 num.partitions=0 node.id=1 sasl.jaas.config=x semel.tls.mode=Prefer log.retention.hours=x \
                     group.max.size=4000000000 offsets.retention.minutes=14d";
         expect![[r#"
             group.max.size=4000000000
             log.retention.hours=-1
             offsets.retention.minutes=20160
+            semel.tls.mode=prefer
             invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; nothing is deleted by it until it is corrected
             invalid value 0 for configuration num.partitions: must be at least 1; it is ignored
             ofsets.retention.minutes is ignored: there is no such setting; did you mean offsets.retention.minutes?
             ignored: node.id. Acts only in a broker's own file.
-            ignored: authorizer.class.name. Not supported by Semel: it has no ACLs, so every client could do everything."#]].assert_eq(&said(Role::GroupCoordinator, file));
+            ignored: sasl.jaas.config. Not supported by Semel: users are made by `semel user`."#]].assert_eq(&said(Role::GroupCoordinator, file));
         assert!(said(Role::GroupCoordinator, "group.max.size=many").starts_with("refused"));
     }
 }

@@ -9,8 +9,10 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use semel_broker::{Listener, stored_broker_id};
+use semel_metadata::config::{Role, broker::SEMEL_NODE_SECRET_FILE};
 use semel_service::{
     config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of},
+    node,
     telemetry::TelemetryConfig,
     tls,
 };
@@ -71,6 +73,7 @@ fn setting(text: &str) -> Result<(String, String), String> {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Node {
     node_id: i32,
+    data: Option<PathBuf>,
     log_dirs: Vec<PathBuf>,
     pub(crate) controller_dir: PathBuf,
     rack: Option<String>,
@@ -83,6 +86,22 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Where the settings need a node identity and give none: names a secret file in the data folder, says so, and returns its path.
+    pub(crate) fn take_own_secret(&mut self, report: &mut Report) -> Option<PathBuf> {
+        let needs =
+            node::needed_by(Role::Broker, &self.settings).filter(|_| !node::closes(&self.settings))?;
+        let data = self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA));
+        let has_data_folder = self.data.is_some() || self.controller_dir.starts_with(data);
+        let path = if has_data_folder { data } else { &self.controller_dir }.join("node.secret");
+        let shown = path.display().to_string();
+        report.warn([format!(
+            "{needs} needs a node identity, so this node keeps a secret in {shown}: \
+             make the first users and ACLs with `semel --node-secret-file {shown}`"
+        )]);
+        self.settings.insert(SEMEL_NODE_SECRET_FILE.name().to_owned(), shown);
+        Some(path)
+    }
+
     /// The broker's part; `controller` is the address of this process's gRPC.
     pub(crate) fn broker(&self, controller: SocketAddr) -> semel_broker::Config {
         let file = semel_broker::File {

@@ -173,10 +173,7 @@ impl Kind {
                 },
             },
             // The broker fills in its id later.
-            Self::Advertised if text.contains(['{', '}']) => {
-                let rest = text.split_once("://").map_or(text.as_str(), |(_, rest)| rest);
-                address(rest, port).unwrap_or_else(|_| rest.to_owned()).into()
-            }
+            Self::Advertised if text.contains(['{', '}']) => template(&text, port).into(),
             Self::Advertised => match remote(&text, port) {
                 Ok(address) => address.into(),
                 // Whatever ends with a port has always let a node start.
@@ -240,6 +237,14 @@ pub(super) fn address(text: &str, default_port: u16) -> Result<String, String> {
         return Ok(format!("[{host}]:{port}"));
     }
     semel_input::address(text, default_port).map_err(|error| error.to_string())
+}
+
+/// An address with placeholders such as `{id}`.
+pub(super) fn template(text: &str, default_port: u16) -> String {
+    let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
+    address(rest, default_port).unwrap_or_else(|_| {
+        if rest.contains(':') { rest.to_owned() } else { format!("{rest}:{default_port}") }
+    })
 }
 
 /// An address to connect to.

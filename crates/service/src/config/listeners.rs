@@ -1,12 +1,20 @@
-//! Kafka's named listeners, mapped onto one Kafka listener and gRPC.
+//! Kafka's named listeners, mapped onto a broker's Kafka listeners and gRPC.
 //!
-//! Nothing that asks for SSL or SASL comes up without it. gRPC takes the place of the controller and inter-broker listeners, and
-//! is secured by mutual TLS alone.
+//! Nothing that asks for SSL or SASL comes up without it. gRPC takes the place of the controller listener, and carries what goes
+//! between brokers.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
+use semel_metadata::{
+    config::broker::{
+        ADVERTISED_LISTENERS, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, SASL_ENABLED_MECHANISMS,
+        SEMEL_NODE_SECRET_FILE,
+    },
+    listeners::{GRPC, Override, TLS_DIR},
+};
+
 use super::{
-    key::{address, host_of, port_of},
+    key::{address, host_of, template},
     sources::{Origin, Setting, Sources},
 };
 
@@ -38,17 +46,22 @@ struct Listener {
 impl Listeners {
     pub(super) fn take(sources: &mut Sources) -> Self {
         let protocol = sources.take_setting("security.inter.broker.protocol");
+        let protocol_map = sources.take_setting("listener.security.protocol.map");
         Self {
-            bound: take_list(sources, "listeners"),
-            advertised: take_list(sources, "advertised.listeners"),
+            bound: take_list(sources, "listeners", protocol_map.is_some()),
+            advertised: take_list(sources, "advertised.listeners", protocol_map.is_some()),
             controller_names: sources.take_setting("controller.listener.names"),
             inter_broker: sources.take_setting("inter.broker.listener.name").or(protocol),
-            protocol_map: sources.take_setting("listener.security.protocol.map"),
+            protocol_map,
         }
     }
 
-    /// Offers the listener for clients to `kafka.listen` and `kafka.advertised`: the first that is neither the controller's nor the
-    /// inter-broker listener, or else the latter.
+    /// Offers a listener for clients to `kafka.listen` and `kafka.advertised`.
+    ///
+    /// With `listener.security.protocol.map`, or with several in a properties file, the listeners are *named*: each but the
+    /// controller's is opened and speaks exactly its protocol. The first is offered, and the three settings go back among the others,
+    /// in a normal form. Otherwise there is one, which speaks by `tls.dir` and `sasl.enabled.mechanisms`: an earlier version passed
+    /// over `listeners`, and a secured cluster must not get a plain port by an upgrade.
     ///
     /// `has_run`: the node has data. Then security that it lacks is a warning where the setting was once ignored, and the listener
     /// is not opened.
@@ -57,6 +70,14 @@ impl Listeners {
         let all = if self.bound.is_empty() { &self.advertised } else { &self.bound };
         let (controllers, inter_broker) = (self.controller_names(), self.inter_broker_name());
         let candidates = || all.iter().filter(|one| !controllers.contains(&one.name));
+        let several_in_properties =
+            candidates().nth(1).is_some_and(|one| matches!(one.from.origin, Origin::Properties(..)));
+        if !self.bound.is_empty()
+            && (self.protocol_map.is_some() || several_in_properties)
+            && candidates().next().is_some()
+        {
+            return self.offer_named(sources, &candidates().collect::<Vec<_>>());
+        }
         let Some(served) = candidates().find(|one| one.name != inter_broker).or_else(|| candidates().next())
         else {
             if let Some(first) = self.bound.first() {
@@ -99,11 +120,76 @@ impl Listeners {
         }
         for other in candidates().filter(|one| !std::ptr::eq(*one, served)) {
             sources.warn(format!(
-                "listener {}://{} is not opened: a broker has one Kafka listener, here {}, and replicates over gRPC",
+                "listener {}://{} is not opened, only {}: several need listeners and listener.security.protocol.map",
                 other.name, other.address, served.name
             ));
         }
         self.offer(sources, &served.name, "kafka.listen", "kafka.advertised");
+    }
+
+    fn offer_named(&self, sources: &mut Sources, served: &[&Listener]) {
+        let (mut bound, mut advertised, mut protocols) = (Vec::new(), Vec::new(), Vec::new());
+        for (at, Listener { name, address, from }) in served.iter().enumerate() {
+            let protocol = self.checked_protocol(sources, name, &served[..at]);
+            let protocol = protocol.unwrap_or_else(|message| {
+                sources.refuse(&from.origin, &from.name, message);
+                ""
+            });
+            let any = if host_of(address).is_empty() { "0.0.0.0" } else { "" };
+            bound.push(format!("{name}://{any}{address}"));
+            protocols.push(format!("{name}:{protocol}"));
+            if at == 0 {
+                self.offer(sources, name, "kafka.listen", "kafka.advertised");
+            } else if let Some((address, _)) = self.advertised(sources, name) {
+                advertised.push(format!("{name}://{address}"));
+            }
+        }
+        let controllers = self.controller_names();
+        for told in self.advertised.iter().filter(|told| find(&self.bound, &told.name).is_none()) {
+            if !controllers.contains(&told.name) {
+                let message = format!("{} is not among listeners", told.name);
+                sources.refuse(&told.from.origin, &told.from.name, message);
+            }
+        }
+        let origin = |from: Option<&Setting>| from.unwrap_or(&served[0].from).origin.clone();
+        sources.set_setting(LISTENERS.name(), &bound.join(","), origin(None));
+        sources.set_setting(
+            LISTENER_SECURITY_PROTOCOL_MAP.name(),
+            &protocols.join(","),
+            origin(self.protocol_map.as_ref()),
+        );
+        if !advertised.is_empty() {
+            let origin = origin(self.advertised.first().map(|told| &told.from));
+            sources.set_setting(ADVERTISED_LISTENERS.name(), &advertised.join(","), origin);
+        }
+    }
+
+    /// Errors: why a named listener cannot be opened.
+    fn checked_protocol(
+        &self,
+        sources: &Sources,
+        name: &str,
+        earlier: &[&Listener],
+    ) -> Result<&'static str, String> {
+        if name == GRPC || name.is_empty() {
+            return Err(format!("a listener cannot be named {name:?}"));
+        }
+        if earlier.iter().any(|one| one.name == name) {
+            return Err(format!("it names {name} twice"));
+        }
+        let protocol = self
+            .protocol(name)
+            .ok_or_else(|| format!("listener.security.protocol.map gives {name} none of {PROTOCOLS:?}"))?;
+        let own = |setting: &str| {
+            let is_own = |one: &&Setting| {
+                Override::parse(&one.name).is_some_and(|own| own.setting == setting && own.is_for(name))
+            };
+            sources.settings().find(is_own).map(|one| semel_input::list(&one.value).next().is_some())
+        };
+        let has_tls = own(TLS_DIR) == Some(true) || has_tls(sources);
+        let has_sasl = own(SASL_ENABLED_MECHANISMS.name()).unwrap_or_else(|| has_sasl(sources));
+        remedy(protocol, has_tls, has_sasl)
+            .map_or(Ok(protocol), |remedy| Err(format!("listener {name} asks for {protocol}: {remedy}")))
     }
 
     /// Offers the controller's listener to `grpc.listen` and `grpc.advertised`.
@@ -159,6 +245,16 @@ impl Listeners {
             let Some(from) = named_by.as_ref().or(self.protocol_map.as_ref()) else { continue };
             let message = match self.protocol(&name) {
                 Some("PLAINTEXT") => continue,
+                Some("SASL_PLAINTEXT")
+                    if sources
+                        .setting(SEMEL_NODE_SECRET_FILE.name())
+                        .is_some_and(|file| !file.value.trim().is_empty()) =>
+                {
+                    continue;
+                }
+                Some("SASL_PLAINTEXT") => format!(
+                    "listener {name} asks for SASL_PLAINTEXT between nodes, which use gRPC and know each other by a secret: set semel.node.secret.file"
+                ),
                 Some(protocol) => format!(
                     "listener {name} asks for {protocol} between nodes, which use gRPC and secure it by mutual TLS: {SET_TLS}"
                 ),
@@ -172,22 +268,30 @@ impl Listeners {
         if let Some(bound) = find(&self.bound, name) {
             sources.offer(listen, &bound.address, &bound.from);
         }
+        if let Some((address, from)) = self.advertised(sources, name) {
+            sources.offer(advertised, &address, from);
+        }
+    }
+
+    /// The address that a listener's clients are told, if one is given.
+    fn advertised(&self, sources: &mut Sources, name: &str) -> Option<(String, &Setting)> {
         match find(&self.advertised, name) {
             Some(told) if host_of(&told.address).is_empty() => {
                 sources.warn(format!("{} has no host, so it is localhost", told.from.as_origin()));
-                sources.offer(advertised, &format!("localhost:{}", port_of(&told.address)), &told.from);
+                return Some((format!("localhost{}", told.address), &told.from));
             }
             Some(told) if is_any_host(&told.address) => {
                 let message = format!("nobody can connect to {}: name this host", told.address);
                 sources.reject(&told.from, message);
             }
-            Some(told) => sources.offer(advertised, &told.address, &told.from),
+            Some(told) => return Some((told.address.clone(), &told.from)),
             None => {
                 if let Some(first) = self.advertised.first() {
                     sources.warn(format!("{} has no address for listener {name}", first.from.as_origin()));
                 }
             }
         }
+        None
     }
 
     fn controller_names(&self) -> Vec<String> {
@@ -216,17 +320,26 @@ impl Listeners {
     }
 }
 
-fn take_list(sources: &mut Sources, name: &str) -> Vec<Listener> {
+/// `has_map`: no earlier version has started with these settings, so a mistake is an error wherever it stands.
+fn take_list(sources: &mut Sources, name: &str, has_map: bool) -> Vec<Listener> {
     let Some(from) = sources.take_setting(name) else { return Vec::new() };
+    let takes_placeholders = name == ADVERTISED_LISTENERS.name();
     let listener = |entry: &str| {
         let name = entry.split_once("://").map_or("PLAINTEXT", |(name, _)| name).to_uppercase();
         if !name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
             return Err(format!("{entry:?} is no listener: expected NAME://HOST:PORT, without quotes"));
         }
-        Ok(Listener { name, address: address(entry, KAFKA_PORT)?, from: from.clone() })
+        // The broker fills in its id later.
+        let is_template = takes_placeholders && entry.contains(['{', '}']);
+        let address = if is_template { template(entry, KAFKA_PORT) } else { address(entry, KAFKA_PORT)? };
+        Ok(Listener { name, address, from: from.clone() })
     };
     semel_input::list(&from.value).map(listener).collect::<Result<_, _>>().unwrap_or_else(|message| {
-        sources.reject(&from, message);
+        if has_map {
+            sources.refuse(&from.origin, &from.name, message);
+        } else {
+            sources.reject(&from, message);
+        }
         Vec::new()
     })
 }
@@ -251,9 +364,14 @@ fn has_sasl(sources: &Sources) -> bool {
 
 /// The remedy, if the node cannot speak this protocol.
 fn lacking(sources: &Sources, protocol: &str) -> Option<String> {
-    let tls = (protocol.ends_with("SSL") || protocol == "HTTPS") && !has_tls(sources);
-    let sasl = protocol.starts_with("SASL") && !has_sasl(sources);
-    let remedies = [(tls, SET_TLS), (sasl, "set sasl.enabled.mechanisms to SCRAM-SHA-256 or SCRAM-SHA-512")];
+    remedy(protocol, has_tls(sources), has_sasl(sources))
+}
+
+fn remedy(protocol: &str, has_tls: bool, has_sasl: bool) -> Option<String> {
+    let tls = (protocol.ends_with("SSL") || protocol == "HTTPS") && !has_tls;
+    let sasl = protocol.starts_with("SASL") && !has_sasl;
+    let remedies =
+        [(tls, SET_TLS), (sasl, "set sasl.enabled.mechanisms to SCRAM-SHA-512, or to other mechanisms")];
     let remedies: Vec<_> = remedies.iter().filter(|(lacks, _)| *lacks).map(|(_, remedy)| *remedy).collect();
     (tls || sasl).then(|| remedies.join(", and "))
 }

@@ -32,7 +32,7 @@ use serde::de::DeserializeOwned;
 pub use self::{
     key::{Key, Kind, host_of},
     listeners::Listeners,
-    report::Report,
+    report::{Report, without_userinfo},
     sources::{Origin, Setting, Sources},
     topology::Topology,
 };
@@ -40,8 +40,18 @@ pub use self::{
 /// The prefix of the environment variables that set configuration.
 pub const ENV_PREFIX: &str = "SEMEL_";
 
-/// What follows the prefix in the variables of the command line, which say where a cluster is.
-const COMMAND_LINE: [&str; 2] = ["SERVER", "PROFILE"];
+/// What follows the prefix in the variables of the command line, which say where a cluster is and how to log in.
+const COMMAND_LINE: [&str; 9] = [
+    "SERVER",
+    "PROFILE",
+    "USER",
+    "PASSWORD",
+    "PASSWORD_FILE",
+    "MECHANISM",
+    "TOKEN_FILE",
+    "NODE_SECRET_FILE",
+    "CLIENT_ID",
+];
 
 /// Why a configuration can't be used.
 #[derive(Debug, thiserror::Error)]

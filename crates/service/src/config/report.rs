@@ -3,7 +3,9 @@
 use std::{collections::BTreeMap, io::Write as _};
 
 use semel_input::escaped;
-use semel_metadata::config::{BROKER_SETTINGS, InvalidConfig, Reviewed, Role, Setting, Support, review};
+use semel_metadata::config::{
+    BROKER_SETTINGS, InvalidConfig, Reviewed, Role, Setting, Support, broker::SEMEL_NODE_SECRET_FILE, review,
+};
 
 use super::sources::Origin;
 
@@ -92,9 +94,16 @@ fn line(name: &str, value: &str, origin: &Origin) -> String {
 fn without_secrets(name: &str, value: &str) -> String {
     const SECRET: [&str; 8] =
         ["passw", "secret", "jaas", "credential", "token", ".key", "user.info", "passphrase"];
-    if SECRET.iter().any(|word| name.contains(word)) || value.to_lowercase().contains("password") {
+    let is_secret = SECRET.iter().any(|word| name.contains(word)) && name != SEMEL_NODE_SECRET_FILE.name();
+    if is_secret || value.to_lowercase().contains("password") {
         return HIDDEN.to_owned();
     }
+    without_userinfo(value)
+}
+
+/// A URL without the user and password in front of its host; any other text as it is.
+#[must_use]
+pub fn without_userinfo(value: &str) -> String {
     match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
         Some((scheme, host)) => format!("{scheme}://{HIDDEN}@{host}"),
         None => value.to_owned(),

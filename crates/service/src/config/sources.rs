@@ -10,7 +10,7 @@ use figment::{
     Figment,
     value::{Dict, Value},
 };
-use semel_metadata::config::{broker_setting, suggestion};
+use semel_metadata::config::{broker::SEMEL_NODE_SECRET_FILE, broker_setting, suggestion};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -127,6 +127,7 @@ impl Sources {
         }
         // It wins over the configuration, and an empty one is how scripts unset it.
         let log_filter = variables.remove("RUST_LOG").filter(|filter| !filter.is_empty());
+        let has_tools_secret = variables.contains_key("SEMEL_NODE_SECRET_FILE");
         for (name, key, text) in super::selected(ENV_PREFIX, variables) {
             // Only what is in braces or quotes is TOML: `007` is a rack's name, not a number.
             let Ok(parsed) = text.parse::<Value>();
@@ -137,6 +138,10 @@ impl Sources {
         }
         if let Some(filter) = log_filter {
             sources.set("telemetry.log-filter", &filter, Origin::Variable("RUST_LOG".to_owned()));
+        }
+        if has_tools_secret && sources.setting(SEMEL_NODE_SECRET_FILE.name()).is_none() {
+            let warning = "SEMEL_NODE_SECRET_FILE is the command line's: a node takes the setting semel.node.secret.file";
+            sources.warn(warning.to_owned());
         }
         Ok(sources)
     }
@@ -152,10 +157,14 @@ impl Sources {
                 for entry in entries {
                     let origin = Origin::Properties(file.clone(), entry.line);
                     let own = words(&entry.name).strip_prefix("semel.").map(str::to_owned);
-                    match own.filter(|own| self.key(own).is_some() || own.starts_with("tls")) {
+                    // A misspelt one of the node's identity is refused later, with the others.
+                    let is_setting = broker_setting(&entry.name).is_some()
+                        || entry.name.starts_with("semel.node.") && own.as_deref() != Some("node.id");
+                    match own.filter(|own| !is_setting && (self.key(own).is_some() || own.starts_with("tls")))
+                    {
                         Some(own) => self.add(&own, &entry.value.into(), &origin),
                         // One file may serve all programs.
-                        None if entry.name.starts_with("semel.") && broker_setting(&entry.name).is_none() => {
+                        None if entry.name.starts_with("semel.") && !is_setting => {
                             let near = suggestion("broker", &entry.name);
                             self.warn(format!(
                                 "{origin}: {} is no key of this program, and is ignored{near}",
@@ -318,6 +327,11 @@ impl Sources {
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Setting> {
         self.settings.get(name)
+    }
+
+    /// Every value under a Kafka name.
+    pub(super) fn settings(&self) -> impl Iterator<Item = &Setting> {
+        self.settings.values()
     }
 
     /// Takes a value out of the settings; an empty one is none.

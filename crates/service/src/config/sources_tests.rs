@@ -197,17 +197,40 @@ fn the_own_key_wins_with_a_warning() {
 }
 
 #[test]
-fn one_listener_is_served_and_the_others_are_named() {
+fn named_listeners_are_all_opened() {
     let printed = properties(
-        "listeners=INTERNAL://10.0.0.1:29092,outside://:9092\nadvertised.listeners=INTERNAL://b:29092,OUTSIDE://h:1\n\
-         listener.security.protocol.map=INTERNAL:PLAINTEXT,OUTSIDE:PLAINTEXT\ninter.broker.listener.name=INTERNAL",
+        "listeners=INTERNAL://10.0.0.1:29092,outside://:9092,CONTROLLER://:9093\n\
+         advertised.listeners=INTERNAL://b{id}:29092,OUTSIDE://h:{31000+id}\ninter.broker.listener.name=INTERNAL\n\
+         listener.security.protocol.map=INTERNAL:PLAINTEXT,OUTSIDE:sasl_ssl,SSL:SSL\nsemel.node.secret.file=/s\n\
+         listener.name.outside.semel.tls.dir=/tls\nlistener.name.outside.sasl.enabled.mechanisms=PLAIN\nsemel.tls.mode=required",
     );
     let expected = [
-        "kafka.advertised = h:1 #",
-        "grpc.advertised = b:9190 #",
-        "listener INTERNAL://10.0.0.1:29092 is not opened",
+        "kafka.listen = 10.0.0.1:29092 #",
+        "kafka.advertised = b{id}:29092 #",
+        "grpc.advertised = b{id}:9190 #",
+        "\nlisteners = INTERNAL://10.0.0.1:29092,OUTSIDE://0.0.0.0:9092 #",
+        "advertised.listeners = OUTSIDE://h:{31000+id} #",
+        "listener.security.protocol.map = INTERNAL:PLAINTEXT,OUTSIDE:SASL_SSL #",
+        "semel.node.secret.file = /s #",
+        "semel.tls.mode = required #",
     ];
     has(&printed, &expected);
+    has(
+        &properties("listeners=PLAINTEXT://:1,SSL://:2\nsemel.tls.dir=/tls"),
+        &["map = PLAINTEXT:PLAINTEXT,SSL:SSL #"],
+    );
+}
+
+#[test]
+fn listeners_that_an_earlier_version_passed_over_open_no_plain_port() {
+    let listeners = "PLAINTEXT://:1,SSL://:2";
+    for printed in [
+        check("b.toml", format!("tls.dir = '/tls'\n[settings]\nlisteners = '{listeners}'"), &[]),
+        check("b.toml", "tls.dir = '/tls'", &[("SEMEL_SETTINGS__LISTENERS", listeners)]),
+    ] {
+        has(&printed, &["kafka.listen = 0.0.0.0:2 #", "listener PLAINTEXT://:1 is not opened"]);
+        assert!(!printed.contains("\nlisteners ="), "{printed}");
+    }
 }
 
 #[test]
@@ -223,6 +246,13 @@ fn what_asks_for_security_never_comes_up_open() {
         ),
         ("listener.security.protocol.map=PLAINTEXT:SASL_SSL\nsemel.tls.dir=/tls", "the default listener"),
         ("listeners=A://:1", "gives A none of"),
+        ("listeners=PLAINTEXT://:1,plaintext://:2", "names PLAINTEXT twice"),
+        ("listeners=GRPC://:1\nlistener.security.protocol.map=GRPC:PLAINTEXT", "cannot be named"),
+        (
+            "listeners=SASL_PLAINTEXT://:1,PLAINTEXT://:2\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+             listener.name.sasl_plaintext.sasl.enabled.mechanisms=",
+            "set sasl.enabled.mechanisms",
+        ),
         ("listeners=A://:1\nlistener.security.protocol.map=A:TLS", "gives A none of"),
         ("listeners=\"SSL://:1\"", "without quotes"),
         ("listener.security.protocol.map=CONTROLLER:SSL", "between nodes"),

@@ -50,6 +50,9 @@ impl MetadataWatcher {
         loop {
             match self.receive().await {
                 Ok(()) => return self.session.image().clone(),
+                Err(error) if is_refusal(&error) => {
+                    warn!(%error, "a controller does not take this process for a node")
+                }
                 Err(error) => debug!(%error, "metadata stream ended"),
             }
             self.stream = None;
@@ -164,6 +167,11 @@ async fn committed_past(
 fn is_undecodable(status: &tonic::Status) -> bool {
     status.code() == tonic::Code::Internal
         && status.message().starts_with("failed to decode Protobuf message")
+}
+
+/// It will not pass by itself, and the controller's log is the only other place that tells of it.
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.error_code(), ErrorCode::SaslAuthenticationFailed | ErrorCode::ClusterAuthorizationFailed)
 }
 
 #[cfg(test)]

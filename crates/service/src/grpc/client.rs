@@ -4,16 +4,32 @@ use std::{sync::OnceLock, time::Duration};
 
 use semel_model::causes;
 use tonic::{
-    service::interceptor::InterceptedService,
+    Request, Status,
+    metadata::AsciiMetadataValue,
+    service::{Interceptor, interceptor::InterceptedService},
     transport::{self, Endpoint},
 };
 
 use super::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES};
-use crate::trace_context::InjectTrace;
+use crate::{node, trace_context::InjectTrace};
 
 /// A connection to one server that connects when first used, again after each loss (resolving the name anew), and
-/// carries the trace context of each call. Cheap to clone.
-pub type Channel = InterceptedService<transport::Channel, InjectTrace>;
+/// gives each call [`NodeHeaders`]. Cheap to clone.
+pub type Channel = InterceptedService<transport::Channel, NodeHeaders>;
+
+/// Adds the trace context to a call, and the proof that it comes from a node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NodeHeaders;
+
+impl Interceptor for NodeHeaders {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(Ok(mut proof)) = node::own().header().map(AsciiMetadataValue::try_from) {
+            proof.set_sensitive(true);
+            request.metadata_mut().insert(semel_sasl::node::HEADER, proof);
+        }
+        InjectTrace.call(request)
+    }
+}
 
 /// How to reach a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,12 +91,12 @@ pub fn channel(address: &str, config: &ChannelConfig) -> Result<Channel, Channel
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
-    Ok(InterceptedService::new(semel_tls::channel(&endpoint, crate::tls::own()), InjectTrace))
+    Ok(InterceptedService::new(semel_tls::channel(&endpoint, crate::tls::for_calls()), NodeHeaders))
 }
 
 /// Whether a call failed because its connection was refused, so that the request certainly had no effect.
 #[must_use]
-pub fn was_not_sent(status: &tonic::Status) -> bool {
+pub fn was_not_sent(status: &Status) -> bool {
     let io = causes::of(status).find_map(|cause| cause.downcast_ref::<std::io::Error>());
     io.is_some_and(|io| io.kind() == std::io::ErrorKind::ConnectionRefused)
 }

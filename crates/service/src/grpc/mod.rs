@@ -1,5 +1,6 @@
 //! gRPC servers and client channels, set up alike in every process.
 
+mod authenticate;
 mod calls;
 mod client;
 pub mod forwarded;
@@ -7,8 +8,10 @@ mod observe;
 mod probe;
 mod server;
 
+pub(crate) use authenticate::Handshake;
+pub use authenticate::{LoginVerifier, Peer};
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
-pub use client::{Channel, ChannelConfig, ChannelError, channel, connect_locally, was_not_sent};
+pub use client::{Channel, ChannelConfig, ChannelError, NodeHeaders, channel, connect_locally, was_not_sent};
 pub use probe::probe_process;
 pub use server::{GrpcError, Server, ServerConfig};
 

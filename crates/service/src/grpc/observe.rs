@@ -27,6 +27,7 @@ use tower::Layer;
 use tracing::{Instrument as _, Span, field::Empty};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
+use super::authenticate::NotServed;
 use crate::{
     metrics::{LATENCY_BUCKETS, Registry},
     trace_context,
@@ -131,6 +132,7 @@ where
                 let mut observation = observation;
                 // An answer without messages carries its status in the headers.
                 observation.code = status_code(&parts.headers);
+                observation.was_served = parts.extensions.get::<NotServed>().is_none();
                 Response::from_parts(parts, Body::new(ObservedBody { body, observation }))
             })
         };
@@ -152,6 +154,7 @@ struct Observation {
     span: Span,
     began: Instant,
     code: Option<Code>,
+    was_served: bool,
 }
 
 impl Observation {
@@ -163,7 +166,14 @@ impl Observation {
             return None;
         }
         shared.in_flight_shown.inc();
-        Some(Self { shared: shared.clone(), method, span, began: Instant::now(), code: None })
+        Some(Self {
+            shared: shared.clone(),
+            method,
+            span,
+            began: Instant::now(),
+            code: None,
+            was_served: false,
+        })
     }
 }
 
@@ -174,8 +184,8 @@ impl Drop for Observation {
         let code = self.code.unwrap_or(Code::Cancelled);
         // A future dropped before it answered says nothing about whether its method exists.
         let method = match self.code {
-            None | Some(Code::Unimplemented) => UNKNOWN_METHOD,
-            Some(_) => &self.method,
+            Some(code) if self.was_served && code != Code::Unimplemented => &self.method,
+            _ => UNKNOWN_METHOD,
         };
         let elapsed = self.began.elapsed();
         self.shared.requests.with_label_values(&[method, &format!("{code:?}")]).inc();

@@ -1,6 +1,6 @@
 //! `ProcessProbeService`: every process tells a health check that it runs, and when its certificates expire.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use semel_proto::internal::v1::{
     ProbeProcessRequest, ProbeProcessResponse, probe_process_response::Certificate,
@@ -30,24 +30,30 @@ impl ProcessProbeService for ProcessProbe {
 
 /// This process's response to a probe. Errors: the runtime is shutting down.
 pub async fn probe_process() -> Result<ProbeProcessResponse, Status> {
-    let Some(tls) = tls::own() else { return Ok(ProbeProcessResponse::default()) };
+    let all = tls::all();
+    if all.is_empty() {
+        return Ok(ProbeProcessResponse::default());
+    }
     // The guard moves to the blocking thread, so that a file that hangs takes one thread and not one for each call.
     let (mut cached, now) = (CACHED.lock().await, Instant::now());
     let read = tokio::task::spawn_blocking(move || {
         cached.take_if(|(at, _)| now >= *at + CACHED_FOR);
-        cached.get_or_insert_with(|| (now, read_certificates(tls))).1.clone()
+        cached.get_or_insert_with(|| (now, read_certificates(&all))).1.clone()
     });
     read.await.map_err(|error| Status::unavailable(error.to_string()))
 }
 
-fn read_certificates(tls: &Tls) -> ProbeProcessResponse {
-    let mut response = ProbeProcessResponse::default();
-    match tls.expiries() {
-        Ok(expiries) => response.certificates.extend(expiries.map(|expiry| Certificate {
-            path: expiry.path.display().to_string(),
-            not_after_ms: i64::try_from(expiry.not_after.as_millis()).unwrap_or(i64::MAX),
-        })),
-        Err(error) => response.certificate_error = error.to_string(),
+fn read_certificates(all: &[Tls]) -> ProbeProcessResponse {
+    let (mut ends, mut errors) = (BTreeMap::new(), Vec::new());
+    for tls in all {
+        match tls.expiries() {
+            Ok(expiries) => ends.extend(expiries.map(|expiry| (expiry.path, expiry.not_after))),
+            Err(error) => errors.push(error.to_string()),
+        }
     }
-    response
+    let certificates = ends.into_iter().rev().map(|(path, not_after)| Certificate {
+        path: path.display().to_string(),
+        not_after_ms: i64::try_from(not_after.as_millis()).unwrap_or(i64::MAX),
+    });
+    ProbeProcessResponse { certificates: certificates.collect(), certificate_error: errors.join("; ") }
 }

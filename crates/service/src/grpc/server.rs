@@ -1,6 +1,6 @@
 //! The gRPC server of a process.
 
-use std::{convert::Infallible, future::Future, time::Duration};
+use std::{convert::Infallible, future::Future, sync::Arc, time::Duration};
 
 use axum::response::IntoResponse;
 use semel_proto::internal::v1::process_probe_service_server::ProcessProbeServiceServer;
@@ -14,11 +14,12 @@ use tonic::{
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use super::{CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES, observe::ObserveLayer};
+use super::{
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES,
+    authenticate::{Authenticate, LoginVerifier},
+    observe::ObserveLayer,
+};
 use crate::{health::Health, metrics::Registry, net::Acceptor};
-
-/// Calls that a client may cancel before the server has looked at them.
-const RESET_STREAMS_MAX: usize = 1024;
 
 /// How a gRPC server behaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +72,7 @@ pub struct Server {
     registry: Registry,
     routes: RoutesBuilder,
     names: Vec<&'static str>,
+    verifier: Option<Arc<dyn LoginVerifier>>,
 }
 
 impl Server {
@@ -83,7 +85,14 @@ impl Server {
             registry: registry.clone(),
             routes: Routes::builder(),
             names: Vec::new(),
+            verifier: None,
         }
+    }
+
+    /// Lets clients log in. Without it a closed node serves nodes only.
+    #[must_use]
+    pub fn verify_logins_by(self, verifier: Arc<dyn LoginVerifier>) -> Self {
+        Self { verifier: Some(verifier), ..self }
     }
 
     /// Adds a generated service. Its decode limit is its own: see [`MESSAGE_BYTES_MAX`](super::MESSAGE_BYTES_MAX).
@@ -108,7 +117,7 @@ impl Server {
         listener: TcpListener,
         stop: CancellationToken,
     ) -> impl Future<Output = Result<(), GrpcError>> + Send {
-        let Self { config, health, registry, mut routes, names } = self;
+        let Self { config, health, registry, mut routes, names, verifier } = self;
         let cut = CancellationToken::new();
         let acceptor = Acceptor::new(listener, config.connections_max, cut.clone()).for_grpc();
         let guard = cut.clone().drop_guard();
@@ -133,10 +142,15 @@ impl Server {
                 .max_concurrent_streams(config.streams_per_connection_max)
                 // Calls that are dropped before this server looks at them, as by a coordinator whose shards move. After
                 // h2's twenty the connection would be closed, with everything else that is under way in it.
-                .http2_max_pending_accept_reset_streams(Some(RESET_STREAMS_MAX))
+                .http2_max_pending_accept_reset_streams(Some(config.streams_per_connection_max as usize))
                 .http2_keepalive_interval(Some(config.keepalive_interval))
                 .http2_keepalive_timeout(Some(config.keepalive_timeout))
                 .layer(ObserveLayer::new(&registry, config.in_flight_max))
+                .layer(tower::layer::layer_fn(move |inner| Authenticate {
+                    inner,
+                    identity: crate::node::own(),
+                    verifier: verifier.clone(),
+                }))
                 .serve_with_incoming_shutdown(
                     routes.routes().prepare(),
                     acceptor.into_stream(),

@@ -1,0 +1,148 @@
+//! A broker's named Kafka listeners: the addresses that it publishes for them, and the settings that one of them has for itself.
+
+use crate::{
+    Broker, ClusterImage,
+    config::{FileOwner, broker::*},
+};
+
+/// The name by which gRPC has settings as a listener does.
+pub const GRPC: &str = "GRPC";
+
+/// The setting that gives a listener certificates of its own.
+pub const TLS_DIR: &str = "semel.tls.dir";
+
+/// What verifies the tokens of OAUTHBEARER.
+pub const OAUTHBEARER_SETTINGS: [&str; 7] = [
+    SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS.name(),
+    SASL_OAUTHBEARER_EXPECTED_AUDIENCE.name(),
+    SASL_OAUTHBEARER_EXPECTED_ISSUER.name(),
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS.name(),
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name(),
+    SASL_OAUTHBEARER_SUB_CLAIM_NAME.name(),
+    SEMEL_OAUTHBEARER_JWKS_CA_FILE.name(),
+];
+
+const OTHER_SETTINGS: [&str; 5] = [
+    CONNECTIONS_MAX_REAUTH_MS.name(),
+    SASL_ENABLED_MECHANISMS.name(),
+    SSL_CLIENT_AUTH.name(),
+    SSL_PRINCIPAL_MAPPING_RULES.name(),
+    TLS_DIR,
+];
+
+/// As they stand between a listener and a setting; with dots where a variable gave the name.
+const MECHANISMS: [&str; 6] =
+    [".oauthbearer", ".plain", ".scram-sha-256", ".scram-sha-512", ".scram.sha.256", ".scram.sha.512"];
+
+/// The name of a setting for one listener: `listener.name.LISTENER.SETTING` or `listener.name.LISTENER.MECHANISM.SETTING`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Override<'a> {
+    /// As it is written there, in lower case.
+    pub listener: &'a str,
+    /// Whether a mechanism is named.
+    pub has_mechanism: bool,
+    /// The broker's setting that it replaces, or [`TLS_DIR`].
+    pub setting: &'static str,
+}
+
+impl<'a> Override<'a> {
+    /// `None` for any other name, and for a setting that a listener cannot have.
+    #[must_use]
+    pub fn parse(name: &'a str) -> Option<Self> {
+        let rest = name.strip_prefix("listener.name.")?;
+        let mut settings = OTHER_SETTINGS.into_iter().chain(OAUTHBEARER_SETTINGS);
+        let (middle, setting) =
+            settings.find_map(|setting| Some((rest.strip_suffix(setting)?.strip_suffix('.')?, setting)))?;
+        let is_of_sasl =
+            setting == CONNECTIONS_MAX_REAUTH_MS.name() || OAUTHBEARER_SETTINGS.contains(&setting);
+        let shorter = MECHANISMS.iter().find_map(|one| middle.strip_suffix(one)).filter(|_| is_of_sasl);
+        Some(Self { listener: shorter.unwrap_or(middle), has_mechanism: shorter.is_some(), setting })
+    }
+
+    /// Whether it is of this listener. Separators count alike, since a variable's name has only one kind.
+    #[must_use]
+    pub fn is_for(&self, listener: &str) -> bool {
+        let plain = |byte: u8| if b"_-".contains(&byte) { b'.' } else { byte.to_ascii_lowercase() };
+        self.listener.bytes().map(plain).eq(listener.bytes().map(plain))
+    }
+}
+
+/// The names and addresses in `NAME://HOST:PORT,…`.
+pub fn entries(list: &str) -> impl Iterator<Item = (&str, &str)> {
+    list.split(',').filter_map(|entry| entry.trim().split_once("://"))
+}
+
+impl ClusterImage {
+    /// The host and port of `broker` for Kafka clients that came through `listener`. `None`: it has named listeners, and not this one.
+    ///
+    /// A broker without named listeners has one address for all clients, and its own clients are told each broker's first listener:
+    /// so names can be introduced by a rolling restart.
+    #[must_use]
+    pub fn kafka_address<'a>(&'a self, broker: &'a Broker, listener: &str) -> Option<(&'a str, u16)> {
+        let published = |of: &Broker| self.file(FileOwner::Broker(of.id))?.get(ADVERTISED_LISTENERS.name());
+        let address =
+            |of: &Broker| entries(published(of)?).find(|(name, _)| *name == listener).map(|(_, at)| at);
+        if let Some(address) = address(broker) {
+            let (host, port) = address.rsplit_once(':')?;
+            return Some((host.trim_matches(['[', ']']), port.parse().ok()?));
+        }
+        let is_named = published(broker).is_some() && self.brokers().any(|other| address(other).is_some());
+        (!is_named).then_some((&*broker.kafka_host, broker.kafka_port))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_model::{BrokerId, MetadataIndex};
+
+    use super::*;
+    use crate::{IncarnationId, Record, RegisterBroker, config::files::cluster_wide};
+
+    #[test]
+    fn a_setting_names_its_listener() {
+        let parsed = |name: &'static str| {
+            Override::parse(name).map(|own| (own.listener, own.has_mechanism, own.setting))
+        };
+        assert_eq!(parsed("listener.name.a.b.ssl.client.auth"), Some(("a.b", false, "ssl.client.auth")));
+        assert_eq!(
+            parsed("listener.name.a.oauthbearer.sasl.oauthbearer.expected.issuer"),
+            Some(("a", true, "sasl.oauthbearer.expected.issuer"))
+        );
+        assert_eq!(parsed("listener.name.plain.semel.tls.dir"), Some(("plain", false, TLS_DIR)));
+        assert_eq!(
+            (parsed("listener.name.a.plain.sasl.jaas.config"), parsed("ssl.client.auth")),
+            (None, None)
+        );
+        let own = Override::parse("listener.name.sasl.ssl.sasl.enabled.mechanisms").unwrap();
+        assert!(own.is_for("SASL_SSL") && !own.is_for("SSL"));
+    }
+
+    #[test]
+    fn clients_are_told_the_addresses_of_their_listener() {
+        let mut image = ClusterImage::new();
+        for (id, listeners) in [(1, Some("IN://b:1,OUT://[::1]:2")), (2, Some("IN://b:3")), (3, None)] {
+            let registration = RegisterBroker {
+                broker: BrokerId(id),
+                incarnation: IncarnationId([0; 16]),
+                kafka_host: "first".into(),
+                kafka_port: 9092,
+                grpc_address: "first:9190".into(),
+                rack: None,
+                directories: [].into(),
+            };
+            image.apply(MetadataIndex(1), &Record::RegisterBroker(registration));
+            let file = listeners.map(|list| (ADVERTISED_LISTENERS.name().to_owned(), list.to_owned()));
+            let settings = cluster_wide(file.iter().map(|(name, value)| (name, value))).collect();
+            image.apply(
+                MetadataIndex(2),
+                &Record::FileSettings { owner: FileOwner::Broker(BrokerId(id)), settings },
+            );
+        }
+        let told =
+            |listener| image.brokers().map(|one| image.kafka_address(one, listener)).collect::<Vec<_>>();
+        let first = Some(("first", 9092));
+        assert_eq!(told("IN"), [Some(("b", 1)), Some(("b", 3)), first]);
+        assert_eq!(told("OUT"), [Some(("::1", 2)), None, first]);
+        assert_eq!(told("PLAINTEXT"), [first; 3]);
+    }
+}

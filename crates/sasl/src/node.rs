@@ -1,0 +1,134 @@
+//! The secret that a cluster's nodes share, and the header by which a caller proves that it has it.
+//!
+//! ```text
+//! semel-node: SECONDS.hex(HMAC-SHA256(secret, "semel-node SECONDS"))
+//! ```
+//!
+//! The secret never travels. Without TLS, whoever reads a header can repeat it until it is too old.
+
+use std::fmt;
+
+use hmac::{Hmac, Mac as _};
+use semel_model::Timestamp;
+use sha2::Sha256;
+use subtle::{Choice, ConstantTimeEq as _};
+
+/// The name of the gRPC header.
+pub const HEADER: &str = "semel-node";
+
+/// By how much the time in a header may differ from the receiver's, inclusive.
+const SKEW_SECONDS_MAX: u64 = 15 * 60;
+const SECRET_BYTES_MIN: usize = 16;
+/// Each is tried for each call.
+const SECRETS_MAX: usize = 8;
+
+/// The secrets of a file: the first is used and all are accepted, so that one can be replaced while nodes run.
+#[derive(Clone)]
+pub struct Secrets {
+    used: Hmac<Sha256>,
+    also_accepted: Vec<Hmac<Sha256>>,
+}
+
+/// Why a file is no list of secrets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidSecrets {
+    /// It has blank lines only.
+    #[error("it has no secret: make one with `openssl rand -hex 32`")]
+    Empty,
+    /// The secret on this line, counted from 1, could be guessed.
+    #[error("line {0} has fewer than {SECRET_BYTES_MIN} bytes: make a secret with `openssl rand -hex 32`")]
+    Short(usize),
+    /// It is probably another file.
+    #[error("it has more than {SECRETS_MAX} secrets")]
+    TooMany,
+}
+
+impl Secrets {
+    /// One secret on each line. Blank lines, white space around a secret and a byte order mark do not count.
+    pub fn parse(file: &[u8]) -> Result<Self, InvalidSecrets> {
+        let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+        let lines = file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
+        let mut keys = lines.filter(|(line, _)| !line.is_empty()).map(|(line, number)| {
+            let key = Hmac::new_from_slice(line).ok().filter(|_| line.len() >= SECRET_BYTES_MIN);
+            key.ok_or(InvalidSecrets::Short(number))
+        });
+        let used = keys.next().ok_or(InvalidSecrets::Empty)??;
+        let also_accepted = keys.by_ref().take(SECRETS_MAX - 1).collect::<Result<_, _>>()?;
+        keys.next().map_or(Ok(Self { used, also_accepted }), |_| Err(InvalidSecrets::TooMany))
+    }
+
+    /// The header's value for a call at `now`.
+    #[must_use]
+    pub fn proof(&self, now: Timestamp) -> String {
+        sign(&self.used, now.0.div_euclid(1000))
+    }
+
+    /// Whether a header was made with one of the secrets, within 15 minutes of `now` either way.
+    #[must_use]
+    pub fn accepts(&self, header: &str, now: Timestamp) -> bool {
+        let seconds = header.split_once('.').and_then(|(seconds, _)| seconds.parse::<i64>().ok());
+        let is_recent = |seconds: &i64| seconds.abs_diff(now.0.div_euclid(1000)) <= SKEW_SECONDS_MAX;
+        let Some(seconds) = seconds.filter(is_recent) else { return false };
+        let keys = std::iter::once(&self.used).chain(&self.also_accepted);
+        let matches = keys.map(|key| sign(key, seconds).as_bytes().ct_eq(header.as_bytes()));
+        matches.fold(Choice::from(0), |any, one| any | one).into()
+    }
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").finish_non_exhaustive()
+    }
+}
+
+fn sign(key: &Hmac<Sha256>, seconds: i64) -> String {
+    let tag = key.clone().chain_update(format!("{HEADER} {seconds}")).finalize().into_bytes();
+    format!("{seconds}.{tag:x}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Timestamp = Timestamp(1_800_000_000_999);
+
+    fn secrets(file: &str) -> Secrets {
+        Secrets::parse(file.as_bytes()).unwrap()
+    }
+
+    #[test]
+    fn the_header_is_what_openssl_computes() {
+        let expected = "1800000000.dbc0b814d6f521966eb6b64fdd478667b811c8cec0b3e2289520cbd578822c7a";
+        assert_eq!(secrets("\u{feff}\r\n 0123456789abcdef \r\n").proof(NOW), expected);
+    }
+
+    #[test]
+    fn the_first_secret_is_used_and_all_are_accepted() {
+        let (old, new) = (secrets("old old old old old"), secrets("new new new new new"));
+        let both = secrets("new new new new new\nold old old old old");
+        assert!(both.accepts(&old.proof(NOW), NOW) && both.accepts(&new.proof(NOW), NOW));
+        assert!(new.accepts(&both.proof(NOW), NOW) && !old.accepts(&both.proof(NOW), NOW));
+    }
+
+    #[test]
+    fn a_header_counts_whole_and_for_a_quarter_of_an_hour() {
+        let secrets = secrets("0123456789abcdef");
+        let proof = secrets.proof(NOW);
+        let accepted =
+            [-901, -900, 900, 901].map(|seconds| secrets.accepts(&proof, Timestamp(NOW.0 + seconds * 1000)));
+        assert_eq!(accepted, [false, true, true, false]);
+        assert!((0..proof.len()).all(|length| !secrets.accepts(&proof[..length], NOW)));
+        assert!(!secrets.accepts(&proof.replace("1800000000", "1800000001"), NOW));
+        assert!(!secrets.accepts(&format!("{}.00", i64::MIN), NOW));
+    }
+
+    #[test]
+    fn weak_files_are_refused() {
+        let refusal = |file: &str| Secrets::parse(file.as_bytes()).err();
+        assert_eq!(refusal(" \n\n"), Some(InvalidSecrets::Empty));
+        assert_eq!(refusal("0123456789abcdef\n\n0123456789abcde"), Some(InvalidSecrets::Short(3)));
+        assert_eq!(refusal(&"0123456789abcdef\n".repeat(8)), None);
+        assert_eq!(refusal(&"0123456789abcdef\n".repeat(9)), Some(InvalidSecrets::TooMany));
+    }
+}
