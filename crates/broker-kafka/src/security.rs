@@ -1,25 +1,83 @@
-//! Who may connect to the Kafka listener.
+//! Who may connect to a Kafka listener.
 
 use std::sync::Arc;
 
+use semel_broker_authn::{Authenticator, Login, Refused};
 use semel_broker_ops::{Cluster, RequestContext};
-use semel_env::Entropy;
-use semel_kafka_gateway::{Security, Users};
+use semel_env::{Entropy, RealEntropy};
+use semel_kafka_gateway::{Identity, LoginPolicy, Rejection, Security, Users, Verification};
 use semel_metadata::config::{
     Effective,
     broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH},
 };
-use semel_sasl::{Credential, Mechanism};
-use semel_service::tls::{self, Speaks};
+use semel_sasl::{Bearer, Credential, Mechanism, Plain};
+use semel_service::tls::{self, Speaks, Tls};
 
 use crate::users::credential;
+
+/// What a listener asks of clients: a login by one of the authenticator's mechanisms. Where it has none, a client is the user of its
+/// certificate, or else anonymous.
+#[must_use]
+pub fn listener_security(authenticator: Arc<Authenticator>, tls: Option<(Tls, Speaks)>) -> Security {
+    Security { tls, users: Some(Arc::new(ListenerUsers(authenticator))) }
+}
+
+struct ListenerUsers(Arc<Authenticator>);
+
+impl Users for ListenerUsers {
+    fn mechanisms(&self) -> &[Mechanism] {
+        &self.0.config().scram
+    }
+
+    fn credential(&self, user: &str, mechanism: Mechanism) -> Option<Credential> {
+        Some(self.0.credential(user, mechanism))
+    }
+
+    fn nonce(&self) -> u128 {
+        RealEntropy.uuid().as_u128()
+    }
+
+    fn policy(&self) -> LoginPolicy {
+        let config = self.0.config();
+        LoginPolicy {
+            requires_sasl: self.0.has_mechanisms(),
+            has_plain: config.has_plain,
+            has_oauthbearer: config.has_oauthbearer(),
+            failure_delay: config.failure_delay,
+            lifetime_max: config.lifetime_max,
+        }
+    }
+
+    fn verify_password(&self, plain: Plain) -> Verification {
+        let authenticator = self.0.clone();
+        Box::pin(async move { authenticator.verify_password(plain).await.map(identity).map_err(rejection) })
+    }
+
+    fn verify_token(&self, bearer: Bearer) -> Verification {
+        let authenticator = self.0.clone();
+        Box::pin(async move { authenticator.verify_token(bearer).await.map(identity).map_err(rejection) })
+    }
+
+    fn user_of_certificate(&self, subject: &str) -> Result<Arc<str>, Rejection> {
+        self.0.user_of_certificate(subject).map_err(rejection)
+    }
+}
+
+fn identity(Login { user, lifetime, .. }: Login) -> Identity {
+    Identity { user, lifetime }
+}
+
+fn rejection(refused: Refused) -> Rejection {
+    let why = refused.to_string();
+    if refused.is_transient() { Rejection::Unavailable(why) } else { Rejection::Denied(why) }
+}
 
 /// Client certificates are asked for, and the broker has no TLS.
 #[derive(Debug, thiserror::Error)]
 #[error("ssl.client.auth needs [tls]")]
 pub struct ClientAuthWithoutTls;
 
-/// What the Kafka listener asks of clients, by the broker's settings and the process's certificates.
+/// The security of a lone listener with SCRAM only, by the broker's settings and the process's certificates. See [`listener_security`].
 pub fn security(
     settings: &Effective,
     cluster: Arc<Cluster>,

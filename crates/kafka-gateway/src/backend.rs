@@ -1,6 +1,14 @@
 //! What the gateway asks of whoever answers requests.
 
-use std::{future::Future, io, net::SocketAddr, os::fd::BorrowedFd, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    io,
+    net::{IpAddr, SocketAddr},
+    os::fd::BorrowedFd,
+    pin::Pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use semel_kafka_wire::{ApiKey, KString, Request, Response};
 use tokio::time::Instant;
@@ -30,8 +38,14 @@ pub trait Backend: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Counts bytes against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready.
-    fn charge(&self, _client: &Client, _traffic: Traffic, _bytes: u64) -> Duration {
+    /// Counts an amount against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready.
+    fn charge(&self, _client: &Client, _traffic: Traffic, _amount: u64) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Counts a new connection against the rates of connections (KIP-612); how long it waits before it is served. One that would wait for
+    /// over a second is closed. Other connections are accepted meanwhile.
+    fn admit(&self, _peer: IpAddr) -> Duration {
         Duration::ZERO
     }
 
@@ -42,7 +56,7 @@ pub trait Backend: Clone + Send + Sync + 'static {
 /// Whose quota counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
-    /// As SASL has proved it, or `ANONYMOUS`.
+    /// As SASL or a certificate has proved it, or `ANONYMOUS`.
     pub user: Arc<str>,
     /// The client id of the connection's last request.
     pub id: Arc<str>,
@@ -51,10 +65,12 @@ pub struct Client {
 /// What a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Traffic {
-    /// Produce requests.
+    /// Bytes of Produce requests.
     Produced,
-    /// Records in answers.
+    /// Bytes of records in answers.
     Fetched,
+    /// Nanoseconds of a network thread (KIP-124): decoding, [`Backend::call`], polling its reply and encoding, but no waiting.
+    RequestTime,
 }
 
 /// A future of a reply. The gateway may poll it more often than it was woken, and drops it with its connection.

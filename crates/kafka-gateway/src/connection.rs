@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use semel_kafka_wire::{
-    ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, Response, decode_frame, encode_response,
+    ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, decode_frame, encode_response,
     encode_unsupported_api_versions,
 };
 use semel_model::ANONYMOUS;
@@ -31,7 +31,7 @@ use crate::{
         Answer, Backend, Client, ClientSoftware, ConnectionInfo, FileRange, Later, Reply, RequestContext,
         Traffic,
     },
-    gate::Gate,
+    gate::{Gate, Output},
     gateway::Shared,
     inbound::{self, BadLength, Inbound},
     outbound::{BadAnswer, Outbound, Sent},
@@ -46,12 +46,9 @@ const SEND_BYTES_MAX: usize = 4 << 20;
 const SIGN_OF_LIFE_BYTES: usize = 64 << 10;
 /// How long a client may take to close after the server's orderly end.
 const LINGER: Duration = Duration::from_millis(500);
-/// What a client gets before it has proved who it is: so many frames of so many bytes, and so much time.
+/// What a client gets before it has proved who it is: so many frames, and so much time.
 const STRANGER_REQUESTS: u64 = 8;
-const STRANGER_FRAME_BYTES: usize = 8 << 10;
 const STRANGER_TIME: Duration = Duration::from_secs(30);
-/// Before one that failed is told, so that it doesn't spin (Kafka's `connection.failed.authentication.delay.ms`).
-const DENIAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -149,13 +146,17 @@ enum State<R> {
     Ready(Answer<R>),
     /// Encoded already: the one answer that is not in its request's version.
     Frame(Frame),
+    /// A step of SASL whose answer the gate still owes. Nothing is begun behind it.
+    AtGate,
+    /// A bare SASL token.
+    Token(Bytes),
     Silent,
     Close(String),
 }
 
 impl<R> State<R> {
     fn is_pending(&self) -> bool {
-        matches!(self, Self::Later(_) | Self::InTurn(_) | Self::InOrder(_) | Self::Held(..))
+        matches!(self, Self::Later(_) | Self::InTurn(_) | Self::InOrder(_) | Self::Held(..) | Self::AtGate)
     }
 }
 
@@ -180,6 +181,8 @@ pub(crate) struct Connection<B: Backend> {
     client: Client,
     /// No request is begun while the client is over its quota.
     muted: Option<Pin<Box<Sleep>>>,
+    /// The thread's time that no quota was charged with yet.
+    busy: Duration,
     stream: Socket,
     gate: Gate,
     inbound: Inbound,
@@ -213,9 +216,10 @@ impl<B: Backend> Connection<B> {
         cut: CancellationToken,
     ) -> Self {
         let now = Instant::now();
-        let (mut frame_bytes_max, mut patience) = (shared.config.frame_bytes_max, shared.config.idle_max);
-        if !gate.is_open() {
-            (frame_bytes_max, patience) = (STRANGER_FRAME_BYTES, patience.min(STRANGER_TIME));
+        let frame_bytes_max = gate.frame_bytes_max().unwrap_or(shared.config.frame_bytes_max);
+        let mut patience = shared.config.idle_max;
+        if gate.awaits_first_login() {
+            patience = patience.min(STRANGER_TIME);
         }
         Self {
             gate,
@@ -223,6 +227,7 @@ impl<B: Backend> Connection<B> {
             software: None,
             client: Client { user: ANONYMOUS.into(), id: "".into() },
             muted: None,
+            busy: Duration::ZERO,
             stream,
             inbound: Inbound::new(frame_bytes_max),
             slots: VecDeque::new(),
@@ -260,7 +265,9 @@ impl<B: Backend> Connection<B> {
         for _ in 0..ROUNDS_MAX {
             // What has waited goes first: nothing more is read, nor the end of the stream, before that is done.
             let has_rested = self.muted.take_if(|until| until.as_mut().poll(cx).is_ready()).is_some();
-            let mut moved = has_rested && self.dispatch()?;
+            let has_stepped = self.poll_gate(cx);
+            let mut moved = (has_rested || has_stepped) && self.dispatch()?;
+            moved |= has_stepped;
             moved |= self.read(cx)?;
             moved |= self.dispatch()?;
             self.poll_slots(cx);
@@ -355,11 +362,24 @@ impl<B: Backend> Connection<B> {
     fn begin(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
         let frame_bytes = frame.len();
         self.requests += 1;
+        if self.requests == 1 {
+            // The TLS handshake is done by now.
+            self.gate.certify(|| self.stream.peer_subject()).map_err(Closed::Unauthenticated)?;
+            self.follow_gate();
+        }
+        if self.gate.expects_token() {
+            self.gate.authenticate(&frame);
+            let (state, key, span) = (State::AtGate, ApiKey::SaslAuthenticate, Span::none());
+            self.push(Slot { state, key, version: 0, correlation_id: 0, frame_bytes, received: now, span });
+            return Ok(());
+        }
+        let began = Instant::now();
         let (header, mut reader) =
             decode_frame(frame).map_err(|cause| Closed::Malformed { what: "request header", cause })?;
         let RequestHeader { key, version, correlation_id, client_id } = header;
-        if !self.gate.admits(key) || !self.gate.is_open() && self.requests > STRANGER_REQUESTS {
-            return Err(Closed::Unauthenticated(format!("{key} came before SASL was done")));
+        self.gate.admit(key, now).map_err(Closed::Unauthenticated)?;
+        if self.gate.awaits_first_login() && self.requests > STRANGER_REQUESTS {
+            return Err(Closed::Unauthenticated("too many requests came before SASL was done".to_owned()));
         }
         if let Some(id) = client_id.as_deref().filter(|id| **id != *self.client.id) {
             self.client.id = id.into();
@@ -391,11 +411,11 @@ impl<B: Backend> Connection<B> {
                     }
                     State::Ready(Answer::new(response))
                 } else if let Request::SaslHandshake(request) = request {
-                    let response = self.gate.handshake(&request.mechanism, version);
-                    self.at_gate(response)
+                    self.gate.handshake(&request.mechanism, version);
+                    State::AtGate
                 } else if let Request::SaslAuthenticate(request) = request {
-                    let response = self.gate.authenticate(&request.auth_bytes);
-                    self.at_gate(response)
+                    self.gate.authenticate(&request.auth_bytes);
+                    State::AtGate
                 } else {
                     let context = RequestContext {
                         connection: self.info.clone(),
@@ -420,32 +440,48 @@ impl<B: Backend> Connection<B> {
                     None => return Err(Closed::NotServed { key, version }),
                 }
             };
-        self.share.take(frame_bytes);
-        self.slot_bytes += frame_bytes;
-        self.shared.metrics.in_flight.inc();
-        self.slots.push_back(Slot { state, key, version, correlation_id, frame_bytes, received: now, span });
+        self.busy += began.elapsed();
+        self.push(Slot { state, key, version, correlation_id, frame_bytes, received: now, span });
         Ok(())
     }
 
-    /// Does what follows from a step of SASL.
-    fn at_gate(&mut self, response: Response) -> State<B::Range> {
-        if let Gate::Shut(why) = &self.gate {
-            self.closing = Some(Closed::Unauthenticated(why.clone()));
-            return State::Later(Box::pin(async move {
-                tokio::time::sleep(DENIAL_DELAY).await;
-                Reply::now(response)
-            }));
+    fn push(&mut self, slot: Slot<B::Range>) {
+        self.share.take(slot.frame_bytes);
+        self.slot_bytes += slot.frame_bytes;
+        self.shared.metrics.in_flight.inc();
+        self.slots.push_back(slot);
+    }
+
+    /// Finishes a step of SASL, if the gate has its answer now.
+    fn poll_gate(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(output) = self.gate.poll(cx) else { return false };
+        // It is the last, unless the connection has dropped its slots to close.
+        if let Some(slot) = self.slots.back_mut() {
+            slot.state = match output {
+                Output::Response(response) => State::Ready(Answer::new(*response)),
+                Output::Token(token) => State::Token(token),
+                Output::Nothing => State::Silent,
+            };
         }
-        if let Gate::Open(user) = &self.gate {
+        self.follow_gate();
+        true
+    }
+
+    /// Takes over what the gate has decided: the user, the next frame's bounds, the end.
+    fn follow_gate(&mut self) {
+        if let Some(user) = self.gate.user() {
             self.client.user = user.clone();
-            self.inbound.allow(self.shared.config.frame_bytes_max);
         }
-        State::Ready(Answer::new(response))
+        self.inbound.allow(self.gate.frame_bytes_max().unwrap_or(self.shared.config.frame_bytes_max));
+        self.inbound.expect_tokens(self.gate.expects_token());
+        if let Some(why) = self.gate.why_shut() {
+            self.closing.get_or_insert_with(|| Closed::Unauthenticated(why.to_owned()));
+        }
     }
 
     /// Polls what waits. All of it: there are few, and a poll without news costs less than a waker for each.
     fn poll_slots(&mut self, cx: &mut Context<'_>) {
-        let (mut all_done, mut turns_done) = (true, true);
+        let (mut all_done, mut turns_done, mut began) = (true, true, None);
         let may_hold = (!self.stopping && self.closing.is_none()).then(|| self.slots.len().wrapping_sub(1));
         for (at, slot) in self.slots.iter_mut().enumerate() {
             loop {
@@ -461,8 +497,14 @@ impl<B: Backend> Connection<B> {
                     State::InTurn(later) if all_done => later,
                     State::InOrder(later) if turns_done => later,
                     State::InTurn(_) | State::InOrder(_) => break,
-                    State::Ready(_) | State::Frame(_) | State::Silent | State::Close(_) => break,
+                    State::Ready(_)
+                    | State::Frame(_)
+                    | State::AtGate
+                    | State::Token(_)
+                    | State::Silent
+                    | State::Close(_) => break,
                 };
+                began.get_or_insert_with(Instant::now);
                 let _entered = slot.span.enter();
                 match later.as_mut().poll(cx) {
                     Poll::Pending => break,
@@ -474,6 +516,7 @@ impl<B: Backend> Connection<B> {
             all_done &= !slot.state.is_pending() && !is_end;
             turns_done &= !matches!(slot.state, State::InTurn(_)) && !is_end;
         }
+        self.busy += began.map_or(Duration::ZERO, |began| began.elapsed());
     }
 
     /// Moves finished answers to the sending side, in order.
@@ -496,14 +539,24 @@ impl<B: Backend> Connection<B> {
                     if let Some(error) = answer.response.first_error() {
                         self.shared.metrics.error(key, error);
                     }
+                    let began = Instant::now();
                     let frame = encode_response(correlation_id, version, &answer.response)
                         .map_err(|cause| Closed::Encode { key, version, cause })?;
+                    // Charged with the next request: this answer already says how long to rest.
+                    self.busy += began.elapsed();
                     (Some(frame), answer.ranges)
                 }
                 State::Frame(frame) => (Some(frame), Vec::new()),
-                State::Silent | State::Later(_) | State::InTurn(_) | State::InOrder(_) | State::Held(..) => {
+                State::Token(token) => {
+                    self.outbound.push_token(&token);
                     (None, Vec::new())
                 }
+                State::Silent
+                | State::Later(_)
+                | State::InTurn(_)
+                | State::InOrder(_)
+                | State::Held(..)
+                | State::AtGate => (None, Vec::new()),
                 State::Close(reason) => {
                     // Whatever comes behind it has no one to be told to.
                     self.drop_slots();
@@ -522,16 +575,24 @@ impl<B: Backend> Connection<B> {
 
     /// Counts a request that is done against its client's quota. One that is over it is told so in the answer, and rests.
     fn throttle(&mut self, key: ApiKey, frame_bytes: usize, state: &mut State<B::Range>, now: Instant) {
-        let (traffic, bytes) = match (key, &*state) {
-            (ApiKey::Produce, _) => (Traffic::Produced, frame_bytes as u64),
+        // Whose quota counts is not settled before a login, and a rest must not delay its renewal.
+        if self.gate.awaits_first_login() || matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
+            return;
+        }
+        let charge = |traffic, amount| self.shared.backend.charge(&self.client, traffic, amount);
+        let for_bytes = match (key, &*state) {
+            (ApiKey::Produce, _) => charge(Traffic::Produced, frame_bytes as u64),
             (_, State::Ready(answer)) if !answer.ranges.is_empty() => {
-                (Traffic::Fetched, answer.ranges.iter().map(FileRange::len).sum())
+                charge(Traffic::Fetched, answer.ranges.iter().map(FileRange::len).sum())
             }
-            _ => return,
+            _ => Duration::ZERO,
         };
-        let pause = self.shared.backend.charge(&self.client, traffic, bytes);
+        let nanos = u64::try_from(std::mem::take(&mut self.busy).as_nanos()).unwrap_or(u64::MAX);
+        let pause = for_bytes.max(charge(Traffic::RequestTime, nanos));
         if !pause.is_zero() {
-            self.muted = Some(Box::pin(tokio::time::sleep_until(now + pause)));
+            if self.muted.as_ref().is_none_or(|until| until.deadline() < now + pause) {
+                self.muted = Some(Box::pin(tokio::time::sleep_until(now + pause)));
+            }
             if let State::Ready(answer) = state {
                 responses::throttled(&mut answer.response, pause);
             }
@@ -592,7 +653,7 @@ impl<B: Backend> Connection<B> {
             return Err(self.closing.take().unwrap_or(Closed::ByClient));
         }
         while self.idle.as_mut().poll(cx).is_ready() {
-            if !self.gate.is_open() {
+            if self.gate.awaits_first_login() {
                 return Err(Closed::Unauthenticated("it took too long".to_owned()));
             }
             let now = Instant::now();
@@ -629,6 +690,7 @@ impl<B: Backend> Connection<B> {
     fn has_room(&self) -> bool {
         let config = &self.shared.config;
         self.muted.is_none()
+            && !self.gate.is_pending()
             && self.slots.len() + self.outbound.frames() < config.requests_per_connection_max
             && self.slot_bytes < config.request_bytes_per_connection_max
             && self.outbound.memory() < config.answer_bytes_per_connection_max

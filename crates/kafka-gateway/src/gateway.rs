@@ -7,6 +7,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use semel_kafka_wire::ApiKey;
@@ -23,18 +24,23 @@ use crate::{
     backend::{ApiRange, Backend, ConnectionInfo},
     config::{Config, ConfigError, ListenerConfig},
     connection::{Closed, Connection},
-    gate::{Gate, Users},
+    gate::Gate,
     limits::{ConnectionLimits, Permit},
     metrics::Metrics,
     pool::Pool,
+    users::Users,
 };
+
+/// The longest that a new connection waits for the rates of connections, as in Kafka.
+const ADMISSION_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// What a listener asks of its clients; by default nothing.
 #[derive(Default)]
 pub struct Security {
     /// TLS. Fetches are then read into memory, not sent by `sendfile`.
     pub tls: Option<(Tls, Speaks)>,
-    /// SASL. The backend must name SaslHandshake and SaslAuthenticate among its APIs; it never gets them.
+    /// SASL, and the users of certificates; without it every client is anonymous. The backend must name SaslHandshake and
+    /// SaslAuthenticate among its APIs; it never gets them.
     pub users: Option<Arc<dyn Users>>,
 }
 
@@ -219,6 +225,14 @@ async fn accept<B: Backend>(
                     tracing::info!(%peer, listener = &*name, "connection refused: max.connections.per.ip is reached");
                     continue;
                 };
+                let delay = shared.backend.admit(peer.ip());
+                if !delay.is_zero() {
+                    shared.metrics.throttled.inc();
+                }
+                if delay > ADMISSION_DELAY_MAX {
+                    tracing::info!(%peer, listener = &*name, "connection refused: the rate of new connections is exceeded");
+                    continue;
+                }
                 let info = Arc::new(ConnectionInfo {
                     id: shared.next_id.fetch_add(1, Ordering::Relaxed),
                     peer,
@@ -229,10 +243,10 @@ async fn accept<B: Backend>(
                     tracing::debug!(peer = %info.peer, %error, "cannot set TCP_NODELAY");
                 }
                 let socket = Socket::accepted(stream, security.tls.as_ref());
-                let gate = Gate::new(security.users.clone());
+                let gate = Gate::new(&security, info.clone(), shared.metrics.logins.clone());
                 let connection =
                     Connection::new(shared.clone(), socket, gate, info.clone(), stop.clone(), cut.clone());
-                connections.spawn(serve_one(shared.clone(), connection, info, permit));
+                connections.spawn(serve_one(shared.clone(), connection, info, permit, delay));
             }
             Err(error) if is_connection_error(&error) => {}
             Err(error) => {
@@ -254,8 +268,13 @@ async fn serve_one<B: Backend>(
     mut connection: Connection<B>,
     info: Arc<ConnectionInfo>,
     permit: Permit,
+    delay: Duration,
 ) {
     let counted = Counted::new(&shared, permit);
+    // Here and not in the acceptor, so that one address over its rate keeps no other waiting.
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
+    }
     tracing::debug!(connection = info.id, peer = %info.peer, listener = &*info.listener, "connected");
     let closed = std::future::poll_fn(|cx| connection.poll(cx)).await;
     if let Closed::Stopped = closed {

@@ -33,6 +33,7 @@ pub(crate) struct BadLength {
 #[derive(Debug)]
 pub(crate) struct Inbound {
     buffer: BytesMut,
+    frame_bytes_min: usize,
     frame_bytes_max: usize,
     read_bytes: usize,
     /// Twice the largest frame, with its length field, that this client has sent in full, up to [`TRUST_MAX`]. Its
@@ -42,12 +43,23 @@ pub(crate) struct Inbound {
 
 impl Inbound {
     pub(crate) fn new(frame_bytes_max: usize) -> Self {
-        Self { buffer: BytesMut::new(), frame_bytes_max, read_bytes: READ_START, trusted: 0 }
+        Self {
+            buffer: BytesMut::new(),
+            frame_bytes_min: FRAME_BYTES_MIN,
+            frame_bytes_max,
+            read_bytes: READ_START,
+            trusted: 0,
+        }
     }
 
     /// Frames may be so large from the next one on, in bytes.
     pub(crate) fn allow(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
+    }
+
+    /// Whether frames are bare SASL tokens from the next one on, which have no header and so no least size.
+    pub(crate) fn expect_tokens(&mut self, is_expected: bool) {
+        self.frame_bytes_min = if is_expected { 0 } else { FRAME_BYTES_MIN };
     }
 
     /// Takes the next whole frame, without its length. `None`: more bytes are needed.
@@ -75,7 +87,9 @@ impl Inbound {
         let Some(prefix) = self.buffer.first_chunk::<LENGTH>() else { return Ok(None) };
         let length = i32::from_be_bytes(*prefix);
         match usize::try_from(length) {
-            Ok(size) if (FRAME_BYTES_MIN..=self.frame_bytes_max).contains(&size) => Ok(Some(LENGTH + size)),
+            Ok(size) if (self.frame_bytes_min..=self.frame_bytes_max).contains(&size) => {
+                Ok(Some(LENGTH + size))
+            }
             _ => Err(BadLength { length, max: self.frame_bytes_max }),
         }
     }

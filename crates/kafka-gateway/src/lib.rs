@@ -3,7 +3,7 @@
 //! It turns bytes into requests, hands each to the backend in the order in which it came, and sends the answers back
 //! in that order, while later requests are already being worked on. Record batches of a fetch leave their file by
 //! `sendfile`. It answers `ApiVersions` itself, and keeps fetch sessions ([`fetch_session`], KIP-227). A listener may ask for TLS and
-//! SASL ([`Security`]); the backend then hears nothing of a client that has not passed both.
+//! SASL ([`Security`]); the backend then hears nothing of a client that has not passed both, or whose login has ended (KIP-368).
 //!
 //! It must never decide anything about topics, offsets, epochs or producers, nor look into record batches.
 //!
@@ -29,12 +29,13 @@ mod metrics;
 mod outbound;
 mod pool;
 mod responses;
+mod users;
 
 pub use backend::{
     Answer, ApiRange, Backend, Client, ClientSoftware, ConnectionInfo, FeatureLevel, FeatureRange, FileRange,
     Later, NodeInfo, Reply, RequestContext, Traffic,
 };
 pub use config::{Config, ConfigError, ListenerConfig};
-pub use gate::Users;
 pub use gateway::{Gateway, Listening, Security, bind};
 pub use limits::ConnectionLimits;
+pub use users::{Identity, LoginPolicy, Rejection, Users, Verification};

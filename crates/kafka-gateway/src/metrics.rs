@@ -12,7 +12,9 @@ pub(crate) struct Metrics {
     errors: IntCounterVec,
     pub(crate) accepted: IntCounter,
     pub(crate) refused: IntCounter,
+    pub(crate) throttled: IntCounter,
     pub(crate) closed: IntCounterVec,
+    pub(crate) logins: IntCounterVec,
     pub(crate) connections: IntGauge,
     pub(crate) in_flight: IntGauge,
     pub(crate) request_memory: IntGauge,
@@ -72,6 +74,15 @@ impl Metrics {
             refused: registry.counter(
                 "kafka_connections_refused_total",
                 "Kafka connections closed at once, their address having too many.",
+            ),
+            throttled: registry.counter(
+                "kafka_connections_throttled_total",
+                "Kafka connections delayed or closed by a limit on the rate of new connections.",
+            ),
+            logins: registry.counter_vec(
+                "kafka_logins_total",
+                "Logins of Kafka clients, by listener, mechanism and result: accepted, denied or unavailable.",
+                &["listener", "mechanism", "result"],
             ),
             closed: registry.counter_vec(
                 "kafka_connections_closed_total",

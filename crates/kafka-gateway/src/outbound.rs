@@ -103,6 +103,14 @@ impl<R: FileRange> Outbound<R> {
         Ok(())
     }
 
+    /// Queues a SASL token with only its length in front, as after SaslHandshake v0.
+    pub(crate) fn push_token(&mut self, token: &[u8]) {
+        let framed = [&(token.len() as u32).to_be_bytes(), token].concat();
+        self.memory += framed.len();
+        self.pieces.extend([Piece::Bytes(framed.into()), Piece::End]);
+        self.frames += 1;
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }

@@ -56,12 +56,9 @@ pub(crate) fn unsupported(key: ApiKey, version: i16) -> Option<Response> {
 /// Tells a client that is over its quota how long it is to rest.
 pub(crate) fn throttled(response: &mut Response, pause: std::time::Duration) {
     let millis = i32::try_from(pause.as_millis()).unwrap_or(i32::MAX);
-    match response {
-        Response::Produce(response) => response.throttle_time_ms = millis,
-        Response::Fetch(response) => response.throttle_time_ms = millis,
-        Response::ShareFetch(response) => response.throttle_time_ms = millis,
-        // No others are counted.
-        _ => {}
+    // The backend may have throttled it by a quota of its own.
+    if let Some(told) = response.throttle_time_ms_mut() {
+        *told = millis.max(*told);
     }
 }
 

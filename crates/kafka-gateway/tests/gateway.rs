@@ -7,6 +7,8 @@ mod cases {
     pub(crate) mod bounds;
     pub(crate) mod fetch;
     pub(crate) mod frames;
+    pub(crate) mod logins;
     pub(crate) mod order;
+    pub(crate) mod quotas;
     pub(crate) mod stop;
 }

@@ -585,6 +585,19 @@ fn first_errors(out: &mut String, apis: &[&Schema]) {
     line!(out, "        }}\n    }}\n}}\n");
 }
 
+fn throttle_times(out: &mut String, apis: &[&Schema]) {
+    line!(out, "impl Response {{");
+    line!(out, "    /// The response's `throttle_time_ms`, if its API has one.");
+    line!(out, "    pub fn throttle_time_ms_mut(&mut self) -> Option<&mut i32> {{\n        match self {{");
+    for schema in apis {
+        let body = schema.structs.iter().filter(|one| one.name == format!("{}Response", schema.name));
+        if body.flat_map(|one| &one.fields).any(|field| field.name == "throttle_time_ms") {
+            line!(out, "            Self::{}(body) => Some(&mut body.throttle_time_ms),", schema.name);
+        }
+    }
+    line!(out, "            _ => None,\n        }}\n    }}\n}}\n");
+}
+
 /// The enums over all APIs, and the version table.
 fn tables(out: &mut String, schemas: &[Schema]) {
     let apis: Vec<&Schema> = schemas.iter().filter(|s| s.key.is_some()).collect();
@@ -686,6 +699,7 @@ fn tables(out: &mut String, schemas: &[Schema]) {
         line!(out, "            _ => return None,\n        }})\n    }}\n}}\n");
     }
     first_errors(out, &apis);
+    throttle_times(out, &apis);
     line!(out, "/// Every API with a schema, by ascending key.");
     line!(out, "pub static SUPPORTED: [ApiSupport; {}] = [", apis.len());
     for schema in &apis {

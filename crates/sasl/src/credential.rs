@@ -5,6 +5,7 @@ use std::{fmt, ops::RangeInclusive};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use hmac::{Hmac, Mac, digest::KeyInit};
 use sha2::{Digest as _, Sha256, Sha512};
+use subtle::ConstantTimeEq as _;
 
 /// How often a password may be hashed: Kafka's bounds.
 pub const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
@@ -43,6 +44,16 @@ impl Mechanism {
             Self::Sha256 => 32,
             Self::Sha512 => 64,
         }
+    }
+
+    /// SCRAM's `SaltedPassword`. Takes milliseconds.
+    pub(crate) fn salt_password(self, password: &[u8], salt: &[u8], iterations: u32) -> Vec<u8> {
+        let mut salted = vec![0; self.size()];
+        match self {
+            Self::Sha256 => pbkdf2::pbkdf2_hmac::<Sha256>(password, salt, iterations, &mut salted),
+            Self::Sha512 => pbkdf2::pbkdf2_hmac::<Sha512>(password, salt, iterations, &mut salted),
+        }
+        salted
     }
 
     pub(crate) fn hash(self, bytes: &[u8]) -> Vec<u8> {
@@ -96,12 +107,8 @@ impl Credential {
         if password.is_empty() {
             return Err(Unacceptable::Empty);
         }
-        let (iterations, mut salted) = (*ITERATIONS.start(), vec![0; mechanism.size()]);
-        match mechanism {
-            Mechanism::Sha256 => pbkdf2::pbkdf2_hmac::<Sha256>(password, salt, iterations, &mut salted),
-            Mechanism::Sha512 => pbkdf2::pbkdf2_hmac::<Sha512>(password, salt, iterations, &mut salted),
-        }
-        Self::of_salted(mechanism, &salted, salt, iterations)
+        let iterations = *ITERATIONS.start();
+        Self::of_salted(mechanism, &mechanism.salt_password(password, salt, iterations), salt, iterations)
     }
 
     /// Of a password that its owner has hashed, as in AlterUserScramCredentials.
@@ -127,6 +134,17 @@ impl Credential {
     ) -> Result<Self, Unacceptable> {
         let [salt, stored_key, server_key] = [salt, stored_key, server_key].map(<[u8]>::to_vec);
         Self { mechanism, iterations, salt, stored_key, server_key }.checked()
+    }
+
+    /// A stand-in for a user who has none, so that a login fails as late and as slowly as by a wrong password. No proof fits it. Its salt
+    /// follows from `seed` and the name, since one that changed between attempts would give it away.
+    #[must_use]
+    pub fn decoy(mechanism: Mechanism, seed: &[u8], user: &str) -> Self {
+        // Shaped like the salts of Semel's client, which are random UUIDs.
+        let mut salt = mechanism.sign(seed, user)[..16].to_vec();
+        (salt[6], salt[8]) = (salt[6] & 0x0f | 0x40, salt[8] & 0x3f | 0x80);
+        let [stored_key, server_key] = [(); 2].map(|()| vec![0; mechanism.size()]);
+        Self { mechanism, iterations: *ITERATIONS.start(), salt, stored_key, server_key }
     }
 
     /// Reads what [`stored`](Self::stored) wrote.
@@ -157,6 +175,13 @@ impl Credential {
     #[must_use]
     pub const fn iterations(&self) -> u32 {
         self.iterations
+    }
+
+    /// Compares in constant time. Takes milliseconds.
+    pub(crate) fn is_of_password(&self, password: &[u8]) -> bool {
+        let Self { mechanism, iterations, salt, stored_key, .. } = self;
+        let salted = mechanism.salt_password(password, salt, *iterations);
+        mechanism.hash(&mechanism.sign(&salted, "Client Key")).ct_eq(stored_key).into()
     }
 
     fn checked(self) -> Result<Self, Unacceptable> {

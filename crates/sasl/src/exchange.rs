@@ -33,7 +33,7 @@ pub struct Greeting<'a> {
     header: &'a str,
     bare: &'a str,
     user: String,
-    nonce: &'a str,
+    pub(crate) nonce: &'a str,
 }
 
 impl<'a> Greeting<'a> {
@@ -46,10 +46,7 @@ impl<'a> Greeting<'a> {
         if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(name) {
             return Err(Denied::AnotherIdentity);
         }
-        if !name.split('=').skip(1).all(|rest| rest.starts_with("2C") || rest.starts_with("3D")) {
-            return Err(Denied::Malformed);
-        }
-        let user = name.replace("=2C", ",").replace("=3D", "=");
+        let user = unescape(name).ok_or(Denied::Malformed)?;
         Ok(Self { header: &text[..text.len() - bare.len()], bare, user, nonce })
     }
 
@@ -103,8 +100,14 @@ impl Challenge {
     }
 }
 
+/// Reads a `saslname`, in which `=2C` is a comma and `=3D` an equals sign.
+pub(crate) fn unescape(name: &str) -> Option<String> {
+    let is_valid = name.split('=').skip(1).all(|rest| rest.starts_with("2C") || rest.starts_with("3D"));
+    is_valid.then(|| name.replace("=2C", ",").replace("=3D", "="))
+}
+
 /// The values of the first two attributes, which must be these. Extensions behind them are passed over.
-fn attributes<'a>(text: &'a str, names: [&str; 2]) -> Result<[&'a str; 2], Denied> {
+pub(crate) fn attributes<'a>(text: &'a str, names: [&str; 2]) -> Result<[&'a str; 2], Denied> {
     let mut all = text.split(',');
     match names.map(|name| all.next()?.strip_prefix(name).filter(|value| !value.is_empty())) {
         [Some(first), Some(second)] => Ok([first, second]),

@@ -1,6 +1,7 @@
 // The test client on franz-go: `semel-test-go BOOTSTRAP` creates a topic, produces idempotently with every codec,
 // consumes by assignment, looks offsets up by time and deletes. `semel-test-go transact BOOTSTRAP` runs a group whose
-// members consume, transform and produce in transactions. It exits 0 only when everything was as expected.
+// members consume, transform and produce in transactions. `semel-test-go oauth BOOTSTRAP` logs in by OAUTHBEARER.
+// It exits 0 only when everything was as expected.
 package main
 
 import (
@@ -22,8 +23,11 @@ func main() {
 	if len(arguments) == 2 && arguments[0] == "transact" {
 		run, arguments = transact, arguments[1:]
 	}
+	if len(arguments) == 2 && arguments[0] == "oauth" {
+		run, arguments = logIn, arguments[1:]
+	}
 	if len(arguments) != 1 {
-		fmt.Fprintln(os.Stderr, "usage: semel-test-go [transact] BOOTSTRAP")
+		fmt.Fprintln(os.Stderr, "usage: semel-test-go [transact|oauth] BOOTSTRAP")
 		os.Exit(2)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*limit)

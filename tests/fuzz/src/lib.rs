@@ -19,7 +19,7 @@ mod wire;
 
 pub use log::{checkpoints, log_files};
 pub use record::{control_record, record_batch, record_walk};
-pub use sasl::scram;
+pub use sasl::{jwt, principal_rules, sasl_messages, scram};
 pub use wire::{consumer_protocol, kafka_frame, kafka_response};
 
 /// A fuzz target.
@@ -32,7 +32,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 9] = [
+pub const TARGETS: [Target; 12] = [
     Target { name: "kafka_frame", run: kafka_frame },
     Target { name: "kafka_response", run: kafka_response },
     Target { name: "consumer_protocol", run: consumer_protocol },
@@ -42,4 +42,7 @@ pub const TARGETS: [Target; 9] = [
     Target { name: "log_files", run: log_files },
     Target { name: "checkpoints", run: checkpoints },
     Target { name: "scram", run: scram },
+    Target { name: "sasl_messages", run: sasl_messages },
+    Target { name: "jwt", run: jwt },
+    Target { name: "principal_rules", run: principal_rules },
 ];

@@ -75,6 +75,9 @@ pub fn all(golden: &str) -> Vec<Seed> {
     }
     let guess = format!("n,,n=user,r=mine\nc=biws,r=mineours,p={}=", "A".repeat(43));
     add("scram", "guess".into(), guess.into_bytes());
+    for (target, name, text) in crate::sasl::SEEDS {
+        add(target, name.into(), text.into());
+    }
     seeds
 }
 

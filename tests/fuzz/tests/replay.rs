@@ -160,7 +160,10 @@ replays!(
     control_record,
     log_files,
     checkpoints,
-    scram
+    scram,
+    sasl_messages,
+    jwt,
+    principal_rules
 );
 
 #[test]

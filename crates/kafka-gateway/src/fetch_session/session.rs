@@ -109,7 +109,7 @@ impl Session {
                 Topic::Id(id) => (KString::default(), *id),
             };
             let partitions = run.iter().map(|at| self.partitions[*at].request.clone()).collect();
-            FetchTopic { topic, topic_id, partitions, ..Default::default() }
+            FetchTopic { topic, topic_id, partitions }
         });
         topics.collect()
     }

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::{
         fd::{AsFd as _, BorrowedFd},
         unix::fs::FileExt as _,
@@ -18,6 +18,7 @@ use std::{
 use bytes::Bytes;
 use semel_kafka_gateway::{
     Answer, ApiRange, Backend, Config, FileRange, Gateway, Listening, NodeInfo, Reply, RequestContext,
+    Security, Traffic,
 };
 use semel_kafka_wire::{
     ApiKey, External, KString, Records, Request, Response, decode_response, encode_request,
@@ -47,11 +48,17 @@ pub(crate) struct Toy {
     pub(crate) pieces: u32,
     /// Without a descriptor, so that the gateway must read.
     pub(crate) hide_fd: bool,
+    pub(crate) has_sasl: bool,
     /// Produce with `acks=-1` is answered when this reaches the number of its timeout.
     pub(crate) gate: Arc<watch::Sender<i32>>,
     /// Correlation ids in the order in which they were called; and what was done in its turn, as its negative gate.
     pub(crate) calls: Arc<Mutex<Vec<i32>>>,
     pub(crate) waiting: Arc<AtomicUsize>,
+    /// The user and the nanoseconds of each charge of request time, and the rest that it earns.
+    pub(crate) charged: Arc<Mutex<Vec<(String, u64)>>>,
+    pub(crate) rest: Duration,
+    /// How long the next connections wait, the last first.
+    pub(crate) admissions: Arc<Mutex<Vec<Duration>>>,
 }
 
 impl Toy {
@@ -63,9 +70,13 @@ impl Toy {
             file_len: content.len() as u32,
             pieces: 1,
             hide_fd: false,
+            has_sasl: false,
             gate: Arc::new(watch::Sender::new(0)),
             calls: Arc::default(),
             waiting: Arc::default(),
+            charged: Arc::default(),
+            rest: Duration::ZERO,
+            admissions: Arc::default(),
         }
     }
 
@@ -119,7 +130,21 @@ impl Backend for Toy {
     }
 
     fn apis(&self) -> Vec<ApiRange> {
-        [ApiKey::Produce, ApiKey::Fetch, ApiKey::Metadata].into_iter().filter_map(ApiRange::all).collect()
+        let keys = [ApiKey::Produce, ApiKey::Fetch, ApiKey::Metadata].into_iter();
+        let sasl = [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate].into_iter().filter(|_| self.has_sasl);
+        keys.chain(sasl).filter_map(ApiRange::all).collect()
+    }
+
+    fn charge(&self, client: &semel_kafka_gateway::Client, traffic: Traffic, amount: u64) -> Duration {
+        if traffic != Traffic::RequestTime {
+            return Duration::ZERO;
+        }
+        self.charged.lock().unwrap().push((client.user.to_string(), amount));
+        self.rest
+    }
+
+    fn admit(&self, _: IpAddr) -> Duration {
+        self.admissions.lock().unwrap().pop().unwrap_or_default()
     }
 
     fn node(&self) -> NodeInfo {
@@ -194,11 +219,15 @@ pub(crate) struct Running {
 }
 
 pub(crate) async fn start(config: Config, toy: &Toy) -> Running {
+    start_secured(config, toy, Security::default()).await
+}
+
+pub(crate) async fn start_secured(config: Config, toy: &Toy, security: Security) -> Running {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (registry, stop) = (Registry::new(), CancellationToken::new());
     let gateway = Gateway::new(config, toy.clone(), &registry).unwrap();
-    let serving = gateway.serve(vec![Listening::new("PLAINTEXT", listener)], stop.clone());
+    let serving = gateway.serve(vec![Listening::new("PLAINTEXT", listener).secured(security)], stop.clone());
     let task = tokio::spawn(async move { serving.await.unwrap() });
     Running { address, registry, stop, task }
 }
