@@ -152,7 +152,10 @@ fn settings_and_quotas_are_changed_from_the_command_line() -> Result<()> {
 
     json_of(&cluster, "quota set --user a/b --default-client --produce 10MB --consume 1KiB")?;
     json_of(&cluster, "quota unset --user a/b --default-client --consume")?;
-    let expected = json!([{"user": "a/b", "client": "<default>", "producer_byte_rate": 10_000_000, "consumer_byte_rate": null}]);
+    let expected = json!([{
+        "user": "a/b", "client": "<default>", "ip": null, "producer_byte_rate": 10_000_000, "consumer_byte_rate": null,
+        "request_percentage": null, "controller_mutation_rate": null, "producer_ids_rate": null, "connection_creation_rate": null,
+    }]);
     wait::until("the quota", LIMIT, || Ok((json_of(&cluster, "quota list")? == expected).then_some(())))?;
     cluster.stop()
 }

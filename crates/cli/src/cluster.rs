@@ -137,7 +137,7 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, io: &mut Io) -
             balance::unregister(&cluster().await?, broker, force, json, io).await
         }
         ClusterCommand::Watch { count, wait } => {
-            let cluster = if wait { watch::found(global).await } else { cluster().await? };
+            let cluster = if wait { watch::found(global).await? } else { cluster().await? };
             watch::run(&cluster, count, json, io).await
         }
         ClusterCommand::LogDirs { broker, verbose } => log_dirs(global, &broker, verbose, json, io).await,

@@ -107,7 +107,18 @@ async fn default_group(
     const SHARED: &str = "semel-copy";
     // No topic's name has a colon.
     let own = format!("{SHARED}:{}:{}", args.from, args.to);
-    let shared = cluster.group(SHARED).positions(Vec::new()).await?;
+    let shared = match cluster.group(SHARED).positions(Vec::new()).await {
+        // To begin in a new group would copy again what was copied in that one.
+        Err(error) if error.is_permission_denied() => {
+            return Err(Failure::Other {
+                what: format!(
+                    "cannot tell whether this copy was begun in group {SHARED}, which may not be described"
+                ),
+                next: Some(format!("name the copy's group, such as --group {own}")),
+            });
+        }
+        shared => shared?,
+    };
     if !shared.iter().any(|position| position.topic == args.from) {
         return Ok(own);
     }

@@ -92,13 +92,51 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("quota list", &["semel quota list"]),
     (
         "quota set",
-        &["semel quota set --user billing --produce 10MB", "semel quota set --default-client --consume 50MB"],
+        &[
+            "semel quota set --user billing --produce 10MB",
+            "semel quota set --default-client --consume 50MB",
+            "semel quota set --default-user --request-percentage 50 --producer-ids 1000",
+            "semel quota set --default-ip --connections 20",
+        ],
     ),
     ("quota unset", &["semel quota unset --user billing"]),
     ("user list", &["semel user list"]),
-    ("user set", &["semel user set alice", "semel user set alice --password-file alice.txt"]),
+    (
+        "user set",
+        &[
+            "semel user set alice",
+            "semel user set alice --password-file alice.txt",
+            "semel --user admin --password-file admin.txt user set alice --password-file alice.txt",
+        ],
+    ),
     ("user apply", &["semel user apply /etc/semel/users"]),
     ("user delete", &["semel user delete alice"]),
+    ("acl list", &["semel acl list", "semel acl list alice --output json", "semel acl list --topic orders"]),
+    (
+        "acl add",
+        &[
+            "semel acl add alice read,describe-configs --topic orders",
+            "semel acl add ops all --topic team- --prefixed --host 10.0.0.0/8",
+            "semel acl add '*' delete --topic audit --deny",
+        ],
+    ),
+    ("acl remove", &["semel acl remove alice read --topic orders", "semel acl remove alice --all --dry-run"]),
+    (
+        "acl grant",
+        &[
+            "semel acl grant shop --producer --topic orders",
+            "semel acl grant billing --consumer --topic orders --group billing",
+            "semel acl grant clerk --processor --from orders --to invoices --group clerk --transactional-id clerk- --prefixed=transactional-id",
+            "semel acl grant stats --streams totals --from orders --to sums",
+        ],
+    ),
+    ("acl replace", &["semel acl replace alice --file alice.json --dry-run"]),
+    ("acl apply", &["semel acl apply acls.json --dry-run", "semel acl apply acls.json --yes"]),
+    ("acl explain", &["semel acl explain alice write --topic orders"]),
+    (
+        "whoami",
+        &["semel whoami --user alice --password-file alice.txt", "semel whoami --token-file token.jwt"],
+    ),
     (
         "cluster health",
         &["semel cluster health", "semel cluster health --max-transaction-age 30s --output json"],
@@ -156,7 +194,7 @@ mod tests {
         for (path, examples) in EXAMPLES.iter().filter(|(path, _)| !OF_THE_BINARY.contains(path)) {
             assert!(leaves.iter().any(|leaf| leaf == path), "there is no command `semel {path}`");
             for example in *examples {
-                let start = example.find(&format!("semel {path}")).expect(example);
+                let start = example.find("semel ").filter(|_| example.contains(path)).expect(example);
                 let words = shlex::split(example[start..].split(['|', '>', ')']).next().unwrap()).unwrap();
                 if let Err(error) = crate::parse::<crate::Cli>(words) {
                     panic!("{example}: {error}");

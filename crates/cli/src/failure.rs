@@ -6,7 +6,7 @@ use semel_client::{ConsumerError, Error, v1::ErrorCode};
 use semel_input::escaped;
 use semel_model::causes;
 
-use crate::{DEFAULT_SERVER, Global};
+use crate::{DEFAULT_SERVER, Global, denial};
 
 /// Why a command could not be done.
 #[derive(Debug, thiserror::Error)]
@@ -66,10 +66,15 @@ impl Failure {
         if self.client().is_some_and(Error::is_uncertain) {
             text.push_str("  it may have been done all the same: look before you repeat it\n");
         }
-        if let Some(next) = self.advice(global, topic) {
+        if let Some(next) = self.advice(global, topic).or_else(|| denial::advice(&text, global)) {
             let _ = writeln!(text, "  {}", escaped(&next));
         }
         text
+    }
+
+    /// Whether a login was refused or lacks a right, which waiting does not change.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.client().is_some_and(|error| error.is_unauthenticated() || error.is_permission_denied())
     }
 
     fn client(&self) -> Option<&Error> {
@@ -86,10 +91,7 @@ impl Failure {
             Self::Partly { cause, .. } => return cause.advice(global, topic),
             _ => {}
         }
-        let server = match global.server.join(",") {
-            server if server == DEFAULT_SERVER => String::new(),
-            server => format!(" --server {server}"),
-        };
+        let server = global.server_flag();
         let topic = topic.unwrap_or("TOPIC");
         let error = self.client()?;
         match error {
@@ -150,6 +152,10 @@ impl Failure {
             E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
                 "does a coordinator run? `semel dev` has both; elsewhere start semel-transaction-coordinator and \
                  semel-group-coordinator"
+                    .to_owned()
+            }
+            E::SecurityDisabled => {
+                "ACLs are off: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on the nodes"
                     .to_owned()
             }
             E::NotController => format!("see the controllers: semel cluster quorum{server}"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use semel_client::{
-    Config, Error, Tls, check_health,
+    Config, Error,
     v1::{self, ErrorCode, HealthSeverity},
 };
 use semel_input::escaped;
@@ -78,18 +78,13 @@ pub(crate) async fn by_default(global: &Global) -> Result<v1::CheckHealthRespons
 }
 
 async fn check(args: &HealthArgs, global: &Global) -> Result<v1::CheckHealthResponse, Failure> {
-    let config = Config {
-        request_timeout: TIMEOUT,
-        user_agent: concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
-        tls: global.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
-        ..Config::default()
-    };
+    let config = Config { request_timeout: TIMEOUT, ..Config::default() };
     let request = v1::CheckHealthRequest {
         max_transaction_age_ms: args.max_transaction_age,
         min_certificate_validity_ms: args.min_certificate_validity,
         min_free_disk_percent: args.min_free_disk,
     };
-    Ok(check_health(&global.servers()?, config, request).await?)
+    Ok(global.connector(config)?.check_health(&global.servers()?, request).await?)
 }
 
 /// The one cause that no broker can report.

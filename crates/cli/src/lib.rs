@@ -1,4 +1,4 @@
-//! Semel's command line over gRPC: topics, producing, consuming, dead letters, databases, groups, transactions, the cluster.
+//! Semel's command line over gRPC: topics, producing, consuming, dead letters, databases, groups, transactions, ACLs, the cluster.
 //!
 //! This crate reads arguments, calls [`semel_client`] and prints. It must never decide anything about the protocol,
 //! and never print anything but the asked-for data on standard output: progress, summaries and errors go to
@@ -14,6 +14,7 @@
 //! Start with [`Command`] and [`run`]; each subcommand has its file. The binary that joins these subcommands to its
 //! own does so with `#[command(flatten)]`, [`parse`] and [`run_with_options`].
 
+mod acl;
 mod apply;
 mod balance;
 mod bench;
@@ -24,6 +25,7 @@ mod confirm;
 mod consume;
 mod copy;
 mod database;
+mod denial;
 mod dlq;
 mod examples;
 mod failure;
@@ -35,6 +37,7 @@ mod input;
 mod interrupt;
 mod json;
 mod lines;
+mod login;
 mod moves;
 mod open_transactions;
 mod options;
@@ -63,8 +66,9 @@ mod tests;
 use std::{path::PathBuf, pin::Pin, process::ExitCode, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
-use semel_client::{Cluster, Config, Tls, TlsSettings};
+use semel_client::{Cluster, Config, Connector, Tls, TlsSettings};
 
+pub use acl::{AclCommand, AclResources, ExplainArgs, GrantArgs};
 pub use apply::ApplyArgs;
 pub use bench::BenchCommand;
 pub use cluster::ClusterCommand;
@@ -131,12 +135,15 @@ pub struct Global {
     #[arg(long, value_name = "DURATION", default_value_t = 30, global = true, help_heading = GLOBAL_HEADING,
           value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
     pub timeout: u64,
-    /// Use TLS, with tls.crt, tls.key and ca.crt from this directory
+    /// Use TLS, trusting ca.crt in this directory; tls.crt and tls.key, if there, are the client's certificate
     #[arg(long, value_name = "DIR", env = "SEMEL_TLS__DIR", global = true, help_heading = GLOBAL_HEADING)]
     pub tls_dir: Option<PathBuf>,
     /// The name to verify in the nodes' certificates, if it is not their host name
     #[arg(long, value_name = "NAME", env = "SEMEL_TLS__SERVER_NAME", global = true, help_heading = GLOBAL_HEADING)]
     pub tls_server_name: Option<String>,
+    /// From the flags that [`refine`] adds, once a command runs.
+    #[arg(skip)]
+    login: login::Login,
 }
 
 /// How results are printed.
@@ -176,13 +183,18 @@ pub enum Command {
     /// List, describe and abort transactions, and find hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Manage the SASL users of Kafka clients
+    /// Manage the users that log in by password
     #[command(subcommand)]
     User(UserCommand),
+    /// List, grant, remove and explain the rights of principals
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Show the principal that the cluster takes this login for
+    Whoami,
     /// Show and change the settings of the cluster, a broker, a topic or a group
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Limit the bytes a second of Kafka clients
+    /// Limit what users, client ids and addresses may use of each broker
     #[command(subcommand)]
     Quota(QuotaCommand),
     /// Inspect brokers, controllers and log directories, and reassign partitions
@@ -234,6 +246,7 @@ async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
     let result = async {
         if !matches!(command, Command::Profile(_) | Command::Completion(_)) {
             profile::apply(&mut global, &mut io)?;
+            global.login = login::resolve(&mut io)?;
             if !command.waits_for_cluster() {
                 startup::wait_for_node(&global, &mut io).await;
             }
@@ -268,6 +281,8 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
         Command::Group(command) => group::run(command, global, io).await,
         Command::Txn(command) => txn::run(command, global, io).await,
         Command::User(command) => user::run(command, global, io).await,
+        Command::Acl(command) => acl::run(command, global, io).await,
+        Command::Whoami => login::who_am_i(global, io).await,
         Command::Config(command) => config::run(command, global, io).await,
         Command::Quota(command) => quota::run(command, global, io).await,
         Command::Cluster(command) => cluster::run(command, global, io).await,
@@ -305,6 +320,8 @@ impl Command {
             | Self::Group(_)
             | Self::Txn(_)
             | Self::User(_)
+            | Self::Acl(_)
+            | Self::Whoami
             | Self::Cluster(_) => None,
         }
     }
@@ -330,16 +347,37 @@ impl Global {
         semel_input::list(&self.server.join(",")).map(address).collect()
     }
 
+    /// ` --server …` for a command that is suggested; empty for the default.
+    fn server_flag(&self) -> String {
+        match self.server.join(",") {
+            server if server == DEFAULT_SERVER => String::new(),
+            server => format!(" --server {server}"),
+        }
+    }
+
+    /// `config` with TLS and the login.
+    fn connector(&self, config: Config) -> Result<Connector, Failure> {
+        let tls =
+            self.tls().as_ref().map(Tls::load_client).transpose().map_err(|error| Failure::chain(&error))?;
+        let user_agent = concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned();
+        let mut connector = Connector::new(Config { tls, user_agent, ..config });
+        if let Some(credentials) = &self.login.credentials {
+            connector = connector.credentials(credentials.clone());
+        }
+        if let Some(client_id) = &self.login.client_id {
+            connector = connector.client_id(client_id);
+        }
+        Ok(connector)
+    }
+
     async fn connect(&self) -> Result<Cluster, Failure> {
         let defaults = Config::default();
         let config = Config {
             operation_timeout: self.timeout(),
             request_timeout: defaults.request_timeout.min(self.timeout()),
             connect_timeout: defaults.connect_timeout.min(self.timeout()),
-            user_agent: concat!("semel-cli/", env!("CARGO_PKG_VERSION")).to_owned(),
-            tls: self.tls().as_ref().map(Tls::load).transpose().map_err(|error| Failure::chain(&error))?,
             ..defaults
         };
-        Ok(Cluster::connect(&self.servers()?, config).await?)
+        Ok(self.connector(config)?.connect(&self.servers()?).await?)
     }
 }

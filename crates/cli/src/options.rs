@@ -2,9 +2,13 @@
 
 use std::{any::TypeId, ffi::OsString, path::PathBuf, time::Duration};
 
-use clap::{Arg, ArgAction, ArgMatches, Parser, parser::ValueSource};
+use clap::{Arg, ArgAction, ArgMatches, Parser, Subcommand as _, parser::ValueSource};
 
-use crate::{confirm, examples, flags, profile};
+use crate::{
+    Command, confirm, examples, flags,
+    login::{self, LoginFlags, LoginSources},
+    profile,
+};
 
 /// The id of the `--dry-run` that [`refine`] adds. A command's own is `dry_run`.
 const PREVIEW: &str = "preview";
@@ -22,6 +26,8 @@ pub struct Options {
     pub(crate) profile: Option<String>,
     /// The file of profiles; `None` without a home directory.
     pub(crate) profile_file: Option<PathBuf>,
+    /// The flags and variables of the login.
+    pub(crate) login: LoginSources,
     /// The declaration of the binary's whole command line, for completion.
     pub(crate) declaration: Option<fn() -> clap::Command>,
     /// The matches of the innermost subcommand, which include the global flags.
@@ -45,6 +51,7 @@ pub fn parse<P: Parser>(
         connect_wait: leaf.get_one("connect_wait").copied(),
         profile: leaf.get_one::<String>("profile").filter(|name| !name.is_empty()).cloned(),
         profile_file: profile::default_file(),
+        login: LoginSources::of(&matches),
         declaration: Some(P::command),
         leaf: leaf.clone(),
         ..Options::default()
@@ -54,7 +61,7 @@ pub fn parse<P: Parser>(
     Ok((parsed, options))
 }
 
-/// Adds what holds for every command: `--profile`, `--connect-wait`, examples, enumerations in any letter case, and `--yes`
+/// Adds what holds for every command: `--profile`, `--connect-wait`, the login, examples, enumerations in any letter case, and `--yes`
 /// and `--dry-run` where a command destroys something.
 #[must_use]
 pub fn refine(root: clap::Command) -> clap::Command {
@@ -79,6 +86,12 @@ impl Options {
         self.source(id) == Some(ValueSource::CommandLine)
     }
 
+    /// Whether a flag of the login is on the command line itself.
+    #[must_use]
+    pub fn has_login_flag(&self) -> bool {
+        self.login.command_line != LoginFlags::default()
+    }
+
     /// Where an argument's value is from; `None` if it has none, or the command has no such argument.
     pub(crate) fn source(&self, id: &str) -> Option<ValueSource> {
         self.leaf.try_contains_id(id).ok()?.then(|| self.leaf.value_source(id))?
@@ -91,6 +104,10 @@ fn refine_at(command: clap::Command, path: &str) -> clap::Command {
         let path = format!("{path} {}", inner.get_name());
         refine_at(inner, path.trim_start())
     });
+    // A binary's own commands connect to no cluster.
+    if path.split_whitespace().next().is_none_or(Command::has_subcommand) {
+        command = login::add_flags(command);
+    }
     if let Some(help) = examples::help(path) {
         command = command.after_help(help);
     }

@@ -175,8 +175,17 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
     // A topic may allow larger records than a producer takes by default. If it can't be asked, the default is right for nearly all.
-    let settings =
-        cluster.admin().describe_configs(&Resource::Topic(args.topic.clone())).await.unwrap_or_default();
+    let settings = if crate::acl::is_denied(
+        &cluster,
+        semel_client::v1::AclOperation::DescribeConfigs,
+        &args.topic,
+    )
+    .await
+    {
+        Vec::new()
+    } else {
+        cluster.admin().describe_configs(&Resource::Topic(args.topic.clone())).await.unwrap_or_default()
+    };
     let allowed =
         settings.iter().find(|one| one.name == "max.message.bytes").and_then(|one| one.value.parse().ok());
     let default = ProducerConfig::default();

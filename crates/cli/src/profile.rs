@@ -15,6 +15,7 @@ use crate::{
     Global, Output,
     failure::Failure,
     flags,
+    login::LoginFlags,
     output::{Io, Table},
 };
 
@@ -30,13 +31,14 @@ pub enum ProfileCommand {
         /// The profile; by default the one in use
         name: Option<String>,
     },
-    /// Create or change a profile: it saves the --server, --tls-dir, --tls-server-name and --timeout given here
+    /// Create or change a profile: it saves the --server, --timeout, TLS and login flags given here; no secret is copied
     Set {
         /// The profile
         name: String,
         /// Remove a setting from the profile
         #[arg(long, value_name = "SETTING", value_delimiter = ',',
-              value_parser = ["server", "tls-dir", "tls-server-name", "timeout"])]
+              value_parser = ["server", "tls-dir", "tls-server-name", "timeout", "user", "password-file", "mechanism", "token-file",
+                              "node-secret-file", "client-id"])]
         unset: Vec<String>,
     },
     /// Choose the profile for commands without --profile or SEMEL_PROFILE
@@ -76,6 +78,16 @@ struct Profile {
     #[serde(alias = "tls_server_name")]
     tls_server_name: Option<String>,
     timeout: Option<FlagText>,
+    user: Option<String>,
+    #[serde(alias = "password_file")]
+    password_file: Option<PathBuf>,
+    mechanism: Option<String>,
+    #[serde(alias = "token_file")]
+    token_file: Option<PathBuf>,
+    #[serde(alias = "node_secret_file")]
+    node_secret_file: Option<PathBuf>,
+    #[serde(alias = "client_id")]
+    client_id: Option<String>,
 }
 
 /// A value as its flag takes it. In the file it may also be a number or a list.
@@ -123,6 +135,7 @@ pub(crate) fn apply(global: &mut Global, io: &mut Io) -> Result<(), Failure> {
     }
     global.tls_dir = global.tls_dir.take().or_else(|| Some(located(profile.tls_dir.as_ref()?, &path)));
     global.tls_server_name = global.tls_server_name.take().or_else(|| profile.tls_server_name.clone());
+    io.options.login.profile = profile.login(&path);
     // Whoever names a profile may have forgotten the variable, and would act on the wrong cluster.
     let is_overridden = io.options.source("server") == Some(ValueSource::EnvVariable);
     if is_overridden && profile.server.is_some() && io.options.profile.is_some() {
@@ -239,12 +252,18 @@ impl ProfileFile {
             ));
             return Ok(());
         }
-        let mut table = Table::new(&["PROFILE", "SERVER", "TLS DIR", "TLS SERVER NAME", "TIMEOUT", "IN USE"]);
+        let mut table =
+            Table::new(&["PROFILE", "SERVER", "TLS DIR", "TLS SERVER NAME", "TIMEOUT", "LOGIN", "IN USE"]);
         for row in rows {
             let cells = ["name", "server", "tls_dir", "tls_server_name", "timeout"]
                 .map(|key| row[key].as_str().unwrap_or("-"));
+            let login =
+                ["user", "token_file", "node_secret_file"].into_iter().find_map(|key| row[key].as_str());
             table.row(
-                cells.into_iter().chain([if row["in_use"] == true { "yes" } else { "" }]).map(str::to_owned),
+                cells
+                    .into_iter()
+                    .chain([login.unwrap_or("-"), if row["in_use"] == true { "yes" } else { "" }])
+                    .map(str::to_owned),
             );
         }
         io.print(&table.render())
@@ -255,10 +274,12 @@ impl Profile {
     /// Takes over the global flags that are on the command line itself; variables are not saved.
     fn change(&mut self, global: &Global, unset: &[String], io: &Io) -> Result<(), Failure> {
         let is_given = |id| io.options.is_given(id);
-        if unset.is_empty() && !["server", "tls_dir", "tls_server_name", "timeout"].into_iter().any(is_given)
+        if unset.is_empty()
+            && !io.options.has_login_flag()
+            && !["server", "tls_dir", "tls_server_name", "timeout"].into_iter().any(is_given)
         {
             return Err(Failure::other(
-                "nothing to save: give --server, --tls-dir, --tls-server-name or --timeout",
+                "nothing to save: give --server, --tls-dir, --tls-server-name, --timeout or a flag of the login",
             ));
         }
         let is_unset = |name: &str| unset.iter().any(|one| one.eq_ignore_ascii_case(name));
@@ -270,10 +291,7 @@ impl Profile {
             self.server = Some(FlagText(global.servers()?.join(",")));
         }
         if let Some(dir) = global.tls_dir.as_ref().filter(|_| is_given("tls_dir")) {
-            // The profile is used from other working directories.
-            let absolute = if dir.starts_with("~") { Ok(dir.clone()) } else { std::path::absolute(dir) };
-            self.tls_dir =
-                Some(absolute.map_err(|cause| Failure::Read { name: dir.display().to_string(), cause })?);
+            self.tls_dir = Some(absolute(dir)?);
         }
         if is_given("tls_server_name") {
             self.tls_server_name.clone_from(&global.tls_server_name);
@@ -281,15 +299,62 @@ impl Profile {
         if is_given("timeout") {
             self.timeout = Some(FlagText(format!("{}s", global.timeout)));
         }
+        self.change_login(&io.options.login.command_line, is_unset)
+    }
+
+    fn change_login(&mut self, given: &LoginFlags, is_unset: impl Fn(&str) -> bool) -> Result<(), Failure> {
+        if given.kinds() > 1 {
+            return Err(Failure::other(
+                "a profile has one login: give one of --user, --token-file and --node-secret-file",
+            ));
+        }
+        // Nothing of the old login is kept for another one.
+        let is_another = given.kinds() > 0 && (given.user.is_none() || given.user != self.user);
+        for (name, saved, given) in
+            [("user", &mut self.user, &given.user), ("mechanism", &mut self.mechanism, &given.mechanism)]
+        {
+            *saved = given.clone().or(saved.take().filter(|_| !is_another && !is_unset(name)));
+        }
+        for (name, saved, given) in [
+            ("password-file", &mut self.password_file, &given.password_file),
+            ("token-file", &mut self.token_file, &given.token_file),
+            ("node-secret-file", &mut self.node_secret_file, &given.node_secret_file),
+        ] {
+            let given = given.as_deref().map(absolute).transpose()?;
+            *saved = given.or(saved.take().filter(|_| !is_another && !is_unset(name)));
+        }
+        self.client_id = given.client_id.clone().or(self.client_id.take().filter(|_| !is_unset("client-id")));
         Ok(())
     }
 
+    /// `file` is that of the profiles.
+    fn login(&self, file: &Path) -> LoginFlags {
+        let locate = |path: &Option<PathBuf>| path.as_ref().map(|path| located(path, file));
+        LoginFlags {
+            user: self.user.clone(),
+            password_file: locate(&self.password_file),
+            mechanism: self.mechanism.clone(),
+            token_file: locate(&self.token_file),
+            node_secret_file: locate(&self.node_secret_file),
+            client_id: self.client_id.clone(),
+        }
+    }
+
     fn json(&self, name: &str, in_use: bool) -> Value {
+        let shown = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         json!({
             "name": name, "in_use": in_use, "server": self.server, "timeout": self.timeout,
-            "tls_dir": self.tls_dir.as_ref().map(|dir| dir.display().to_string()), "tls_server_name": self.tls_server_name,
+            "tls_dir": shown(&self.tls_dir), "tls_server_name": self.tls_server_name,
+            "user": self.user, "password_file": shown(&self.password_file), "mechanism": self.mechanism,
+            "token_file": shown(&self.token_file), "node_secret_file": shown(&self.node_secret_file), "client_id": self.client_id,
         })
     }
+}
+
+/// A path as it is saved: the profile is used from other working directories.
+fn absolute(path: &Path) -> Result<PathBuf, Failure> {
+    let absolute = if path.starts_with("~") { Ok(path.to_owned()) } else { std::path::absolute(path) };
+    absolute.map_err(|cause| Failure::Read { name: path.display().to_string(), cause })
 }
 
 /// A path that the profile `file` gives: `~` is the home directory, and a relative one begins beside the file.

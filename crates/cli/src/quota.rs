@@ -1,9 +1,14 @@
-//! `semel quota`: limits on the bytes a second of Kafka clients.
+//! `semel quota`: limits on what clients may use of each broker.
+
+use std::net::IpAddr;
 
 use clap::{ArgGroup, Args, Subcommand};
-use semel_client::{Admin, ConfigChange};
-use semel_metadata::config::quota::{CONSUMER_BYTE_RATE, Entity, PRODUCER_BYTE_RATE, Who};
-use serde_json::json;
+use semel_client::{Admin, ConfigChange, v1::describe_quotas_response::Quota};
+use semel_metadata::config::quota::{
+    Address, CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, Entity,
+    PRODUCER_BYTE_RATE, PRODUCER_IDS_RATE, REQUEST_PERCENTAGE, Who,
+};
+use serde_json::{Value, json};
 
 use crate::{
     Global,
@@ -17,7 +22,7 @@ use crate::{
 pub enum QuotaCommand {
     /// Show every quota
     List,
-    /// Limit what a user or client id produces or consumes at each broker
+    /// Limit what a user, a client id or an address may use of each broker
     #[command(group(ArgGroup::new("rates").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
@@ -29,8 +34,20 @@ pub enum QuotaCommand {
         /// Bytes a second that may be consumed
         #[arg(long, value_name = "RATE", group = "rates", value_parser = flags::byte_rate)]
         consume: Option<u64>,
+        /// The time that its requests may take, in percent of one thread's
+        #[arg(long, value_name = "PERCENT", group = "rates", value_parser = percentage)]
+        request_percentage: Option<f64>,
+        /// Partitions a second that may be created or deleted
+        #[arg(long, value_name = "RATE", group = "rates", value_parser = positive)]
+        controller_mutations: Option<f64>,
+        /// New producer ids an hour
+        #[arg(long, value_name = "RATE", group = "rates", value_parser = positive)]
+        producer_ids: Option<f64>,
+        /// New Kafka connections a second, for --ip or --default-ip
+        #[arg(long, value_name = "RATE", group = "rates", value_parser = positive, conflicts_with_all = CLIENT_FLAGS)]
+        connections: Option<f64>,
     },
-    /// Remove a quota, or one of its rates
+    /// Remove a quota, or some of its limits
     Unset {
         #[command(flatten)]
         #[allow(missing_docs)]
@@ -41,6 +58,18 @@ pub enum QuotaCommand {
         /// Only the limit on consuming
         #[arg(long)]
         consume: bool,
+        /// Only the limit on request time
+        #[arg(long)]
+        request_percentage: bool,
+        /// Only the limit on creating and deleting partitions
+        #[arg(long)]
+        controller_mutations: bool,
+        /// Only the limit on new producer ids
+        #[arg(long)]
+        producer_ids: bool,
+        /// Only the limit on new connections
+        #[arg(long, conflicts_with_all = CLIENT_FLAGS)]
+        connections: bool,
     },
 }
 
@@ -48,7 +77,7 @@ pub enum QuotaCommand {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct QuotaEntity {
-    /// For this SASL user; ANONYMOUS without SASL
+    /// For this user; ANONYMOUS without a login. The --user of the login goes before `quota`
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// For each user that has no quota by name
@@ -60,29 +89,72 @@ pub struct QuotaEntity {
     /// For each client.id that has no quota by name
     #[arg(long, conflicts_with = "client")]
     default_client: bool,
+    /// For the clients at this IP address
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = CLIENT_FLAGS, conflicts_with_all = CLIENT_LIMITS)]
+    ip: Option<IpAddr>,
+    /// For each address that has no quota of its own
+    #[arg(long, conflicts_with = "ip", conflicts_with_all = CLIENT_FLAGS, conflicts_with_all = CLIENT_LIMITS)]
+    default_ip: bool,
 }
+
+/// Every kind of quota with its column, in the order of the flags.
+const KINDS: [(&str, &str); 6] = [
+    (PRODUCER_BYTE_RATE, "PRODUCE"),
+    (CONSUMER_BYTE_RATE, "CONSUME"),
+    (REQUEST_PERCENTAGE, "REQUEST TIME"),
+    (CONTROLLER_MUTATION_RATE, "MUTATIONS"),
+    (PRODUCER_IDS_RATE, "PRODUCER IDS"),
+    (CONNECTION_CREATION_RATE, "CONNECTIONS"),
+];
+/// The flags that name clients, and those of their limits; neither goes with an address.
+const CLIENT_FLAGS: [&str; 4] = ["user", "default_user", "client", "default_client"];
+const CLIENT_LIMITS: [&str; 5] =
+    ["produce", "consume", "request_percentage", "controller_mutations", "producer_ids"];
 
 pub(crate) async fn run(command: QuotaCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let admin = global.connect().await?.admin();
+    let names = KINDS.into_iter().map(|(name, _)| name.to_owned());
     let (entity, changes): (_, Vec<_>) = match command {
         QuotaCommand::List => return print(&admin, None, io).await,
-        QuotaCommand::Set { entity, produce, consume } => {
-            let rates = [(PRODUCER_BYTE_RATE, produce), (CONSUMER_BYTE_RATE, consume)];
-            let set = |(name, rate): (&str, Option<u64>)| {
-                Some(ConfigChange::Set(name.to_owned(), rate?.to_string()))
-            };
-            (entity.name(), rates.into_iter().filter_map(set).collect())
+        QuotaCommand::Set {
+            entity,
+            produce,
+            consume,
+            request_percentage,
+            controller_mutations,
+            producer_ids,
+            connections,
+        } => {
+            let bytes = [produce, consume].map(|rate| rate.map(|rate| rate.to_string()));
+            let others = [request_percentage, controller_mutations, producer_ids, connections];
+            let rates = bytes.into_iter().chain(others.map(|rate| rate.map(|rate| rate.to_string())));
+            (
+                entity.name(),
+                names.zip(rates).filter_map(|(name, rate)| Some(ConfigChange::Set(name, rate?))).collect(),
+            )
         }
-        QuotaCommand::Unset { entity, produce, consume } => {
+        QuotaCommand::Unset {
+            entity,
+            produce,
+            consume,
+            request_percentage,
+            controller_mutations,
+            producer_ids,
+            connections,
+        } => {
             let entity = entity.name();
-            if !admin.describe_quotas().await?.iter().any(|quota| quota.entity == entity) {
+            let Some(quota) = admin.describe_quotas().await?.into_iter().find(|quota| quota.entity == entity)
+            else {
                 let next = Some("see the quotas: semel quota list".to_owned());
                 return Err(Failure::Other { what: format!("there is no quota for {entity}"), next });
-            }
-            let rates =
-                [(PRODUCER_BYTE_RATE, produce || !consume), (CONSUMER_BYTE_RATE, consume || !produce)];
-            let gone = rates.into_iter().filter(|(_, goes)| *goes);
-            (entity, gone.map(|(name, _)| ConfigChange::Delete(name.to_owned())).collect())
+            };
+            let named =
+                [produce, consume, request_percentage, controller_mutations, producer_ids, connections];
+            let is_whole = !named.contains(&true);
+            let gone = names
+                .zip(named)
+                .filter(|(name, is_named)| *is_named || is_whole && !rate(&quota, name).is_null());
+            (entity, gone.map(|(name, _)| ConfigChange::Delete(name)).collect())
         }
     };
     admin.alter_quota(&entity, &changes).await?;
@@ -91,6 +163,9 @@ pub(crate) async fn run(command: QuotaCommand, global: &Global, io: &mut Io) -> 
 
 impl QuotaEntity {
     fn name(self) -> String {
+        if self.ip.is_some() || self.default_ip {
+            return Address(self.ip.map(|ip| ip.to_canonical())).to_string();
+        }
         let who = |name: Option<String>, is_default| match name {
             Some(name) => Who::Named(name.into()),
             None if is_default => Who::Default,
@@ -101,31 +176,77 @@ impl QuotaEntity {
     }
 }
 
+/// A number above 0, which may have a fraction.
+fn positive(text: &str) -> Result<f64, &'static str> {
+    let number = text.trim().replace('_', "").parse::<f64>().ok();
+    number
+        .filter(|number| number.is_finite() && *number > 0.0)
+        .ok_or("expected a number above 0, such as 20 or 0.5")
+}
+
+fn percentage(text: &str) -> Result<f64, &'static str> {
+    positive(text.trim().trim_end_matches('%'))
+}
+
+/// Byte rates are whole numbers, and all that a broker of an earlier release tells.
+fn rate(quota: &Quota, name: &str) -> Value {
+    match (name, quota.rates.get(name)) {
+        (PRODUCER_BYTE_RATE | CONSUMER_BYTE_RATE, Some(bytes)) => json!(bytes),
+        _ => json!(quota.exact_rates.get(name)),
+    }
+}
+
+/// A quota as JSON.
+fn row(quota: &Quota) -> Option<Value> {
+    const DEFAULT: &str = "<default>";
+    let mut row = match Address::parse(&quota.entity) {
+        Some(Address(ip)) => {
+            json!({"user": null, "client": null, "ip": ip.map_or(DEFAULT.to_owned(), |ip| ip.to_string())})
+        }
+        None => {
+            let Entity { user, client } = Entity::parse(&quota.entity)?;
+            let [user, client] = [user, client].map(|who| match who {
+                Who::All => None,
+                Who::Default => Some(DEFAULT.to_owned()),
+                Who::Named(name) => Some(name.to_string()),
+            });
+            json!({"user": user, "client": client, "ip": null})
+        }
+    };
+    for (name, _) in KINDS {
+        row[name] = rate(quota, name);
+    }
+    Some(row)
+}
+
+fn cell(key: &str, value: &Value) -> String {
+    let Some(rate) = value.as_f64() else { return value.as_str().unwrap_or("-").to_owned() };
+    match key {
+        PRODUCER_BYTE_RATE | CONSUMER_BYTE_RATE => format!("{}/s", size(rate as i64)),
+        REQUEST_PERCENTAGE => format!("{rate} %"),
+        PRODUCER_IDS_RATE => format!("{rate}/h"),
+        _ => format!("{rate}/s"),
+    }
+}
+
 /// All quotas, or that of one entity.
 async fn print(admin: &Admin, only: Option<&str>, io: &mut Io) -> Result<(), Failure> {
     let quotas = admin.describe_quotas().await?;
     let shown = quotas.iter().filter(|quota| only.is_none_or(|entity| quota.entity == entity));
-    let rows = shown.filter_map(|quota| {
-        let Entity { user, client } = Entity::parse(&quota.entity)?;
-        let names = [user, client].map(|who| match who {
-            Who::All => None,
-            Who::Default => Some("<default>".to_owned()),
-            Who::Named(name) => Some(name.to_string()),
-        });
-        Some((names, [PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE].map(|name| quota.rates.get(name).copied())))
-    });
+    let rows: Vec<Value> = shown.filter_map(row).collect();
     if io.is_json {
-        let rows = rows.map(|([user, client], [produce, consume])| {
-            json!({"user": user, "client": client, PRODUCER_BYTE_RATE: produce, CONSUMER_BYTE_RATE: consume})
-        });
-        return io.json(&rows.collect());
+        return io.json(&rows.into());
     }
-    let mut table = Table::new(&["USER", "CLIENT", "PRODUCE", "CONSUME"]);
-    for (names, rates) in rows {
-        let rates =
-            rates.map(|rate| rate.map(|rate| format!("{}/s", size(rate.try_into().unwrap_or(i64::MAX)))));
-        let ([user, client], [produce, consume]) = (names, rates);
-        table.row([user, client, produce, consume].map(|cell| cell.unwrap_or_else(|| "-".to_owned())));
+    // The rarer columns only if they have something to show.
+    let is_shown = |(key, _): &(&str, &str)| {
+        matches!(*key, "user" | "client" | PRODUCER_BYTE_RATE | CONSUMER_BYTE_RATE)
+            || rows.iter().any(|row| !row[*key].is_null())
+    };
+    let columns = [("user", "USER"), ("client", "CLIENT"), ("ip", "IP")].into_iter().chain(KINDS);
+    let (keys, titles): (Vec<_>, Vec<_>) = columns.filter(is_shown).unzip();
+    let mut table = Table::new(&titles);
+    for row in &rows {
+        table.row(keys.iter().map(|key| cell(key, &row[*key])));
     }
     io.print(&table.render())
 }

@@ -203,6 +203,7 @@ async fn serving(count: i32, wait: &mut Wait, global: &Global, io: &mut Io) -> R
         let lacks = match look.await {
             Ok((cluster, None)) => return Ok(cluster),
             Ok((_, Some(lacks))) => lacks,
+            Err(failure) if failure.is_denial() => return Err(failure),
             Err(failure) => {
                 wait.longer("no broker answers", || failure, io).await?;
                 continue;

@@ -18,6 +18,7 @@ mod dlq;
 mod input;
 mod manners;
 mod operate;
+mod security;
 
 #[derive(Clone, Default)]
 struct Shared(Arc<Mutex<Vec<u8>>>);
@@ -66,6 +67,7 @@ async fn semel_as(servers: &[String], args: &[&str], stdin: &[u8], setup: impl F
     io.options = options;
     // Not the profiles of whoever runs the tests.
     (io.options.profile, io.options.profile_file) = (None, None);
+    (io.options.login.variables, io.options.login.password) = Default::default();
     setup(&mut io);
     let code = run_with(cli.command, cli.global, io).await;
     Ran { code, out: out.text(), err: err.text() }

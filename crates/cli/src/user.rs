@@ -1,4 +1,4 @@
-//! `semel user`: the SASL users of Kafka clients.
+//! `semel user`: the users that log in by password.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,8 @@ pub enum UserCommand {
     Set {
         /// The user name, as in sasl.username
         name: String,
-        /// A file with the password; - is standard input, or a hidden prompt at a terminal
+        /// A file with the new password; - is standard input, or a hidden prompt at a terminal. The --password-file of the login
+        /// goes before `user set`
         #[arg(long, value_name = "FILE", default_value = "-")]
         password_file: PathBuf,
     },
@@ -98,14 +99,16 @@ async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Valu
 
 /// Reads a password from the terminal without echo, twice.
 fn prompt(name: &str, io: &mut Io) -> Result<String, Failure> {
-    let mut read = |prompt: &str| {
-        io.tell(prompt);
-        let line = console::Term::stderr().read_secure_line();
-        line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
-    };
-    let password = read(&format!("Password for {}: ", semel_input::escaped(name)))?;
-    if !password.is_empty() && read("Repeat it: ")? != password {
+    let password = read_hidden(&format!("Password for {}: ", semel_input::escaped(name)), io)?;
+    if !password.is_empty() && read_hidden("Repeat it: ", io)? != password {
         return Err(Failure::other("the passwords differ; nothing was changed"));
     }
     Ok(password)
+}
+
+/// Reads a line from the terminal without echo.
+pub(crate) fn read_hidden(prompt: &str, io: &mut Io) -> Result<String, Failure> {
+    io.tell(prompt);
+    let line = console::Term::stderr().read_secure_line();
+    line.map_err(|cause| Failure::Read { name: "the password".to_owned(), cause })
 }

@@ -25,13 +25,13 @@ struct Seen {
     controller_epoch: i32,
 }
 
-/// A cluster, as soon as one answers.
-pub(crate) async fn found(global: &Global) -> Cluster {
+/// A cluster, as soon as one answers. Errors: it refuses the login.
+pub(crate) async fn found(global: &Global) -> Result<Cluster, Failure> {
     loop {
-        if let Ok(cluster) = global.connect().await {
-            return cluster;
+        match global.connect().await {
+            Err(failure) if !failure.is_denial() => tokio::time::sleep(PAUSE).await,
+            connected => return connected,
         }
-        tokio::time::sleep(PAUSE).await;
     }
 }
 

@@ -6,10 +6,12 @@ use semel_proto::v1::{
     self, ErrorCode, admin_service_client::AdminServiceClient, alter_configs_request::change::Operation,
 };
 use semel_sasl::{Credential, Mechanism, Unacceptable};
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 use crate::{
     Cluster, Error,
+    channel::Channel,
+    cluster::admin_client,
     error::{Failed, Safety},
 };
 
@@ -87,12 +89,22 @@ impl Admin {
         safety: Safety,
         call: impl Fn(AdminServiceClient<Channel>) -> Call,
     ) -> Result<T, Error> {
+        self.call_any(doing, safety, |channel| call(admin_client(channel))).await
+    }
+
+    /// The same for any service of a broker.
+    pub(crate) async fn call_any<T, Call: Future<Output = Result<Response<T>, Status>>>(
+        &self,
+        doing: &str,
+        safety: Safety,
+        call: impl Fn(Channel) -> Call,
+    ) -> Result<T, Error> {
         let (cluster, call) = (&self.cluster, &call);
         cluster
             .retry(doing, safety, || async move {
                 let address = cluster.any();
-                let client = cluster.admin_client(&address)?;
-                cluster.settle(&address, call(client)).await
+                let channel = cluster.channel(&address)?;
+                cluster.settle(&address, call(channel)).await
             })
             .await
     }

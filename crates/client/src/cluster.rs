@@ -16,12 +16,15 @@ use semel_proto::v1::{
 };
 use tonic::{
     Response, Status,
-    transport::{Channel, Endpoint},
+    codegen::http::HeaderValue,
+    transport::{self, Endpoint},
 };
 
 use crate::{
-    Admin, Config, Error, Tried,
+    Admin, Config, Connector, Error, Tried,
+    channel::Channel,
     error::{Failed, Safety},
+    login::Session,
 };
 
 /// A lookup of a topic that isn't known is repeated this often, because a broker may lag behind the one that
@@ -44,6 +47,8 @@ pub struct Cluster {
 
 struct Inner {
     config: Config,
+    session: Option<Arc<Session>>,
+    client_id: Option<HeaderValue>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     /// As given, checked.
@@ -56,10 +61,12 @@ struct Inner {
 #[derive(Default)]
 struct State {
     /// By address. Bounded by the brokers known plus `bootstrap`.
-    channels: BTreeMap<String, Channel>,
+    channels: BTreeMap<String, transport::Channel>,
     brokers: BTreeMap<BrokerId, BrokerView>,
     /// Whence `brokers` is.
     described: Described,
+    /// Whether this client has DESCRIBE on the cluster, once that is known.
+    may_describe: Option<bool>,
     topics: BTreeMap<String, Known>,
     /// Which of the candidates a call to "any broker" goes to; moves on when one fails.
     cursor: usize,
@@ -70,6 +77,7 @@ struct State {
 /// The newest description of a cluster.
 #[derive(Default)]
 struct Described {
+    /// Empty for a client that may not describe the cluster.
     cluster_id: String,
     /// How much of the metadata the broker had applied that gave it.
     index: u64,
@@ -155,7 +163,8 @@ pub(crate) struct Route {
 impl Cluster {
     /// Connects to the first of `servers` (`HOST:PORT` of brokers) that answers, and learns of the others from it.
     ///
-    /// Errors: [`Error::NoServers`], [`Error::Address`], and [`Error::Unreachable`] once each was tried.
+    /// Errors: [`Error::NoServers`], [`Error::Address`], and [`Error::Unreachable`] once each was tried; an error that
+    /// [is unauthenticated](Error::is_unauthenticated) if the cluster wants a login, which a [`Connector`] gives.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -182,14 +191,19 @@ impl Cluster {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, Error> {
-        let cluster = Self::unconnected(servers, config, clock, entropy)?;
+        Self::unconnected(servers, Connector::new(config), clock, entropy)?.bootstrap().await
+    }
+
+    /// Learns of the brokers from the first server that answers.
+    pub(crate) async fn bootstrap(self) -> Result<Self, Error> {
         let mut tried = Vec::new();
-        for (at, address) in cluster.inner.bootstrap.iter().enumerate() {
-            match cluster.describe_at(address).await {
+        for (at, address) in self.inner.bootstrap.iter().enumerate() {
+            match self.look_at(address).await {
                 Ok(_) => {
-                    cluster.state().cursor = at;
-                    return Ok(cluster);
+                    self.state().cursor = at;
+                    return Ok(self);
                 }
+                Err(failed) if failed.is_denial() => return Err(failed.into_error("log in", 1, false)),
                 Err(failed) => {
                     tried.push(Tried { address: address.clone(), reason: reason(&failed) });
                 }
@@ -201,7 +215,7 @@ impl Cluster {
     /// Checks the addresses, and asks nobody.
     pub(crate) fn unconnected(
         servers: &[impl AsRef<str>],
-        config: Config,
+        Connector { config, credentials, client_id }: Connector,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, Error> {
@@ -212,8 +226,17 @@ impl Cluster {
         for address in &bootstrap {
             check_address(address)?;
         }
+        let header = |id: String| {
+            HeaderValue::from_str(&id).ok().filter(|_| id.is_ascii()).ok_or_else(|| {
+                let text = format!("client id {id:?} is not printable ASCII");
+                let error = v1::Error::new(ErrorCode::InvalidRequest, text);
+                Failed::answered(&bootstrap[0], error).into_error("name the client", 1, false)
+            })
+        };
         let inner = Inner {
             config,
+            session: credentials.map(|credentials| Arc::new(Session::new(credentials))),
+            client_id: client_id.map(header).transpose()?,
             clock,
             entropy,
             bootstrap,
@@ -300,6 +323,27 @@ impl Cluster {
 
     pub(crate) fn config(&self) -> &Config {
         &self.inner.config
+    }
+
+    pub(crate) fn session(&self) -> Option<&Arc<Session>> {
+        self.inner.session.as_ref()
+    }
+
+    pub(crate) fn client_id(&self) -> Option<&HeaderValue> {
+        self.inner.client_id.as_ref()
+    }
+
+    pub(crate) fn may_describe(&self) -> Option<bool> {
+        self.state().may_describe
+    }
+
+    pub(crate) fn set_may_describe(&self, may_describe: bool) {
+        self.state().may_describe = Some(may_describe);
+    }
+
+    pub(crate) fn is_broker(&self, address: &str) -> bool {
+        self.inner.bootstrap.iter().any(|one| one == address)
+            || self.state().brokers.values().any(|broker| broker.address == address)
     }
 
     pub(crate) fn clock(&self) -> &Arc<dyn Clock> {
@@ -522,7 +566,7 @@ impl Cluster {
         }
         let address = self.any();
         // Brokers first: a leader that is newer than the list of brokers could not be reached.
-        let (_, lags) = self.look_at(&address).await?;
+        let lags = self.look_at(&address).await?;
         let mut client = self.admin_client(&address)?;
         let request = v1::DescribeTopicsRequest { names: vec![name.to_owned()] };
         let response = self.settle(&address, client.describe_topics(request)).await?;
@@ -561,20 +605,24 @@ impl Cluster {
     }
 
     pub(crate) async fn describe_at(&self, address: &str) -> Result<v1::DescribeClusterResponse, Failed> {
-        self.look_at(address).await.map(|(described, _)| described)
+        let described = self.description_at(address).await?;
+        self.learn_brokers(&described);
+        Ok(described)
     }
 
-    /// The same, and whether that broker lags behind another one that was asked lately: then what it says is no news.
-    async fn look_at(&self, address: &str) -> Result<(v1::DescribeClusterResponse, bool), Failed> {
-        let mut client = self.admin_client(address)?;
-        let described =
-            self.settle(address, client.describe_cluster(v1::DescribeClusterRequest::default())).await?;
+    /// Learns of the brokers from the one at `address`; whether that one lags.
+    async fn look_at(&self, address: &str) -> Result<bool, Failed> {
+        Ok(self.learn_brokers(&self.brokers_at(address).await?))
+    }
+
+    /// Whether the description lags behind another one that was given lately: then it is ignored.
+    fn learn_brokers(&self, described: &v1::DescribeClusterResponse) -> bool {
         let (at, index) = (self.inner.clock.monotonic(), described.metadata_index);
         let mut state = self.state();
         let known = &state.described;
         let is_recent = at < known.at + self.config().metadata_max_age;
         if is_recent && known.cluster_id == described.cluster_id && index < known.index {
-            return Ok((described, true));
+            return true;
         }
         state.described = Described { cluster_id: described.cluster_id.clone(), index, at };
         state.brokers = described
@@ -592,14 +640,11 @@ impl Cluster {
         let known: Vec<String> = state.brokers.values().map(|broker| broker.address.clone()).collect();
         let bootstrap = &self.inner.bootstrap;
         state.channels.retain(|address, _| known.contains(address) || bootstrap.contains(address));
-        Ok((described, false))
+        false
     }
 
     pub(crate) fn admin_client(&self, address: &str) -> Result<AdminServiceClient<Channel>, Failed> {
-        let bound = self.config().message_bytes_max;
-        Ok(AdminServiceClient::new(self.channel(address)?)
-            .max_decoding_message_size(bound)
-            .max_encoding_message_size(bound))
+        self.channel(address).map(admin_client)
     }
 
     pub(crate) fn log_client(&self, address: &str) -> Result<LogServiceClient<Channel>, Failed> {
@@ -610,6 +655,11 @@ impl Cluster {
     }
 
     pub(crate) fn channel(&self, address: &str) -> Result<Channel, Failed> {
+        Ok(Channel { cluster: self.clone(), address: address.into(), transport: self.transport(address)? })
+    }
+
+    /// The connection alone: its calls have no login.
+    pub(crate) fn transport(&self, address: &str) -> Result<transport::Channel, Failed> {
         if let Some(channel) = self.state().channels.get(address) {
             return Ok(channel.clone());
         }
@@ -658,6 +708,11 @@ impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster").field("bootstrap", &self.inner.bootstrap).finish_non_exhaustive()
     }
+}
+
+pub(crate) fn admin_client(channel: Channel) -> AdminServiceClient<Channel> {
+    let bound = channel.cluster.config().message_bytes_max;
+    AdminServiceClient::new(channel).max_decoding_message_size(bound).max_encoding_message_size(bound)
 }
 
 pub(crate) fn reason(failed: &Failed) -> String {

@@ -31,7 +31,8 @@ pub struct Config {
     pub message_bytes_max: usize,
     /// Sent as the HTTP user agent. Default `semel-client/<version>`.
     pub user_agent: String,
-    /// This client's certificate and whom it trusts, for a cluster that has `[tls]`. Default none: plain text.
+    /// The CAs that this client trusts, for a cluster that has `[tls]`, and its own certificate if it has one: `Tls::load_client`
+    /// needs only `ca.crt`. Default none: plain text.
     ///
     /// ```no_run
     /// # use semel_client::{Config, Tls, TlsSettings};

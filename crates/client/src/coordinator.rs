@@ -10,10 +10,11 @@ use semel_proto::v1::{
     self, CoordinatorType, ErrorCode, cluster_service_client::ClusterServiceClient,
     group_service_client::GroupServiceClient, transaction_service_client::TransactionServiceClient,
 };
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 use crate::{
     Cluster, Error,
+    channel::Channel,
     error::{Failed, Safety},
 };
 

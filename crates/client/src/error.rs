@@ -170,6 +170,30 @@ impl Error {
         self.kafka().is_some_and(|cause| cause.retriable || is_retriable(cause.error_code()))
     }
 
+    /// Whether the login was refused, or one is needed. It was tried with a renewed login already.
+    ///
+    /// ```no_run
+    /// # fn example(error: semel_client::Error) {
+    /// let needs_other_credentials = error.is_unauthenticated();
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_unauthenticated(&self) -> bool {
+        self.code() == Some(ErrorCode::SaslAuthenticationFailed)
+    }
+
+    /// Whether the client's principal lacks a right. Trying again helps only after the ACLs have changed.
+    ///
+    /// ```no_run
+    /// # fn example(error: semel_client::Error) {
+    /// let needs_an_acl = error.is_permission_denied();
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn is_permission_denied(&self) -> bool {
+        self.code().is_some_and(is_permission_denied)
+    }
+
     /// Whether the change may have been made although this says it failed.
     ///
     /// ```
@@ -184,6 +208,16 @@ impl Error {
             _ => false,
         }
     }
+}
+
+const fn is_permission_denied(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+    )
 }
 
 fn after(attempts: u32) -> String {
@@ -213,6 +247,11 @@ pub(crate) struct Failed {
     pub(crate) fate: Fate,
 }
 
+/// A call that never left for want of a login, on its way through tonic.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot log in: {}", .0.error)]
+pub(crate) struct LoginFailed(pub(crate) Failed);
+
 impl Failed {
     pub(crate) fn answered(address: &str, error: v1::Error) -> Self {
         Self { address: address.to_owned(), error, fate: Fate::Answered }
@@ -223,6 +262,9 @@ impl Failed {
             return Self::answered(address, v1::Error::from_status(status));
         }
         let chain = causes(status);
+        if let Some(LoginFailed(failed)) = chain.iter().find_map(|cause| cause.downcast_ref()) {
+            return failed.clone();
+        }
         if chain.iter().any(|cause| cause.is::<tonic::ConnectError>()) {
             let error = v1::Error::new(ErrorCode::NetworkException, innermost(status));
             return Self { address: address.to_owned(), error, fate: Fate::NotSent };
@@ -232,7 +274,16 @@ impl Failed {
         let error = if lost {
             v1::Error::new(ErrorCode::NetworkException, innermost(status))
         } else {
-            v1::Error::from_status(status)
+            // A proxy in front of a node refuses without Kafka's names.
+            match status.code() {
+                Code::Unauthenticated => {
+                    v1::Error::new(ErrorCode::SaslAuthenticationFailed, status.message())
+                }
+                Code::PermissionDenied => {
+                    v1::Error::new(ErrorCode::ClusterAuthorizationFailed, status.message())
+                }
+                _ => v1::Error::from_status(status),
+            }
         };
         let unknown = lost || status.code() == Code::DeadlineExceeded;
         let fate = if unknown { Fate::Unknown } else { Fate::Answered };
@@ -247,6 +298,15 @@ impl Failed {
 
     pub(crate) fn code(&self) -> ErrorCode {
         self.error.error_code()
+    }
+
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        self.code() == ErrorCode::SaslAuthenticationFailed
+    }
+
+    /// Whether the login was refused or lacks a right.
+    pub(crate) fn is_denial(&self) -> bool {
+        self.is_unauthenticated() || is_permission_denied(self.code())
     }
 
     /// Whether to try again, given that doing it twice is `Safety`.

@@ -1,16 +1,13 @@
 //! The cluster's health check.
 
-use std::sync::Arc;
-
-use semel_env::{RealClock, RealEntropy};
 use semel_proto::v1::{self, ErrorCode, health_service_client::HealthServiceClient};
 use tokio::task::JoinSet;
 
-use crate::{Cluster, Config, Error, Tried, cluster::reason, error::Failed};
+use crate::{Config, Connector, Error, Tried, cluster::reason, error::Failed};
 
 /// Has a broker check every node, and returns the causes of ill health that it found: none in a healthy cluster.
 ///
-/// It needs no [`Cluster`], since connecting waits for the controllers. All `servers` are asked at once, and the first response
+/// It needs no [`Cluster`](crate::Cluster), since connecting waits for the controllers. All `servers` are asked at once, and the first response
 /// counts; a broker needs up to 2 s, and is given `config.request_timeout`.
 ///
 /// Errors: [`Error::NoServers`], [`Error::Address`]; [`Error::Unreachable`] if none of them responds; `UNSUPPORTED_VERSION` if
@@ -29,31 +26,51 @@ pub async fn check_health(
     config: Config,
     request: v1::CheckHealthRequest,
 ) -> Result<v1::CheckHealthResponse, Error> {
-    let cluster = Cluster::unconnected(servers, config, Arc::new(RealClock::new()), Arc::new(RealEntropy))?;
-    let mut calls = JoinSet::new();
-    for server in servers {
-        let (cluster, address) = (cluster.clone(), server.as_ref().trim().to_owned());
-        calls.spawn(async move {
-            let mut client = HealthServiceClient::new(cluster.channel(&address)?)
-                .max_decoding_message_size(cluster.config().message_bytes_max);
-            cluster.settle(&address, client.check_health(request)).await
-        });
-    }
-    let mut failures: Vec<Failed> = Vec::new();
-    while let Some(ended) = calls.join_next().await {
-        match ended {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(failed)) => failures.push(failed),
-            Err(error) => tracing::warn!(%error, "a health check did not finish"),
+    Connector::new(config).check_health(servers, request).await
+}
+
+impl Connector {
+    /// As [`check_health`], with this login. Needs DESCRIBE on the cluster.
+    ///
+    /// ```no_run
+    /// # async fn example(connector: semel_client::Connector) -> Result<(), Box<dyn std::error::Error>> {
+    /// let is_healthy = connector.check_health(&["127.0.0.1:9190"], Default::default()).await?.causes.is_empty();
+    /// # Ok(()) }
+    /// ```
+    pub async fn check_health(
+        &self,
+        servers: &[impl AsRef<str>],
+        request: v1::CheckHealthRequest,
+    ) -> Result<v1::CheckHealthResponse, Error> {
+        self.unconnected(servers)?;
+        let mut calls = JoinSet::new();
+        for server in servers {
+            // A login for each: one that waits for a broker which hangs must not hold up the others.
+            let (cluster, address) = (self.unconnected(&[server])?, server.as_ref().trim().to_owned());
+            calls.spawn(async move {
+                let mut client = HealthServiceClient::new(cluster.channel(&address)?)
+                    .max_decoding_message_size(cluster.config().message_bytes_max);
+                cluster.settle(&address, client.check_health(request)).await
+            });
         }
+        let mut failures: Vec<Failed> = Vec::new();
+        while let Some(ended) = calls.join_next().await {
+            match ended {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(failed)) => failures.push(failed),
+                Err(error) => tracing::warn!(%error, "a health check did not finish"),
+            }
+        }
+        failures.sort_by(|a, b| a.address.cmp(&b.address));
+        let is_refusal = |failed: &Failed| {
+            failed.is_denial()
+                || matches!(failed.code(), ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest)
+        };
+        if let Some(at) = failures.iter().position(is_refusal) {
+            return Err(failures.swap_remove(at).into_error("check the cluster's health", 1, false));
+        }
+        let tried =
+            failures.iter().map(|failed| Tried { address: failed.address.clone(), reason: reason(failed) });
+        Err(Error::Unreachable { tried: tried.collect() })
     }
-    failures.sort_by(|a, b| a.address.cmp(&b.address));
-    let is_refusal =
-        |failed: &Failed| matches!(failed.code(), ErrorCode::UnsupportedVersion | ErrorCode::InvalidRequest);
-    if let Some(at) = failures.iter().position(is_refusal) {
-        return Err(failures.swap_remove(at).into_error("check the cluster's health", 1, false));
-    }
-    let tried =
-        failures.iter().map(|failed| Tried { address: failed.address.clone(), reason: reason(failed) });
-    Err(Error::Unreachable { tried: tried.collect() })
 }

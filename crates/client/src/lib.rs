@@ -7,7 +7,8 @@
 //! This crate must never:
 //! - resend a change whose fate is unknown unless doing it twice is the same as doing it once;
 //! - give a batch that may have reached a broker another producer id, epoch or sequence;
-//! - hold more than its bounds: buffered bytes, batches in flight, attempts, time.
+//! - hold more than its bounds: buffered bytes, batches in flight, attempts, time;
+//! - send a password without TLS, or show a secret in an error, a log or `Debug` output.
 //!
 //! Invariants:
 //! - records of one [`Producer`] to one partition are appended in the order of [`Producer::send`], each once, as
@@ -16,13 +17,18 @@
 //!
 //! Start with [`Cluster`] (who leads what, and how to reach it), then [`Producer`] and [`Consumer`], then [`Transactional`]
 //! and [`Process`] for what must count once, [`Admin`], [`Group`] and [`Reader`]. The [`guide`] says what to use when.
+//! A client that logs in connects by a [`Connector`].
 
+mod acls;
 mod admin;
+mod channel;
 mod cluster;
 mod config;
+mod connector;
 mod consumer;
 mod coordinator;
 mod dead_letter;
+mod discovery;
 mod error;
 #[cfg(any(test, feature = "fake"))]
 #[allow(missing_docs, clippy::missing_panics_doc)]
@@ -31,10 +37,12 @@ mod groups;
 #[doc = include_str!("../GUIDE.md")]
 pub mod guide {}
 mod health;
+mod login;
 mod offsets;
 mod partitioner;
 mod producer;
 mod reader;
+mod replay;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -44,6 +52,7 @@ mod transaction_tests;
 pub use admin::{Admin, ConfigChange, Resource};
 pub use cluster::{BrokerView, Cluster, PartitionView, TopicView};
 pub use config::Config;
+pub use connector::Connector;
 #[cfg(feature = "opentelemetry")]
 pub use consumer::span_context;
 pub use consumer::{
@@ -59,6 +68,7 @@ pub use dead_letter::{
 pub use error::{Error, Tried};
 pub use groups::{Group, GroupPosition};
 pub use health::check_health;
+pub use login::{Credentials, Token};
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};
 #[cfg(feature = "json")]

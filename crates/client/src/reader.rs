@@ -18,6 +18,8 @@ use crate::{
 
 /// Answers held for a slow caller; HTTP/2 flow control holds back the rest.
 const READ_AHEAD: usize = 2;
+/// A stream that stays open for this long has worked, even if there was nothing to read.
+const STREAM_PROVEN_AFTER: Duration = Duration::from_secs(1);
 
 /// Which records a reader sees.
 ///
@@ -240,6 +242,7 @@ impl Reading {
             Err(failed) => return Ended::Failed(failed),
         };
         self.end = None;
+        let opened_at = self.cluster.clock().monotonic();
         let age = self.cluster.config().metadata_max_age.max(Duration::from_millis(1));
         let mut look = tokio::time::interval_at(tokio::time::Instant::now() + age, age);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -278,7 +281,18 @@ impl Reading {
                         v1::Error::new(v1::ErrorCode::NetworkException, "the broker ended the stream");
                     return Ended::Failed(Failed { address, error, fate: Fate::Unknown });
                 }
-                Err(status) => return Ended::Failed(Failed::status(&address, &status)),
+                Err(status) => {
+                    let failed = Failed::status(&address, &status);
+                    // An idle stream ends with each login; those ends are no failures in a row.
+                    let is_cut = matches!(
+                        failed.code(),
+                        v1::ErrorCode::NetworkException | v1::ErrorCode::BrokerNotAvailable
+                    );
+                    if is_cut && self.cluster.clock().monotonic() >= opened_at + STREAM_PROVEN_AFTER {
+                        self.failures = 0;
+                    }
+                    return Ended::Failed(failed);
+                }
             }
         }
     }

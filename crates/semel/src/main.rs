@@ -44,6 +44,9 @@ fn main() -> ExitCode {
         _ if options.is_given("profile") || options.is_given("connect_wait") => Err(anyhow::anyhow!(
             "--profile and --connect-wait apply only to commands that connect to a cluster"
         )),
+        _ if options.has_login_flag() => {
+            Err(anyhow::anyhow!("the flags of a login apply only to commands that connect to a cluster"))
+        }
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
         Command::Import(arguments) => import(&arguments, &global, &options),

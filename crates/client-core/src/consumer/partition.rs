@@ -62,6 +62,8 @@ pub(super) struct Partition {
     pub(super) asking: Option<RequestId>,
     /// In a row; the next attempt waits.
     pub(super) failures: u32,
+    /// Whether one of those failures was final, which the user is told once.
+    pub(super) is_refused: bool,
     pub(super) is_waiting: bool,
 }
 
@@ -84,6 +86,7 @@ impl Partition {
             fetch_from: Offset(0),
             asking: None,
             failures: 0,
+            is_refused: false,
             is_waiting: false,
         }
     }

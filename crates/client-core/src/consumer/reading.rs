@@ -422,7 +422,11 @@ impl Consumer {
                 }
             }
             (Err(refused), _) => {
-                if partition.failures == 0 {
+                // A refusal may follow a passing failure, as when a stream ends with its login and no new one is accepted.
+                let is_final = refused.reason == Reason::Final;
+                let is_new = partition.failures == 0 || is_final && !partition.is_refused;
+                partition.is_refused = is_final || partition.is_refused && !is_new;
+                if is_new {
                     self.complain(of, refused);
                 }
                 self.wait(now, of);

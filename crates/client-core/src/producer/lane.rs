@@ -328,7 +328,12 @@ impl<T: Clone> Lane<T> {
         if trouble.fate != Fate::NotSent {
             self.in_flight.iter_mut().for_each(|(_, batch)| batch.doubt = true);
         }
-        self.retry(now, trouble, true, shared);
+        if trouble.is_denial() {
+            self.requeue();
+            self.fail_all(Reason::Refused, Some(&trouble), shared);
+        } else {
+            self.retry(now, trouble, true, shared);
+        }
     }
 
     /// A look-up (of the leader, of a producer id) failed.

@@ -101,9 +101,16 @@ impl Trouble {
             45 | 47 | 59 => Meaning::NewIdentity,
             // MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE.
             10 | 18 => Meaning::TooLarge,
+            _ if self.is_denial() => Meaning::Final,
             _ if self.retriable || self.fate != Fate::Answered => Meaning::Elsewhere,
             _ => Meaning::Final,
         }
+    }
+
+    /// Whether the login was refused or lacks a right: every other broker would say the same.
+    pub(super) const fn is_denial(&self) -> bool {
+        // TOPIC_, CLUSTER_ and TRANSACTIONAL_ID_AUTHORIZATION_FAILED, SASL_AUTHENTICATION_FAILED.
+        matches!(self.code, 29 | 31 | 53 | 58)
     }
 
     /// Whether the request may have been carried out.

@@ -7,6 +7,7 @@ mod admin;
 mod fetches;
 mod groups;
 mod log;
+mod logins;
 mod transactions;
 
 use std::{
@@ -16,14 +17,15 @@ use std::{
 
 use bytes::Bytes;
 use semel_proto::v1::{
-    self, ErrorCode, admin_service_server::AdminServiceServer, cluster_service_server::ClusterServiceServer,
+    self, ErrorCode, admin_service_server::AdminServiceServer,
+    authentication_service_server::AuthenticationServiceServer, cluster_service_server::ClusterServiceServer,
     group_service_server::GroupServiceServer, log_service_server::LogServiceServer,
     transaction_service_server::TransactionServiceServer,
 };
 use semel_record::{Batch, DecodeLimits};
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Status, transport::Server};
+use tonic::{Status, service::interceptor::InterceptedService, transport::Server};
 
 /// What happens to the next produce request of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +81,7 @@ pub(crate) struct World {
     /// Produce requests that were looked at, retries included.
     produced: usize,
     fetches: usize,
+    logins: logins::Logins,
 }
 
 pub(crate) struct FakeBroker {
@@ -136,12 +139,15 @@ impl FakeCluster {
             let address = listener.local_addr().expect("a bound address").to_string();
             shared.lock().brokers.push(FakeBroker { address, down: false, believes: None });
             let node = Node { id: id as i32, shared: shared.clone() };
+            let guarded = |service| logins::Guarded(service, shared.clone());
+            let log = LogServiceServer::new(node.clone()).max_decoding_message_size(64 << 20);
             let server = Server::builder()
-                .add_service(LogServiceServer::new(node.clone()).max_decoding_message_size(64 << 20))
-                .add_service(AdminServiceServer::new(node.clone()))
-                .add_service(GroupServiceServer::new(node.clone()))
-                .add_service(TransactionServiceServer::new(node.clone()))
-                .add_service(ClusterServiceServer::new(node))
+                .add_service(InterceptedService::new(log, guarded("log")))
+                .add_service(AdminServiceServer::with_interceptor(node.clone(), guarded("admin")))
+                .add_service(GroupServiceServer::with_interceptor(node.clone(), guarded("group")))
+                .add_service(TransactionServiceServer::with_interceptor(node.clone(), guarded("transaction")))
+                .add_service(ClusterServiceServer::with_interceptor(node.clone(), guarded("cluster")))
+                .add_service(AuthenticationServiceServer::new(node))
                 .serve_with_incoming(TcpListenerStream::new(listener));
             tasks.push(tokio::spawn(async move { server.await.expect("the server runs") }));
         }

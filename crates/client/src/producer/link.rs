@@ -9,10 +9,13 @@ use semel_proto::v1::{
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use super::{Inner, undelivered::trouble};
-use crate::error::{Failed, Fate};
+use crate::{
+    channel::Channel,
+    error::{Failed, Fate},
+};
 
 /// Carries requests to `address` and answers to the core until either side ends.
 pub(super) async fn run(
@@ -41,7 +44,11 @@ async fn carry(
         fate: Fate::Unknown,
     };
     let mut answers = match client.produce_stream(ReceiverStream::new(requests)).await {
-        Err(status) => return broken(address, &status),
+        Err(status) => {
+            let failed = broken(address, &status);
+            // A stream that is refused has appended nothing.
+            return if failed.is_denial() { Failed { fate: Fate::NotSent, ..failed } } else { failed };
+        }
         Ok(response) => response.into_inner(),
     };
     loop {

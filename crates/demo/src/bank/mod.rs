@@ -19,13 +19,18 @@ mod nodes;
 mod supervisor;
 mod teller;
 
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use semel_client::{
-    Cluster, Config, Consumer, ConsumerConfig, GroupProtocol, Strategy, Tls, TlsSettings, TopicPartition,
+    Cluster, Config, Connector, Consumer, ConsumerConfig, Credentials, GroupProtocol, Strategy, Tls,
+    TlsSettings, TopicPartition,
 };
 
 /// What a bank's things are called in the cluster: several banks may share one.
@@ -81,6 +86,9 @@ pub struct Arguments {
     // Not `--server`: that is the command line's own, and always has a value.
     #[arg(long, value_name = "HOST:PORT,…")]
     cluster: Option<String>,
+    /// Act as a node of that cluster: its semel.node.secret.file
+    #[arg(long, value_name = "FILE", env = "SEMEL_NODE_SECRET_FILE")]
+    node_secret_file: Option<PathBuf>,
     /// Where nodes and books are kept; a new folder by default, removed at the end if the books are exact
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -107,6 +115,9 @@ pub struct ServiceArguments {
     /// Without transactions
     #[arg(long)]
     at_least_once: bool,
+    /// The cluster's node secret
+    #[arg(long)]
+    node_secret_file: Option<PathBuf>,
 }
 
 /// The bank's services.
@@ -140,7 +151,7 @@ pub(crate) async fn run(
 
 /// Runs one service until it is killed, or fails: whoever started it starts it again.
 pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings>) -> anyhow::Result<()> {
-    let cluster = connect(&arguments.server, tls).await?;
+    let cluster = connect(&arguments.server, tls, arguments.node_secret_file.as_deref()).await?;
     let names = Names::of(&arguments.bank);
     match (arguments.service, arguments.at_least_once) {
         (Service::Teller, false) => teller::run(&cluster, &names, arguments.accounts).await,
@@ -167,9 +178,13 @@ fn careless_consumer(cluster: &Cluster, group: &str, topic: &str) -> anyhow::Res
 }
 
 /// A client that outlasts the restart of any node.
-async fn connect(server: &str, tls: Option<&TlsSettings>) -> anyhow::Result<Cluster> {
+async fn connect(
+    server: &str,
+    tls: Option<&TlsSettings>,
+    node_secret_file: Option<&Path>,
+) -> anyhow::Result<Cluster> {
     let config = Config {
-        tls: tls.map(Tls::load).transpose()?,
+        tls: tls.map(Tls::load_client).transpose()?,
         attempts: 100,
         operation_timeout: Duration::from_secs(30),
         request_timeout: Duration::from_secs(10),
@@ -177,7 +192,12 @@ async fn connect(server: &str, tls: Option<&TlsSettings>) -> anyhow::Result<Clus
         ..Config::default()
     };
     let servers: Vec<String> = server.split(',').map(str::to_owned).collect();
-    Cluster::connect(&servers, config).await.with_context(|| format!("cannot reach {server}"))
+    let mut connector = Connector::new(config);
+    if let Some(file) = node_secret_file {
+        let secret = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        connector = connector.credentials(Credentials::node_secret(secret));
+    }
+    connector.connect(&servers).await.with_context(|| format!("cannot reach {server}"))
 }
 
 /// Money that goes from one account to another.

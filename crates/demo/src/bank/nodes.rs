@@ -186,6 +186,9 @@ pub(super) fn service(data: &Path, arguments: &ServiceArguments) -> anyhow::Resu
     if arguments.at_least_once {
         words.push("--at-least-once".to_owned());
     }
+    words.extend(
+        arguments.node_secret_file.iter().map(|file| format!("--node-secret-file={}", file.display())),
+    );
     Ok(Process::new(data, name, own, words))
 }
 
@@ -198,8 +201,10 @@ impl Service {
         database: &str,
         accounts: u32,
         at_least_once: bool,
+        node_secret_file: Option<&Path>,
     ) -> ServiceArguments {
         let (server, bank, database) = (server.to_owned(), bank.to_owned(), database.to_owned());
-        ServiceArguments { service: self, server, bank, database, accounts, at_least_once }
+        let node_secret_file = node_secret_file.map(Path::to_owned);
+        ServiceArguments { service: self, server, bank, database, accounts, at_least_once, node_secret_file }
     }
 }

@@ -51,12 +51,15 @@ pub(super) async fn run(
         eprintln!("{bank} at {server}, data in {}", data.display());
     }
     let names = Names::of(&bank);
-    let cluster = within("the cluster did not serve", || connect(&server, tls)).await?;
+    // The bank's own nodes have no secret.
+    let secret = arguments.node_secret_file.as_deref().filter(|_| arguments.cluster.is_some());
+    let cluster = within("the cluster did not serve", || connect(&server, tls, secret)).await?;
     open_bank(&cluster, &names).await?;
     let balances = ledger::open(&database).await?;
     ledger::create(&balances, &names, arguments.accounts).await?;
     for service in Service::ALL {
-        let told = service.arguments(&server, &bank, &database, arguments.accounts, arguments.at_least_once);
+        let told =
+            service.arguments(&server, &bank, &database, arguments.accounts, arguments.at_least_once, secret);
         let mut process = nodes::service(&data, &told)?;
         process.certify(tls);
         process.start()?;
@@ -127,10 +130,18 @@ where
     loop {
         match attempt().await {
             Ok(done) => return Ok(done),
-            Err(error) if Instant::now() > deadline => return Err(error.context(what.to_owned())),
+            Err(error) if Instant::now() > deadline || is_denial(&error) => {
+                return Err(error.context(what.to_owned()));
+            }
             Err(_) => tokio::time::sleep(LOOK).await,
         }
     }
+}
+
+fn is_denial(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<semel_client::Error>()
+        .is_some_and(|error| error.is_unauthenticated() || error.is_permission_denied())
 }
 
 async fn open_bank(cluster: &Cluster, names: &Names) -> anyhow::Result<()> {

@@ -320,6 +320,7 @@ impl Coordinator {
             assignor: None,
             owned,
             client_id: "c".into(),
+            viewer: semel_metadata::access::Viewer::Node,
             client_host: "h".into(),
         }))
     }

@@ -1,0 +1,101 @@
+//! One atomic change of ACLs: its preview, its confirmation and its report.
+
+use std::collections::BTreeSet;
+
+use semel_client::v1;
+use serde_json::{Value, json};
+
+use super::rule;
+use crate::{
+    Global,
+    failure::Failure,
+    output::{Io, Table, many},
+};
+
+/// What a command asks for.
+#[derive(Debug, Default)]
+pub(super) struct Change {
+    /// What these select goes, unless it is in `create`.
+    pub(super) delete: Vec<v1::AclFilter>,
+    pub(super) create: Vec<v1::Acl>,
+    /// Whether it is an error if nothing goes.
+    pub(super) must_delete: bool,
+    pub(super) dry_run: bool,
+}
+
+impl Change {
+    pub(super) async fn run(self, global: &Global, io: &mut Io) -> Result<(), Failure> {
+        let Self { delete, mut create, must_delete, dry_run } = self;
+        rule::sort(&mut create);
+        let admin = global.connect().await?.admin();
+        let mut request = v1::AlterAclsRequest { delete, create, validate_only: dry_run };
+        if !dry_run && io.will_ask() && !request.delete.is_empty() {
+            let preview =
+                admin.alter_acls(v1::AlterAclsRequest { validate_only: true, ..request.clone() }).await?;
+            if !preview.deleted.is_empty() {
+                io.confirm(&actions(&preview))?;
+            }
+            // A rule that somebody adds meanwhile was not confirmed.
+            request.delete = preview.deleted.into_iter().map(only).collect();
+        }
+        let changed = admin.alter_acls(request).await?;
+        if must_delete && changed.deleted.is_empty() {
+            return Err(Failure::Other {
+                what: "there is no such rule".to_owned(),
+                next: Some(
+                    "see the rules: semel acl list; a prefixed one needs --prefixed, one that denies --deny"
+                        .to_owned(),
+                ),
+            });
+        }
+        report(changed, dry_run, io)
+    }
+}
+
+fn actions(preview: &v1::AlterAclsResponse) -> Vec<String> {
+    let deletions = preview.deleted.iter().map(|acl| format!("remove the rule {}", rule::arguments(acl)));
+    deletions
+        .chain(preview.created.iter().map(|acl| format!("add the rule {}", rule::arguments(acl))))
+        .collect()
+}
+
+/// The filter that selects this rule and no other.
+fn only(acl: v1::Acl) -> v1::AclFilter {
+    let v1::Acl { resource_type, name, pattern_type, principal, host, operation, permission } = acl;
+    let (name, principal, host) = (Some(name), Some(principal), Some(host));
+    v1::AclFilter { resource_type, name, pattern_type, principal, host, operation, permission }
+}
+
+fn report(changed: v1::AlterAclsResponse, dry_run: bool, io: &mut Io) -> Result<(), Failure> {
+    let v1::AlterAclsResponse { mut created, mut deleted } = changed;
+    rule::sort(&mut created);
+    rule::sort(&mut deleted);
+    let principals: BTreeSet<_> = created.iter().map(|acl| &acl.principal).collect();
+    for principal in principals.into_iter().filter(|principal| !principal.starts_with(rule::USER)) {
+        io.tell_line(&format!(
+            "warning: the rules of {principal} apply to nobody: every client's principal begins with User:"
+        ));
+    }
+    if io.is_json {
+        let [created, deleted] =
+            [created, deleted].map(|acls| acls.iter().map(rule::json).collect::<Value>());
+        return io.json(&json!({"created": created, "deleted": deleted, "dry_run": dry_run}));
+    }
+    if created.is_empty() && deleted.is_empty() {
+        io.tell_line("nothing to change: the rules are as asked for");
+        return Ok(());
+    }
+    let mut table = Table::new(&[&["CHANGE"][..], &rule::TITLES].concat());
+    let [removal, addition] = if dry_run { ["would remove", "would add"] } else { ["removed", "added"] };
+    for (change, acls) in [(removal, &deleted), (addition, &created)] {
+        acls.iter().for_each(|acl| table.row([change.to_owned()].into_iter().chain(rule::cells(acl))));
+    }
+    io.print(&table.render())?;
+    io.flush()?;
+    io.tell_line(&if dry_run {
+        "nothing was changed (--dry-run)".to_owned()
+    } else {
+        format!("{} added, {} removed", many(created.len() as i64, "rule"), deleted.len())
+    });
+    Ok(())
+}

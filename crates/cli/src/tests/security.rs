@@ -1,0 +1,168 @@
+//! The flags of logins, ACLs and quotas, as far as no cluster decides.
+
+use std::path::Path;
+
+use super::*;
+use crate::login::{self, LoginFlags};
+
+fn parse(words: &str) -> Result<(Cli, crate::Options), clap::Error> {
+    crate::parse::<Cli>(["semel"].into_iter().chain(words.split_whitespace()))
+}
+
+/// The login of a command, or its error.
+fn login_of(words: &str, variables: LoginFlags, password: Option<&str>, profile: LoginFlags) -> String {
+    let mut io = Io::fake(io::empty(), io::sink(), io::sink());
+    io.options = parse(words).unwrap().1;
+    let sources = &mut io.options.login;
+    (sources.variables, sources.password, sources.profile) =
+        (variables, password.map(str::to_owned), profile);
+    match login::resolve(&mut io) {
+        Ok(login) => login.credentials.map_or("none".to_owned(), |credentials| format!("{credentials:?}")),
+        Err(failure) => failure.to_string(),
+    }
+}
+
+#[test]
+fn a_commands_own_flags_keep_their_meaning() {
+    let (cli, options) =
+        parse("--user admin --password-file own user set alice --password-file new").unwrap();
+    assert_eq!(options.login.command_line.password_file.as_deref(), Some(Path::new("own")));
+    assert!(format!("{:?}", cli.command).contains(r#"password_file: "new""#));
+    let (cli, options) = parse("--password-file own user set alice --user admin").unwrap();
+    assert_eq!(options.login.command_line.user.as_deref(), Some("admin"));
+    assert!(format!("{:?}", cli.command).contains(r#"password_file: "-""#));
+
+    assert!(!parse("quota set --user billing --produce 1MB").unwrap().1.has_login_flag());
+    let (cli, options) = parse("--user admin quota set --client c --produce 1MB").unwrap();
+    assert_eq!(options.login.command_line.user.as_deref(), Some("admin"));
+    assert!(format!("{:?}", cli.command).contains(" user: None"));
+    assert_eq!(
+        parse("--user a topic --user b list --user c").unwrap().1.login.command_line.user.as_deref(),
+        Some("c")
+    );
+    assert!(parse("topic list --password pencil").is_err());
+}
+
+#[test]
+fn flags_win_over_variables_and_those_over_the_profile() {
+    let none = LoginFlags::default;
+    let user = |name: &str| LoginFlags { user: Some(name.to_owned()), ..none() };
+    let token = || LoginFlags { token_file: Some("t".into()), ..none() };
+    for (words, variables, password, profile, expected) in [
+        ("whoami", none(), Some("p"), none(), "none"),
+        ("whoami --user a", token(), Some("p"), none(), r#"SCRAM-SHA-512 as "a""#),
+        ("whoami --mechanism plain", user("a"), Some("p"), token(), r#"PLAIN as "a""#),
+        ("whoami", token(), None, user("a"), "the token in t"),
+        ("whoami", none(), None, token(), "the token in t"),
+        ("whoami --user a", user("b"), Some("of b"), none(), "there is no password to log in as a"),
+        ("whoami --user a", none(), Some("\r\n"), none(), "the password of user a is empty"),
+        ("whoami --user a --token-file t", none(), None, none(), "more than one kind of login is given"),
+        ("whoami --user=", token(), None, none(), "the name of the user who logs in is empty"),
+        (
+            "quota set --user a --password-file f --produce 1",
+            token(),
+            None,
+            none(),
+            "--password-file and --mechanism need the user who logs in",
+        ),
+    ] {
+        assert_eq!(login_of(words, variables, password, profile), expected, "{words}");
+    }
+}
+
+#[tokio::test]
+async fn a_profile_keeps_one_login_and_no_secret() {
+    let (fake, folder) = (FakeCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (path, token) = (folder.path().join("profiles.toml"), folder.path().join("token"));
+    std::fs::write(&token, "hunter2\n").unwrap();
+    fake.guard(|_, headers| {
+        let has = |name, value| headers.get(name).is_some_and(|given| given == value);
+        let refusal = v1::Error::new(ErrorCode::SaslAuthenticationFailed, "no").into_status();
+        if has("authorization", "Bearer hunter2") && has("client-id", "ops") { Ok(()) } else { Err(refusal) }
+    });
+    let run = async |args: &str| {
+        let args: Vec<&str> = args.split_whitespace().collect();
+        semel_as(&fake.addresses(), &args, b"", |io| io.options.profile_file = Some(path.clone())).await
+    };
+    let refused = run("topic list").await;
+    assert!(refused.code == 1 && refused.err.contains("the cluster needs a login"), "{}", refused.err);
+    assert_eq!(run("cluster watch --wait").await.code, 1);
+    let by_token = format!("profile set p --token-file {}", token.display());
+    for args in
+        ["profile set p --user a --password-file f --client-id ops", &by_token, "profile use p", "topic list"]
+    {
+        let ran = run(args).await;
+        assert_eq!(ran.code, 0, "{args}: {}", ran.err);
+    }
+    let saved = std::fs::read_to_string(&path).unwrap();
+    assert!(
+        !saved.contains("hunter2") && !saved.contains("user =") && !saved.contains("password-file"),
+        "{saved}"
+    );
+}
+
+#[tokio::test]
+async fn a_rule_that_could_never_apply_is_refused() {
+    let fake = FakeCluster::start(1).await;
+    check(
+        &fake,
+        &[
+            ("acl add alice read --topic orders*", ""),
+            ("acl grant alice --consumer --topic * --prefixed", ""),
+            ("acl add alice read,write --topic t --group g", ""),
+            ("acl replace alice --file -", ""),
+        ],
+        expect![[r#"
+            $ semel acl add alice read --topic orders*
+            ! semel: the * of topic orders* would be no wildcard
+            !   for all names give '*' alone; for names that begin alike give their beginning and --prefixed
+            exit 1
+            $ semel acl grant alice --consumer --topic * --prefixed
+            ! semel: the * of topic * would be no wildcard
+            !   for all names give '*' alone; for names that begin alike give their beginning and --prefixed
+            exit 1
+            $ semel acl add alice read,write --topic t --group g
+            ! semel: no request needs write on a group
+            !   the operations on a group are read, delete, describe, describe-configs, alter-configs, all
+            exit 1
+            $ semel acl replace alice --file -
+            ! semel: standard input: it is empty; [] stands for no rules
+            !   nothing was changed; see the form of a rule: semel acl list --output json
+            exit 1
+        "#]],
+    )
+    .await;
+}
+
+#[test]
+fn what_could_mean_too_much_does_not_parse() {
+    for words in [
+        "acl add alice read",
+        "acl add alice read --topic t --host localhost",
+        "acl remove alice",
+        "acl remove alice read --all",
+        "acl remove alice --all --topic t",
+        "acl grant alice --topic t",
+        "acl grant alice --producer",
+        "acl grant alice --producer --consumer --topic t",
+        "acl grant alice --producer --topic t --group g",
+        "acl grant alice --processor --from a --to b --group g",
+        "acl grant alice --streams app",
+        "acl explain alice read",
+        "acl explain alice read --topic t --group g",
+        "quota set --ip 10.0.0.1 --produce 1MB",
+        "quota set --ip 10.0.0.1 --user a --connections 1",
+        "quota set --user a --connections 1",
+        "quota set --user a --producer-ids NaN",
+    ] {
+        assert!(parse(words).is_err(), "{words}");
+    }
+}
+
+#[test]
+fn a_suggested_command_keeps_a_name_one_word() {
+    for name in ["plain-1.a", "", "a b", "it's", "$(x);`y`", "*", "~"] {
+        assert_eq!(shlex::split(&crate::acl::quoted(name)).unwrap(), [name]);
+        assert_eq!(crate::acl::quoted(name) == name, name == "plain-1.a");
+    }
+}
