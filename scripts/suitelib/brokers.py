@@ -4,6 +4,7 @@ import fcntl
 import os
 import socket
 import struct
+import subprocess
 import sys
 
 from benchlib import cluster, servers
@@ -34,6 +35,15 @@ class Semel(One, servers.Semel):
         command = super().command()
         command[command.index("--kafka") + 1] = self.bootstrap
         return [*command, "--broker-id", self.broker_id]
+
+    def add_users(self, passwords):
+        """By their names, as a node."""
+        folder = self.data.parent / "users"
+        folder.mkdir()
+        for name, password in passwords.items():
+            (folder / name).write_text(password)
+        subprocess.run([self.program("semel"), "user", "apply", folder, "--server", self.grpc, "--node-secret-file",
+                        self.data / "node.secret"], env=self.environment(), stdout=subprocess.DEVNULL, check=True)
 
 
 class Kafka(One, servers.Kafka):

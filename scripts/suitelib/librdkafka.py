@@ -24,7 +24,6 @@ class Librdkafka(Suite):
     test_limit_s: int = 240
     at_once: int = 6
     reasons: dict = dataclasses.field(default_factory=lambda: {
-        "0081|0109|0115|0119": "needs ACLs",
         "0103": "needs three brokers",
         "0077|0129": "asks for segments below 1 MiB, the least since Kafka 4.0",
     })

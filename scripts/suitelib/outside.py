@@ -1,5 +1,7 @@
 """A cluster for tests in another language: `python3 -m suitelib.outside semel|kafka FOLDER BROKERS [[ID:]NAME=VALUE]...`
 
+Semel is given a SCRAM user for each `user:NAME=PASSWORD` among the settings.
+
 It prints `ready HOST:PORT,...`, then obeys `stop ID` and `start ID` on its input, each answered by `done`, and ends with it.
 """
 import os
@@ -18,11 +20,13 @@ RECONNECTED_S = 1.3
 
 def main():
     peer, folder, count = sys.argv[1], Path(sys.argv[2]), int(sys.argv[3])
-    common, of_broker = [], {}
+    common, of_broker, users = [], {}, {}
     for setting in sys.argv[4:]:
         number, colon, own = setting.partition(":")
         if colon and number.isdigit():
             of_broker.setdefault(int(number), []).append(own)
+        elif number == "user":
+            users.update([own.split("=", 1)])
         else:
             common.append(setting)
     shutil.rmtree(folder, ignore_errors=True)
@@ -33,6 +37,8 @@ def main():
     cluster = brokers.fresh(peer, count, common if count > 1 else common + of_broker.get(0, []), folder, of_broker=of_broker)
     try:
         cluster.start(fresh=True)
+        if users:
+            cluster.add_users(users)
         print("ready", cluster.bootstrap, flush=True)
         for line in sys.stdin:
             word, number = line.split()

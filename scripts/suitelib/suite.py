@@ -15,6 +15,8 @@ from . import run
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
 SECOND_TRY = "at the second try, alone"
+# Settings for tests that make ACLs: what has none stays open to the other tests.
+AUTHORIZER = ("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
 
 
 @dataclasses.dataclass

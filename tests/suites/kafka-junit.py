@@ -34,6 +34,8 @@ CLASSES = [
     f"{CLIENTS}.admin.ListOffsetsIntegrationTest",
     f"{CLIENTS}.admin.AdminFenceProducersTest",
     f"{CLIENTS}.admin.DeleteTopicTest",
+    f"{CLIENTS}.admin.DescribeAuthorizedOperationsTest",
+    "org.apache.kafka.tools.AclCommandTest",
     *(f"{SERVER}.{name}RequestTest" for name in [
         "JoinGroup", "SyncGroup", "Heartbeat", "LeaveGroup", "OffsetCommit", "OffsetFetch", "OffsetDelete", "TxnOffsetCommit",
         "ConsumerGroupHeartbeat", "ConsumerGroupDescribe", "DescribeGroups", "ListGroups", "DeleteGroups", "WriteTxnMarkers",

@@ -2,7 +2,7 @@
 
 Its source distribution leaves out the helper that starts a broker or attaches to one. Ours attaches. The files on SASL and TLS
 start brokers of their own."""
-from suitelib.suite import Pytest
+from suitelib.suite import AUTHORIZER, Pytest
 
 SERVICE = '''"""Stands in for the helper that the distribution leaves out: the broker runs already."""
 
@@ -32,8 +32,7 @@ SUITE = Pytest(
     missing={"test/__init__.py": "", "test/service.py": SERVICE},
     flags=("--timeout=120", "--timeout-method=signal", "--ignore=test/integration/test_sasl_integration.py",
            "--ignore=test/integration/test_ssl_integration.py"),
-    settings=("num.partitions=4", "group.min.session.timeout.ms=1000"),
+    settings=("num.partitions=4", "group.min.session.timeout.ms=1000", *AUTHORIZER),
     # KAFKA_ROOT only has to be a folder; KAFKA_VERSION says which tests apply.
     environment={"KAFKA_URI": "kafka://{bootstrap}", "KAFKA_VERSION": "4.3", "KAFKA_ROOT": "{home}"},
-    reasons={"acl": "needs an authorizer"},
 )

@@ -12,6 +12,7 @@ class Fleet:
     brokers: int = 1
     tls: bool = False
     sync_ms: int = 0  # 0: the disk as it is
+    acls: bool = False  # the second side is Semel with an authorizer
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,8 @@ def plain(fleet: Fleet, partitions: int, flat: bool = False) -> Measure:
         measure = Measure(name, f"{about}{rate:,} records/s", fleet, partitions, rate, 0, quick=partitions in (100, 1000))
     if fleet.tls:
         return measure.variant("tls", "TLS")
+    if fleet.acls:
+        return measure.variant("acls", "without an authorizer, and with 10,000 ACLs")
     if fleet.sync_ms:
         return measure.variant(f"sync{fleet.sync_ms}ms", f"syncs take {fleet.sync_ms} ms")
     return measure
@@ -90,6 +93,7 @@ ALL = [
     plain(ONE, 5000),
     plain(ONE, 5000, flat=True),
     *(plain(Fleet(tls=True), 100, flat) for flat in (False, True)),
+    *(plain(Fleet(acls=True), 100, flat) for flat in (False, True)),
     *(plain(Fleet(sync_ms=sync_ms), partitions) for sync_ms in (2, 10) for partitions in (100, 1000)),
     plain(THREE, 1),
     *(plain(THREE, partitions, flat) for partitions in (100, 1000) for flat in (False, True)),

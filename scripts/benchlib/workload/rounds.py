@@ -32,8 +32,8 @@ def run_fleet(fleet: Fleet, measures: Iterable[Measure], run: Any, results: dict
         for name in dict.fromkeys(name for _, names in chosen for name in names):
             with recording(errors, name):
                 side = started[name] = sides.make(name, fleet, run.work / name, run.options.baseline)
-                side.server.start(fresh=True)
-                results["versions"][name.removesuffix("-os")] = side.server.version()
+                side.start()
+                results["versions"][name.removesuffix("-os").removesuffix("-acls")] = side.server.version()
         for measure, names in chosen:
             failed = {name: errors[name] for name in names if name in errors}
             got = run_measure(measure, [started[name] for name in names if name not in failed], run, failed)

@@ -9,6 +9,7 @@ from typing import Any
 from .. import slow_disk
 from ..cluster import KafkaCluster, SemelCluster
 from ..servers import Kafka, Semel
+from . import acls
 from .measures import Fleet, Measure
 
 # Brokers are idle when they use less than this share of a core.
@@ -17,7 +18,7 @@ IDLE_CORES = 0.1
 
 @dataclass
 class Side:
-    name: str  # semel, baseline or kafka; with -os, a Semel that writes to the page cache
+    name: str  # semel, semel-acls, baseline or kafka; with -os, a Semel that writes to the page cache
     server: Any  # a Server or a Cluster
     processes: list[Any]  # all its Servers
     ca: Path | None
@@ -25,6 +26,12 @@ class Side:
     @property
     def bootstrap(self) -> str:
         return str(getattr(self.server, "bootstrap", self.server.address))
+
+    def start(self) -> None:
+        if self.name == acls.SIDE:
+            acls.start(self.server)
+        else:
+            self.server.start(fresh=True)
 
     def syncs(self, measure: Measure) -> bool:
         """Whether a record is on stable storage before it is acknowledged."""
@@ -51,6 +58,8 @@ class Side:
 
 def names(measure: Measure, options: Namespace) -> list[str]:
     """The sides of a measure under the command line's options."""
+    if measure.fleet.acls:
+        return [] if options.baseline or options.kafka_only else ["semel", acls.SIDE]
     if options.baseline:
         return ["semel", "baseline"] if options.quick else ["semel", "baseline", "semel-os", "baseline-os"]
     semel = [] if options.kafka_only else ["semel"] if measure.equal_durability else ["semel", "semel-os"]

@@ -3,12 +3,14 @@ import statistics
 from collections.abc import Iterator
 from typing import Any
 
+from . import acls
+
 Result = dict[str, Any]
 
 UNITS = {"ack_p50_ms": "ms ack p50", "ack_p99_ms": "ms ack p99", "commit_p50_ms": "ms commit p50", "commit_p99_ms": "ms commit p99",
          "mb_per_s": "MB/s", "cpu_s_per_gb": "CPU-s/GB", "replay_mb_per_s": "MB/s replayed"}
 # Ratios, each as (numerator, denominator).
-PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os")]
+PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os"), (acls.SIDE, "semel")]
 # Semel with fsync over Kafka without: (bound, whether it is an upper one).
 AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": (1 / 2, True), "mb_per_s": (1.0, False)}
 
@@ -41,6 +43,11 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
         return {"what": what, "value": value, "bound": bound, "at_most": upper, "met": is_within and "semel" not in result["errors"]}
 
     measure, summary = result["measure"], result["summary"]
+    if measure["fleet"].get("acls"):
+        if (cost := summary["cpu_s_per_gb"]["ratios"].get(f"{acls.SIDE} / semel")) is not None:
+            found = verdict(f"must: {name} cpu_s_per_gb, with {acls.COUNT:,} ACLs / without an authorizer", cost, acls.RATIO_MAX, True)
+            yield {**found, "met": found["met"] and not result["errors"]}
+        return
     medians = {side: entry["median"] for side, entry in summary.get("ack_p50_ms", {}).get("sides", {}).items()}
     is_plain = not (measure["commit_every_ms"] or measure["cold_bytes"])
     if is_plain and measure["partitions"] in (100, 1000) and {"semel", "semel-os"} <= medians.keys():

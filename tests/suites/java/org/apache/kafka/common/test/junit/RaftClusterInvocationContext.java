@@ -14,6 +14,9 @@ import org.apache.kafka.clients.admin.FeatureUpdate;
 import org.apache.kafka.clients.admin.UpdateFeaturesOptions;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.GroupProtocol;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
 import org.apache.kafka.common.test.ClusterInstance;
@@ -28,6 +31,7 @@ import org.junit.jupiter.api.extension.Extension;
 import org.junit.jupiter.api.extension.TestTemplateInvocationContext;
 import outside.Brokers;
 import outside.Outside;
+import outside.Sasl;
 
 /** In the place of Kafka's class of this name: methods with `@ClusterTest` get a cluster outside this JVM, each a new one. */
 public class RaftClusterInvocationContext implements TestTemplateInvocationContext {
@@ -57,17 +61,37 @@ public class RaftClusterInvocationContext implements TestTemplateInvocationConte
         return List.of(before, after, new ClusterInstanceParameterResolver(cluster));
     }
 
+    private boolean hasSasl() {
+        return config.brokerSecurityProtocol() == SecurityProtocol.SASL_PLAINTEXT;
+    }
+
     private final class Cluster implements ClusterInstance {
         private final Map<Integer, KafkaBroker> brokers = new TreeMap<>();
-        private final Outside outside = new Outside(config.numBrokers(), config.serverProperties(), config.perServerOverrideProperties());
+        private final Outside outside = new Outside(config.numBrokers(),
+            hasSasl() ? Sasl.ofBroker(config.serverProperties()) : config.serverProperties(), config.perServerOverrideProperties());
         private boolean started;
         private boolean stopped;
 
         void check() {
             if (combined && config.clusterTypes().contains(Type.KRAFT)) throw Outside.skip("the same with another kind of controller");
-            if (config.brokerSecurityProtocol() != SecurityProtocol.PLAINTEXT) throw Outside.skip(config.brokerSecurityProtocol() + " listener");
+            if (config.brokerSecurityProtocol() != SecurityProtocol.PLAINTEXT && !(hasSasl() && config.numBrokers() == 1)) {
+                throw Outside.skip(config.brokerSecurityProtocol() + " listener");
+            }
             if (config.numDisksPerBroker() > 1) throw Outside.skip("several log directories");
-            if (config.serverProperties().containsKey("authorizer.class.name")) throw Outside.skip("an authorizer");
+        }
+
+        @Override
+        public Map<String, Object> setClientSaslConfig(Map<String, Object> given) {
+            Map<String, Object> filled = ClusterInstance.super.setClientSaslConfig(given);
+            return hasSasl() ? Sasl.ofClient(filled) : filled;
+        }
+
+        @Override
+        public void waitAcls(AclBindingFilter filter, Collection<AccessControlEntry> entries) throws InterruptedException {
+            await("ACLs " + entries, admin -> {
+                var found = admin.describeAcls(filter).values().get().stream().map(AclBinding::entry).toList();
+                return Set.copyOf(found).equals(Set.copyOf(entries));
+            });
         }
 
         @Override
