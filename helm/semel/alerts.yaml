@@ -183,3 +183,27 @@ groups:
           summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
           description: 'Replace the files; no restart is needed. Its log names them.'
           runbook: docs/runbooks.md#semelcertificateexpired
+      - alert: SemelLoginsFail
+        expr: sum by (namespace, listener) (rate(semel_kafka_logins_total{result!="accepted"}[5m])) > 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'More than one login a second fails at the listener {{ $labels.listener }}'
+          description: 'The brokers'' logs have login_failed, with the address and the reason.'
+          runbook: docs/runbooks.md#semelloginsfail
+      - alert: SemelRequestsAreDenied
+        expr: sum by (namespace) (rate(semel_acl_denials_total{enforced="true"}[5m])) > 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: ACLs deny more than one request a second
+          description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
+          runbook: docs/runbooks.md#semelrequestsaredenied
+      - alert: SemelIssuerKeysMissing
+        expr: semel_oauthbearer_jwks_keys == 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.instance }} has no keys to verify tokens: nobody can log in by OAUTHBEARER'
+          description: 'Its log says why it cannot fetch the issuer''s keys.'
+          runbook: docs/runbooks.md#semelissuerkeysmissing

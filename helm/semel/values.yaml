@@ -73,7 +73,8 @@ broker:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
-  # Kafka clients outside of the Kubernetes cluster. All Kafka clients are then told these addresses, those inside too.
+  # Kafka clients outside of the Kubernetes cluster. They come to the one of `listeners` that is `external`. Without `listeners`, all
+  # Kafka clients are told these addresses, those inside too.
   external:
     enabled: false
     # NodePort or LoadBalancer; one Service leads to any broker, for clients that begin, and each broker has its own.
@@ -143,21 +144,83 @@ topics: []
 #   replicationFactor: 3
 #   config: {retention.ms: "604800000"}
 
-# With a Secret or an issuer, Kafka clients speak TLS and all gRPC is mutual TLS. Chosen at the installation; see docs/kubernetes.md.
+# The brokers' Kafka listeners. Default: one at port 9092, which has TLS with `tls`, and asks for SCRAM with `users`.
+listeners: []
+# - name: internal
+#   port: 9092
+#   # PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener with logins needs `nodes`.
+#   protocol: SASL_SSL
+#   # Of SCRAM-SHA-512, SCRAM-SHA-256, PLAIN (with SASL_SSL only) and OAUTHBEARER (see `oidc`).
+#   mechanisms: [SCRAM-SHA-512]
+# - name: external
+#   port: 9094
+#   protocol: SSL
+#   # Whether broker.external leads here.
+#   external: true
+#   # Whether clients show a certificate: none, requested or required.
+#   clientAuth: required
+#   # Kafka's ssl.principal.mapping.rules. Default: the user is the whole subject.
+#   principalMappingRules: RULE:^CN=([^,]+).*$/$1/
+#   # Of a Secret with this listener's own tls.crt, tls.key and ca.crt. Default: that of `tls`.
+#   tlsSecretName: semel-external
+
+# With a Secret or an issuer, gRPC has TLS, and so has the default listener.
 tls:
   # Of a Secret with tls.crt, tls.key and ca.crt. With an issuer: where that puts them, default RELEASE-tls.
   secretName: ""
-  # Of cert-manager, and for Semel alone: whoever gets a certificate from it may administer the cluster.
+  # Of cert-manager. Without `nodes`, whoever gets a certificate from it may administer the cluster.
   issuer: {name: "", kind: Issuer, group: cert-manager.io}
   # Further names that the issuer is asked for: those of broker.external.
   dnsNames: []
+  # A running cluster comes to TLS by three upgrades: accept, prefer, required. The first two need `listeners`.
+  mode: required
+
+# How the pods, the chart's hooks and the toolbox prove that they are the cluster's own. With any of the first three, other gRPC callers
+# are clients: they log in, and ACLs apply to them.
+nodes:
+  # Helm makes a secret once, and keeps it in the Secret RELEASE-node. Not with tools that only render.
+  generateSecret: false
+  # Of your own Secret, whose key `secret` has one secret on each line, of at least 16 bytes. The first is used, and all are accepted.
+  secretName: ""
+  # The subjects of the certificates that are nodes. That of tls.issuer has CN=RELEASE.
+  principals: []
+  # log: a caller without an identity is served as a node, with a warning. Where a cluster serves already, upgrade with that first.
+  authentication: required
 
 users:
-  # Of a Secret whose keys are users and whose values their passwords. Kafka clients must then log in (SCRAM). Set after the
-  # installation and each upgrade; who isn't listed is left alone.
+  # Of a Secret whose keys are users and whose values their passwords. The default listener then asks for them (SCRAM). Set
+  # after the installation and each upgrade; who isn't listed is left alone.
   secretName: ""
-  # false: they are made, but nobody is asked. Where a cluster serves already, upgrade with that first.
+  # false: they are made, but the default listener asks nobody. Where a cluster serves already, upgrade with that first.
   required: true
+
+# The provider whose tokens the listeners with OAUTHBEARER take. The first three are required then.
+oidc:
+  issuer: ""
+  # A token must name one of these.
+  audiences: []
+  # Where the provider's keys are.
+  jwksUrl: ""
+  # The claim that names the user.
+  userClaim: sub
+  # Of a Secret whose ca.crt has the CAs that an https jwksUrl is trusted by. The images have none of their own.
+  caSecretName: ""
+
+# Kafka's access control lists, on both protocols. They need `nodes`.
+acls:
+  enabled: false
+  # log: what they deny is logged, and served. Where a cluster serves already, upgrade with that first.
+  mode: enforce
+  # Principals that may do everything, such as User:admin.
+  superUsers: []
+  # All rules of each principal, set after the installation and each upgrade. One that is taken out of here loses its rules; those that
+  # were never here are left alone.
+  principals: {}
+  #   User:billing:
+  #     # Each rule has one of topic, group, transactionalId and `cluster: true`, and operations as `semel acl add` takes them.
+  #     - {topic: orders, operations: [read]}
+  #     - {group: billing-, prefixed: true, operations: [read]}
+  #     - {topic: "*", operations: [write], deny: true, host: 10.2.0.0/16}
 
 # A pod for `kubectl exec deploy/semel-toolbox -- semel …`; its log is what happens in the cluster.
 toolbox:
@@ -170,7 +233,7 @@ networkPolicy:
   enabled: true
   # Who may connect as a Kafka client, as NetworkPolicy peers; nothing named: everybody.
   clients: []
-  # Who may connect by gRPC beside Semel's own pods: clients and the command line `semel`, and so whoever may administer the cluster.
+  # Who may connect by gRPC beside Semel's own pods: clients and the command line `semel`. Without `acls` they may administer the cluster.
   grpcClients: []
   # Who may read metrics; nothing named: everybody.
   metrics: []

@@ -1,4 +1,5 @@
 """The chart without a cluster: what it renders, and what it refuses."""
+import concurrent.futures
 import difflib
 import re
 import subprocess
@@ -29,6 +30,38 @@ REFUSED = [
     ("broker.moveRate=50M", "at '/broker/moveRate': got string, want null or integer"),
     ("broker.rackFrom=zone", "at '/broker/rackFrom': 'zone' does not match pattern"),
     ("spread.zones=required", "Kubernetes v1.34.0 doesn't tell pods their zone", "--kube-version=1.34.0"),
+    ("tls.mode=accept", "tls.mode needs a certificate"),
+    ("tls.mode=accept,tls.secretName=tls", "the default listener would have TLS at once"),
+    ("nodes.generateSecret=true,nodes.secretName=node", "not both"),
+    ("nodes.generateSecret=true,begun=false", "another secret at each render"),
+    ("nodes.principals={CN=semel}", "nodes.principals needs a certificate"),
+    ("nodes.authentication=log", "needs a node identity"),
+    ("nodes.secretName=node," + ",".join(f"listeners[0].{one}" for one in ("name=a", "port=9092", "protocol=SSL", "clientAuth=required", "tlsSecretName=a")),
+     "gRPC would let in anybody"),
+    ("acls.enabled=true", "gRPC would be a way round every ACL"),
+    (r"broker.settings.authorizer\.class\.name=x", "use the value acls.enabled"),
+    *((setting, answer, f"--values={VALUES}/secured.yaml") for setting, answer in [
+        ("nodes.authentication=log", "gRPC would be a way round every ACL"),
+        ("acls.enabled=false", "would protect nothing"),
+        ("acls=null,nodes=null", "listener internal: gRPC would be a way round its logins"),
+        ("acls.superUsers={admin}", "'admin' does not match pattern"),
+        ("acls.principals.User:billing[0].group=both", "at '/acls/principals/User:billing/0'"),
+        ("tls.mode=prefer,nodes.secretName=", "nodes.principals alone needs tls.mode=required"),
+        ("tls.secretName=,nodes.principals=null", "listener internal: SASL_SSL needs a certificate"),
+        ("listeners[0].protocol=SSL", "SSL asks for no mechanisms"),
+        ("listeners[0].protocol=SASL_PLAINTEXT", "PLAIN sends the password"),
+        ("listeners[0].port=9190", "port 9190 is taken"),
+        ("listeners[1].name=internal", "its name is taken"),
+        ("listeners[1].external=false", "broker.external leads to one listener"),
+        ("listeners[1].mechanisms={PLAIN}", "nobody would be asked for a token"),
+        ("listeners[2].protocol=SASL_SSL", "SASL_SSL needs mechanisms"),
+        ("listeners[2].protocol=PLAINTEXT", "PLAINTEXT has no certificates"),
+        ("broker.external.enabled=false", "set broker.external.enabled=true"),
+        ("users.required=false", "users.required is false"),
+        ("oidc.caSecretName=", "the images have no CAs"),
+        ("oidc.issuer=", "OAUTHBEARER needs oidc.issuer"),
+        (r"broker.settings.sasl\.enabled\.mechanisms=", "use the value listeners"),
+    ]),
 ]
 
 
@@ -65,6 +98,12 @@ def check_addresses():
                 fail(f"{role}s lack {wanted}")
 
 
+def check_refused(setting, answer, *words):
+    done = helm("template", "semel", CHART, KUBERNETES, "--set", setting, *words, check=False)
+    if not done.returncode or answer not in done.stderr:
+        fail(f"--set {setting} must be refused with {answer!r}, and this is said:\n{done.stderr or 'nothing'}")
+
+
 def lint():
     for values in sorted(VALUES.glob("*.yaml")):
         helm("lint", CHART, "--strict", KUBERNETES, f"--values={values}")
@@ -77,10 +116,8 @@ def lint():
             fail("the chart renders something else; if that is right: scripts/kube golden")
     check_names()
     check_addresses()
-    for setting, answer, *words in REFUSED:
-        done = helm("template", "semel", CHART, KUBERNETES, "--set", setting, *words, check=False)
-        if not done.returncode or answer not in done.stderr:
-            fail(f"--set {setting} must be refused with {answer!r}, and this is said:\n{done.stderr or 'nothing'}")
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda case: check_refused(*case), REFUSED))
     subprocess.run([ROOT / "scripts/dashboards", "--check"], check=True)
     if promtool := tool("promtool"):
         run(promtool, "check", "rules", CHART / "alerts.yaml")

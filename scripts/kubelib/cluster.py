@@ -33,8 +33,10 @@ def helm_program():
 class Cluster:
     """Where the chart is installed: `namespace` is this run's own."""
 
-    def __init__(self, kubectl, helm, registry, tag, is_ours=False):
+    def __init__(self, kubectl, helm, registry, tag, is_ours=False, node=()):
         self.kubectl_words, self.helm_words = kubectl, helm
+        # What runs a program of this machine in a node's network; nothing if that can't be done.
+        self.node_words = node
         self.registry, self.tag, self.is_ours = registry, tag, is_ours
         self.namespace = f"semel-test-{os.getpid()}"
 
@@ -107,7 +109,8 @@ def find():
             if subprocess.run([script, "up", LOCAL, str(NODES)], stdout=said, stderr=said).returncode:
                 said.seek(0)
                 fail(f"the local cluster did not start:\n{said.read().decode()}")
-    found = Cluster([script, "kubectl", LOCAL], [script, "helm", LOCAL], "localhost", version(), is_ours=not is_up)
+    found = Cluster([script, "kubectl", LOCAL], [script, "helm", LOCAL], "localhost", version(), is_ours=not is_up,
+                    node=[script, "exec", LOCAL])
     for node in range(1, NODES + 1):
         found.kubectl("label", "--overwrite", f"node/node{node}", f"topology.kubernetes.io/zone={node}")
     return found

@@ -12,13 +12,12 @@ EXACT = {"books": "exact", "failures": "0"}
 class Load:
     """Runs from the moment it is made until `end`, which gives the counts of its last line by name."""
 
-    def __init__(self, cluster, name):
+    def __init__(self, cluster, name, has_tls=True, has_node_secret=False):
         self.cluster, self.name = cluster, name
         restricted = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
         container = {
             "name": "bank", "image": cluster.image("semel"), "securityContext": restricted,
-            "args": ["demo", "bank", "--cluster=semel:9190", "--seconds=86400", "--no-kills",
-                     "--tls-dir=/tls", f"--tls-server-name={secrets.server_name(cluster)}"],
+            "args": ["demo", "bank", "--cluster=semel:9190", "--seconds=86400", "--no-kills"],
             "volumeMounts": [{"name": "books", "mountPath": "/tmp"}, {"name": "tls", "mountPath": "/tls"}],
         }
         spec = {
@@ -26,6 +25,12 @@ class Load:
             "securityContext": {"runAsNonRoot": True, "runAsUser": 65532, "fsGroup": 65532, "seccompProfile": {"type": "RuntimeDefault"}},
             "volumes": [{"name": "books", "emptyDir": {}}, {"name": "tls", "secret": {"secretName": "certificate"}}],
         }
+        if has_tls:
+            container["args"] += ["--tls-dir=/tls", f"--tls-server-name={secrets.server_name(cluster)}"]
+        if has_node_secret:
+            container["args"].append("--node-secret-file=/node/secret")
+            container["volumeMounts"].append({"name": "node", "mountPath": "/node"})
+            spec["volumes"].append({"name": "node", "secret": {"secretName": "semel-node"}})
         # gRPC is for the release's own pods.
         labels = {"app.kubernetes.io/name": "semel", "app.kubernetes.io/instance": "semel"}
         pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": labels}, "spec": spec}

@@ -9,7 +9,7 @@ import time
 
 from packagelib import chart as packaged_chart
 
-from . import chart, secrets
+from . import access, chart, secrets
 from .cluster import Cluster
 from .load import Load
 from .tools import fail
@@ -69,14 +69,15 @@ def refused(found, why, *settings):
 
 
 def secured(found):
-    """Again on the volumes that were left, with TLS and a user."""
+    """Again on the volumes that were left, with TLS, a node secret, two listeners, a user and ACLs."""
     secrets.make(found)
-    install(found, *secrets.SETTINGS)
+    install(found, *access.SETTINGS)
     found.helm("test", "semel", "--logs", "--timeout=5m")
     for what, name in ("user", secrets.USER), ("topic", "kept"):
         if name not in semel(found, what, "list"):
             fail(f"there is no {what} {name}")
-    refused(found, "let everybody in", "--set=users.secretName=")
+    access.check(found)
+    refused(found, "can't go from required to accept", "--set=tls.mode=accept")
 
 
 # Each in the values of another role than the one that decides by it.
@@ -95,24 +96,21 @@ def check_routed(found: Cluster) -> None:
 
 
 def short(found):
-    try:
-        with namespace(found):
-            dry_run(found)
-            seconds = install(found, *ROUTED)
-            said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
-            semel(found, "topic", "create", "kept")
-            check_routed(found)
-            refused(found, "pod by pod", *secrets.SETTINGS)
-            # Helm leaves the pod of its test behind.
-            found.kubectl("delete", "pod", "semel-exactly-once")
-            uninstall(found)
-            claims = found.get("pvc")["items"]
-            if len(claims) != 6:
-                fail(f"the data of 3 brokers and 3 controllers must stay when the release goes, not {len(claims)} volumes")
-            secured(found)
-        print(f"kube: ready {seconds:.0f} s after `helm install`; {said}")
-    finally:
-        found.release()
+    with namespace(found):
+        dry_run(found)
+        seconds = install(found, *ROUTED)
+        said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
+        semel(found, "topic", "create", "kept")
+        check_routed(found)
+        refused(found, "pod by pod", *secrets.SETTINGS)
+        # Helm leaves the pod of its test behind.
+        found.kubectl("delete", "pod", "semel-exactly-once")
+        uninstall(found)
+        claims = found.get("pvc")["items"]
+        if len(claims) != 6:
+            fail(f"the data of 3 brokers and 3 controllers must stay when the release goes, not {len(claims)} volumes")
+        secured(found)
+    print(f"kube: ready {seconds:.0f} s after `helm install`; {said}")
 
 
 class Report:
@@ -121,9 +119,9 @@ class Report:
     def __init__(self, found):
         self.found, self.rows = found, []
 
-    def under_load(self, what, action):
+    def under_load(self, what, action, **credentials):
         """Does something while a bank is at work, whose books must be exact afterwards."""
-        load = Load(self.found, f"load-{len(self.rows)}")
+        load = Load(self.found, f"load-{len(self.rows)}", **credentials)
         # It has begun once its first transfers are through; then the pauses are ours.
         time.sleep(5)
         begin = time.monotonic()
@@ -211,27 +209,24 @@ def delete_at_random(found, minutes):
 
 
 def long(found, minutes):
-    try:
-        with namespace(found):
-            secrets.make(found)
-            # Four brokers and five controllers fit no three nodes one by one.
-            seconds = install(found, "--set=spread.nodes=preferred", *secrets.SETTINGS)
-            print(f"ready {seconds:.0f} s after `helm install`", flush=True)
-            print("| under load | took | transfers | aborted and done again | longest pause, ms |\n| --- | --- | --- | --- | --- |")
-            report = Report(found)
-            report.under_load("nothing", lambda: time.sleep(20))
-            report.under_load("coordinators of each kind 2 → 4", lambda: scale_coordinators(found, 4))
-            report.under_load("coordinators of each kind 4 → 2", lambda: scale_coordinators(found, 2))
-            report.under_load("the same by their autoscalers, 2 → 4", lambda: autoscale(found, 1, 4))
-            report.under_load("… and 4 → 2", lambda: autoscale(found, 1000, 2))
-            report.under_load("brokers 3 → 4, balanced", lambda: upgrade(found, "--set=broker.replicas=4"))
-            report.under_load("brokers 4 → 3, emptied first", lambda: upgrade(found, "--set=broker.replicas=3"))
-            report.under_load("controllers 3 → 5", lambda: upgrade(found, "--set=controller.replicas=5"))
-            report.under_load("controllers 5 → 3", lambda: upgrade(found, "--set=controller.replicas=3"))
-            report.under_load("a broker's disk and a controller's replaced", lambda: replace_disks(found))
-            notes = [f"--set-string={kind}.podAnnotations.upgrade=1" for kind in ("controller", "broker", "transactionCoordinator", "groupCoordinator")]
-            report.under_load("every pod replaced by an upgrade", lambda: upgrade(found, *notes))
-            report.under_load(f"pods deleted at random for {minutes:g} min", lambda: delete_at_random(found, minutes))
-            uninstall(found)
-    finally:
-        found.release()
+    with namespace(found):
+        secrets.make(found)
+        # Four brokers and five controllers fit no three nodes one by one.
+        seconds = install(found, "--set=spread.nodes=preferred", *secrets.SETTINGS)
+        print(f"ready {seconds:.0f} s after `helm install`", flush=True)
+        print("| under load | took | transfers | aborted and done again | longest pause, ms |\n| --- | --- | --- | --- | --- |")
+        report = Report(found)
+        report.under_load("nothing", lambda: time.sleep(20))
+        report.under_load("coordinators of each kind 2 → 4", lambda: scale_coordinators(found, 4))
+        report.under_load("coordinators of each kind 4 → 2", lambda: scale_coordinators(found, 2))
+        report.under_load("the same by their autoscalers, 2 → 4", lambda: autoscale(found, 1, 4))
+        report.under_load("… and 4 → 2", lambda: autoscale(found, 1000, 2))
+        report.under_load("brokers 3 → 4, balanced", lambda: upgrade(found, "--set=broker.replicas=4"))
+        report.under_load("brokers 4 → 3, emptied first", lambda: upgrade(found, "--set=broker.replicas=3"))
+        report.under_load("controllers 3 → 5", lambda: upgrade(found, "--set=controller.replicas=5"))
+        report.under_load("controllers 5 → 3", lambda: upgrade(found, "--set=controller.replicas=3"))
+        report.under_load("a broker's disk and a controller's replaced", lambda: replace_disks(found))
+        notes = [f"--set-string={kind}.podAnnotations.upgrade=1" for kind in ("controller", "broker", "transactionCoordinator", "groupCoordinator")]
+        report.under_load("every pod replaced by an upgrade", lambda: upgrade(found, *notes))
+        report.under_load(f"pods deleted at random for {minutes:g} min", lambda: delete_at_random(found, minutes))
+        uninstall(found)

@@ -3,7 +3,7 @@ import tempfile
 
 from .tools import run
 
-USER = "billing"
+USER, PASSWORD = "billing", "pencil"
 SETTINGS = ("--set=tls.secretName=certificate", "--set=users.secretName=users")
 
 
@@ -20,4 +20,4 @@ def make(found):
             "-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName=DNS:{server_name(found)}", cwd=folder)
         files = [f"--from-file={folder}/{name}" for name in ("tls.crt", "tls.key", "ca.crt")]
         found.kubectl("create", "secret", "generic", "certificate", *files)
-    found.kubectl("create", "secret", "generic", "users", f"--from-literal={USER}=pencil")
+    found.kubectl("create", "secret", "generic", "users", f"--from-literal={USER}={PASSWORD}")

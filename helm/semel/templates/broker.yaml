@@ -1,6 +1,9 @@
 {{- $this := dict "root" . "component" "broker" "values" .Values.broker "first" 0 }}
 {{- $name := printf "%s-broker" (include "semel.fullname" .) }}
 {{- $external := .Values.broker.external }}
+{{- $listeners := include "semel.listeners" . | fromJsonArray }}
+{{- $outer := include "semel.externalListener" . | fromJson }}
+{{- $certificates := include "semel.brokerSecrets" . | fromYaml }}
 {{- if gt (int (include "semel.replicationFactor" .)) (int .Values.broker.replicas) }}
 {{- fail (printf "replicationFactor is %s, but broker.replicas is %v: a topic can't have more replicas than there are brokers" (include "semel.replicationFactor" .) .Values.broker.replicas) }}
 {{- end }}
@@ -16,17 +19,19 @@
 {{- define "semel.brokerConfig" }}
 log-dirs = ["/var/lib/semel/broker"]
 stop-patience-seconds = {{ .root.Values.broker.stopPatienceSeconds }}
+{{- if not .root.Values.listeners }}
 
 [kafka]
 listen = "0.0.0.0:9092"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9092"
+{{- end }}
 
 [grpc]
 listen = "0.0.0.0:9190"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9190"
-{{- $sasl := and .root.Values.users.secretName .root.Values.users.required | empty | ternary dict (dict "sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256") }}
+{{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 
-{{ include "semel.settings" (merge dict .root.Values.broker.settings $sasl (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
+{{ include "semel.settings" (merge dict .root.Values.broker.settings $security (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}
@@ -53,7 +58,9 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
-    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- range $listeners }}
+    - {name: {{ .portName }}, port: {{ .port }}, targetPort: {{ .portName }}}
+    {{- end }}
     - {name: grpc, port: 9190, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
     - {name: http, port: 9290, targetPort: http}
 ---
@@ -66,7 +73,9 @@ metadata:
 spec:
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
-    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- range $listeners }}
+    - {name: {{ .portName }}, port: {{ .port }}, targetPort: {{ .portName }}}
+    {{- end }}
     - {name: grpc, port: 9190, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
 ---
 {{ include "semel.disruption" $this }}
@@ -113,11 +122,18 @@ spec:
             {{- if $external.enabled }}
             - name: HOST_IP
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            {{- end }}
+            {{- if .Values.listeners }}
+            - name: SEMEL_SETTINGS__ADVERTISED_LISTENERS
+              value: {{ include "semel.advertisedListeners" . | quote }}
+            {{- else if $external.enabled }}
             - name: SEMEL_KAFKA__ADVERTISED
-              value: {{ printf "%s:%s" ($external.host | default "$(HOST_IP)") (eq $external.type "NodePort" | ternary (printf "{%v+id}" (add1 $external.port)) (print $external.port)) | quote }}
+              value: {{ include "semel.externalAddress" . | quote }}
             {{- end }}
           ports:
-            - {name: kafka, containerPort: 9092}
+            {{- range $listeners }}
+            - {name: {{ .portName }}, containerPort: {{ .port }}}
+            {{- end }}
             - {name: grpc, containerPort: 9190}
             - {name: http, containerPort: 9290}
           lifecycle:
@@ -127,11 +143,17 @@ spec:
           resources: {{- toYaml .Values.broker.resources | nindent 12 }}
           {{- include "semel.containerSecurity" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
+            {{- range $name, $_ := $certificates }}
+            - {name: {{ $name }}, mountPath: /etc/semel-{{ $name }}, readOnly: true}
+            {{- end }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $ 8) }}
+        {{- range $name, $secret := $certificates }}
+        - {name: {{ $name }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
+        {{- end }}
         - name: config
           configMap: {name: {{ $name }}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -169,9 +191,9 @@ spec:
     {{- end }}
   ports:
     {{- if eq $external.type "NodePort" }}
-    - {name: kafka, port: 9092, targetPort: kafka, nodePort: {{ $isOne | ternary (add1 $external.port | add (int $id)) (int $external.port) }}}
+    - {name: kafka, port: 9092, targetPort: {{ $outer.portName }}, nodePort: {{ $isOne | ternary (add1 $external.port | add (int $id)) (int $external.port) }}}
     {{- else }}
-    - {name: kafka, port: {{ $external.port }}, targetPort: kafka}
+    - {name: kafka, port: {{ $external.port }}, targetPort: {{ $outer.portName }}}
     {{- end }}
 {{- end }}
 {{- end }}

@@ -5,6 +5,10 @@
 data = "/var/lib/semel/controller"
 num-partitions = {{ include "semel.numPartitions" .root }}
 default-replication-factor = {{ include "semel.defaultReplicationFactor" .root }}
+{{- with merge dict (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
+
+{{ include "semel.settings" . }}
+{{- end }}
 
 {{ include "semel.telemetry" .root }}
 {{- end }}
@@ -94,11 +98,11 @@ spec:
           resources: {{- toYaml .Values.controller.resources | nindent 12 }}
           {{- include "semel.containerSecurity" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $ 8) }}
         - name: config
           configMap: {name: {{ $name }}}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}

@@ -6,7 +6,7 @@
 }}
 {{- $this := merge (dict "root" $) $kind }}
 {{- $name := printf "%s-%s" (include "semel.fullname" $) .component }}
-{{- $config := printf "%s\n\n%s" (include "semel.settings" .values.settings) (include "semel.telemetry" $) }}
+{{- $config := printf "%s\n\n%s" (include "semel.settings" (merge dict .values.settings (include "semel.nodeSettings" $ | fromYaml))) (include "semel.telemetry" $) }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -84,11 +84,11 @@ spec:
           resources: {{- toYaml .values.resources | nindent 12 }}
           {{- include "semel.containerSecurity" $ | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $ 8) }}
         - name: config
           configMap: {name: {{ $name }}}
         # Spares reading whole logs when a container, not the pod, starts again.

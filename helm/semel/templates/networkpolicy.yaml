@@ -2,12 +2,16 @@
 {{- $root := . }}
 {{- $own := list (dict "podSelector" (dict "matchLabels" (dict "app.kubernetes.io/name" .Chart.Name "app.kubernetes.io/instance" .Release.Name))) }}
 {{- with .Values.networkPolicy }}
-{{- /* By port: from whom; an empty list is everybody. gRPC administers the cluster and replicates its data, without asking who it is. */ -}}
+{{- /* By port: from whom; an empty list is everybody. Without `nodes` and `acls`, whoever reaches gRPC administers the cluster. */ -}}
 {{- $grpc := concat $own .grpcClients }}
 {{- $kafka := .clients | empty | ternary list (concat $own .clients) }}
+{{- $ports := dict "9190" $grpc "9290" .metrics }}
+{{- range include "semel.listeners" $root | fromJsonArray }}
+{{- $_ := set $ports (print .port) $kafka }}
+{{- end }}
 {{- range list
   (dict "component" "controller" "ports" (dict "9191" $own "9291" .metrics))
-  (dict "component" "broker" "ports" (dict "9092" $kafka "9190" $grpc "9290" .metrics))
+  (dict "component" "broker" "ports" $ports)
   (dict "component" "transaction-coordinator" "ports" (dict "9192" $grpc "9292" .metrics))
   (dict "component" "group-coordinator" "ports" (dict "9193" $grpc "9293" .metrics))
 }}

@@ -1,4 +1,4 @@
-{{- /* What runs the command line `semel`.
+{{- /* What runs the command line `semel`, always with a node's identity.
        Before an upgrade: who goes is emptied, and who is down is waited for; or it is refused. Not where no broker serves and nobody
        goes: there an upgrade can only mend.
        Before a rollback: who goes is emptied. Helm runs the hooks of the revision that it goes back to, so every revision has this.
@@ -14,7 +14,12 @@ terminationGracePeriodSeconds: 2
 image: {{ include "semel.image" (dict "root" . "program" "semel") }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 env:
+  {{- if ne (include "semel.tlsStep" .) "accept" }}
   {{- include "semel.tlsEnv" (list $ 2) }}
+  {{- end }}
+  {{- if include "semel.nodeSecret" . }}
+  - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+  {{- end }}
   - name: SEMEL_SERVER
     value: {{ include "semel.fullname" . }}:9190
 resources:
@@ -26,6 +31,7 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- $full := include "semel.fullname" . }}
 {{- $tool := dict "root" . "component" "tool" }}
+{{- $hasAcls := include "semel.aclsToApply" . | fromJson }}
 {{- if .Values.toolbox.enabled }}
 # The command line at hand (kubectl exec), and what happens in the cluster as its log.
 apiVersion: apps/v1
@@ -50,10 +56,10 @@ spec:
           args: [cluster, watch, --wait]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: scratch, mountPath: /tmp}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $ 8) }}
         - name: scratch
           emptyDir: {}
 ---
@@ -65,6 +71,15 @@ spec:
   (gt (dig "spec" "replicas" 0 $brokers | int) (int .Values.broker.replicas))
   (gt (dig "spec" "replicas" 0 $controllers | int) (int .Values.controller.replicas)) }}
 {{- range $hook := concat ($isHelm | ternary (list "pre-rollback") list) ($isNeeded | empty | ternary list (list "pre-upgrade")) }}
+{{- $context := $ }}
+{{- if and (eq $hook "pre-upgrade") (dig "generateSecret" false ($.Values.nodes | default dict)) (not (lookup "v1" "Secret" $.Release.Namespace (include "semel.nodeSecret" $))) }}
+{{- /* The Secret is made after this hook has run, and no node asks for it yet. */}}
+{{- $context = dict "Values" (omit $.Values "nodes") "Release" $.Release "Chart" $.Chart }}
+{{- end }}
+{{- if eq (include "semel.tlsStep" $) "accept" }}
+{{- /* The tool still speaks plain text, and a certificate may be issued only after this hook has run. */}}
+{{- $context = dict "Values" (set (omit $context.Values "tls") "tls" (dict "secretName" "" "issuer" (dict "name" ""))) "Release" $.Release "Chart" $.Chart }}
+{{- end }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -95,12 +110,12 @@ spec:
             {{- with $.Values.broker.moveRate }}
             - --throttle={{ int64 . }}
             {{- end }}
-          {{- include "semel.tool" $ | nindent 10 }}
+          {{- include "semel.tool" $context | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $context 12) }}
             - {name: scratch, mountPath: /tmp}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $context 8) }}
         - name: scratch
           emptyDir: {}
 ---
@@ -136,7 +151,7 @@ spec:
       labels: {{- include "semel.labels" $tool | nindent 8 }}
     spec:
       {{- include "semel.toolPod" $tool | nindent 6 }}
-      {{- if or .Values.topics .Values.users.secretName }}
+      {{- if or .Values.topics .Values.users.secretName $hasAcls }}
       initContainers:
       {{- else }}
       containers:
@@ -160,9 +175,9 @@ spec:
             {{- end }}
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: scratch, mountPath: /tmp}
-      {{- if or .Values.topics .Values.users.secretName }}
+      {{- if or .Values.topics .Values.users.secretName $hasAcls }}
       containers:
       {{- end }}
         {{- if .Values.topics }}
@@ -170,7 +185,7 @@ spec:
           args: [topic, apply, /etc/semel/topics.json]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: topics, mountPath: /etc/semel, readOnly: true}
         {{- end }}
         {{- if .Values.users.secretName }}
@@ -178,11 +193,19 @@ spec:
           args: [user, apply, /etc/semel]
           {{- include "semel.tool" . | nindent 10 }}
           volumeMounts:
-            {{- include "semel.tlsMount" (list $ 12) }}
+            {{- include "semel.secretMounts" (list $ 12) }}
             - {name: users, mountPath: /etc/semel, readOnly: true}
         {{- end }}
+        {{- if $hasAcls }}
+        - name: acls
+          args: [acl, apply, /etc/semel/acls.json]
+          {{- include "semel.tool" . | nindent 10 }}
+          volumeMounts:
+            {{- include "semel.secretMounts" (list $ 12) }}
+            - {name: acls, mountPath: /etc/semel, readOnly: true}
+        {{- end }}
       volumes:
-        {{- include "semel.tlsVolume" (list $ 8) }}
+        {{- include "semel.secretVolumes" (list $ 8) }}
         - name: scratch
           emptyDir: {}
         {{- if .Values.topics }}
@@ -192,6 +215,10 @@ spec:
         {{- with .Values.users.secretName }}
         - name: users
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- if $hasAcls }}
+        - name: acls
+          configMap: {name: {{ $full }}-acls}
         {{- end }}
 ---
 # `helm test`: a small bank moves money in transactions while its own services are killed, then every transfer is counted.
@@ -210,9 +237,9 @@ spec:
       args: [demo, bank, --cluster, "{{ $full }}:9190", --seconds, "10"]
       {{- include "semel.tool" . | nindent 6 }}
       volumeMounts:
-        {{- include "semel.tlsMount" (list $ 8) }}
+        {{- include "semel.secretMounts" (list $ 8) }}
         - {name: books, mountPath: /tmp}
   volumes:
-    {{- include "semel.tlsVolume" (list $ 4) }}
+    {{- include "semel.secretVolumes" (list $ 4) }}
     - name: books
       emptyDir: {}

@@ -75,3 +75,27 @@ tests:
               summary: A disk of b is full and refuses appends
               description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
               runbook: docs/runbooks.md#semeldiskfull
+  - name: failed logins and enforced denials count, accepted logins and logged denials do not
+    interval: 1m
+    input_series:
+      - {series: 'semel_kafka_logins_total{namespace="log", listener="INTERNAL", result="accepted"}', values: 0+600x20}
+      - {series: 'semel_kafka_logins_total{namespace="log", listener="EXTERNAL", result="denied"}', values: 0+120x20}
+      - {series: 'semel_acl_denials_total{namespace="log", enforced="false"}', values: 0+600x20}
+      - {series: 'semel_acl_denials_total{namespace="shop", enforced="true"}', values: 0+120x20}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SemelLoginsFail
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, listener: EXTERNAL}
+            exp_annotations:
+              summary: More than one login a second fails at the listener EXTERNAL
+              description: 'The brokers'' logs have login_failed, with the address and the reason.'
+              runbook: docs/runbooks.md#semelloginsfail
+      - eval_time: 15m
+        alertname: SemelRequestsAreDenied
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: shop}
+            exp_annotations:
+              summary: ACLs deny more than one request a second
+              description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
+              runbook: docs/runbooks.md#semelrequestsaredenied

@@ -8,3 +8,5 @@ run helm
 for text in 'storage: 500Gi' 'kind: Certificate' 'kind: PrometheusRule' 'name: semel-toolbox' 'name: semel-settle' 'name: data-semel-broker-1'; do
   grep -qF "$text" "$OUTPUT" || fail "the chart does not render $text"
 done
+capture helm install semel helm/semel --values production.yaml --values "$BLOCKS/docs/kubernetes/listeners.yaml"
+printed 'EXTERNAL://kafka-{id}.example.com:9094'

@@ -1,0 +1,141 @@
+{{- /* Renders nothing. Refuses security values that contradict each other, then upgrades that would open or stop a running cluster. */ -}}
+{{- $full := include "semel.fullname" . }}
+{{- $tls := include "semel.tlsStep" . }}
+{{- $node := include "semel.nodeStep" . }}
+{{- $acl := include "semel.aclStep" . }}
+{{- $nodes := .Values.nodes | default dict }}
+{{- $oidc := .Values.oidc | default dict }}
+{{- $identify := "set nodes.generateSecret, nodes.secretName or nodes.principals" }}
+
+{{- if and (eq $tls "off") (ne (.Values.tls.mode | default "required") "required") }}
+{{- fail "tls.mode needs a certificate: set tls.secretName or tls.issuer.name" }}
+{{- end }}
+{{- if and (has $tls (list "accept" "prefer")) (not .Values.listeners) }}
+{{- fail (printf "tls.mode is %s, but the default listener would have TLS at once: set listeners, with one for the clients that have none yet" $tls) }}
+{{- end }}
+{{- if and .Values.users.secretName (ne $tls "required") (eq $node "off") }}
+{{- fail (printf "users.secretName needs TLS or a node identity, or gRPC would let in whom passwords keep out: set tls.secretName or tls.issuer.name, with tls.mode=required; or %s" $identify) }}
+{{- end }}
+
+{{- if and $nodes.generateSecret $nodes.secretName }}
+{{- fail "set nodes.generateSecret or nodes.secretName, not both" }}
+{{- end }}
+{{- if and $nodes.generateSecret (not (kindIs "invalid" .Values.begun)) }}
+{{- fail "nodes.generateSecret would make another secret at each render: with `begun`, set nodes.secretName" }}
+{{- end }}
+{{- if and $nodes.principals (eq $tls "off") }}
+{{- fail "nodes.principals needs a certificate: set tls.secretName or tls.issuer.name" }}
+{{- end }}
+{{- if and $nodes.principals (ne $tls "required") (not (include "semel.nodeSecret" .)) }}
+{{- fail "nodes.principals alone needs tls.mode=required: a node that calls in plain text shows no certificate" }}
+{{- end }}
+{{- if and (eq $node "off") (eq ($nodes.authentication | default "required") "log") }}
+{{- fail (printf "nodes.authentication needs a node identity: %s" $identify) }}
+{{- end }}
+
+{{- if and (ne $acl "off") (ne $node "required") }}
+{{- fail (printf "acls.enabled needs nodes.authentication=required and a node identity, or gRPC would be a way round every ACL: %s" $identify) }}
+{{- end }}
+{{- if and (eq $acl "off") (or (.Values.acls).principals (.Values.acls).superUsers) }}
+{{- fail "acls.principals and acls.superUsers would protect nothing: set acls.enabled=true, or take them out" }}
+{{- end }}
+
+{{- $ports := list "9190" "9290" }}
+{{- $names := list "grpc" "controller" }}
+{{- $mechanisms := list }}
+{{- $outside := 0 }}
+{{- $isAnyOpen := false }}
+{{- range .Values.listeners | empty | ternary list (include "semel.listeners" . | fromJsonArray) }}
+{{- $hasTls := hasSuffix "SSL" .protocol }}
+{{- $wrong := "" }}
+{{- if has .name $names }}{{ $wrong = "its name is taken" }}
+{{- else if has (print .port) $ports }}{{ $wrong = printf "port %v is taken" .port }}
+{{- else if and (hasPrefix "SASL" .protocol) (not .mechanisms) }}{{ $wrong = printf "%s needs mechanisms" .protocol }}
+{{- else if and .mechanisms (not (hasPrefix "SASL" .protocol)) }}{{ $wrong = printf "%s asks for no mechanisms: use SASL_SSL or SASL_PLAINTEXT" .protocol }}
+{{- else if and (has "PLAIN" .mechanisms) (not $hasTls) }}{{ $wrong = "PLAIN sends the password, so it needs SASL_SSL" }}
+{{- else if and (not $hasTls) (or (ne .clientAuth "none") .principalMappingRules .tlsSecretName) }}{{ $wrong = printf "%s has no certificates: use SSL or SASL_SSL" .protocol }}
+{{- else if and $hasTls (eq $tls "off") (not .tlsSecretName) }}{{ $wrong = printf "%s needs a certificate: set tls.secretName, tls.issuer.name or its tlsSecretName" .protocol }}
+{{- else if and (or .mechanisms (ne .clientAuth "none")) (eq $node "off") }}{{ $wrong = printf "gRPC would be a way round its logins: %s" $identify }}
+{{- else if and .mechanisms (not $.Values.users.required) }}{{ $wrong = "it asks for a login, and users.required is false" }}
+{{- else if and .external (not $.Values.broker.external.enabled) }}{{ $wrong = "it is external: set broker.external.enabled=true" }}
+{{- end }}
+{{- if $wrong }}{{ fail (printf "listener %s: %s" .name $wrong) }}{{ end }}
+{{- $names = append $names .name }}
+{{- $ports = append $ports (print .port) }}
+{{- $mechanisms = concat $mechanisms .mechanisms }}
+{{- if not .hasLogin }}{{ $isAnyOpen = true }}{{ end }}
+{{- if .external }}{{ $outside = add1 $outside }}{{ end }}
+{{- end }}
+{{- if and .Values.listeners .Values.broker.external.enabled (ne (int $outside) 1) }}
+{{- fail (printf "broker.external leads to one listener, and %d have external: true" (int $outside)) }}
+{{- end }}
+{{- if and .Values.listeners (not $isAnyOpen) (not $mechanisms) (ne $tls "required") (not (hasKey .Values.broker.settings "listener.name.grpc.sasl.enabled.mechanisms")) }}
+{{- fail "every listener asks for a certificate, and gRPC would let in anybody without: set tls.secretName or tls.issuer.name, with tls.mode=required" }}
+{{- end }}
+{{- if has "OAUTHBEARER" $mechanisms }}
+{{- if not (and $oidc.issuer $oidc.audiences $oidc.jwksUrl) }}
+{{- fail "OAUTHBEARER needs oidc.issuer, oidc.audiences and oidc.jwksUrl" }}
+{{- end }}
+{{- if and (hasPrefix "https:" $oidc.jwksUrl) (not $oidc.caSecretName) }}
+{{- fail "the images have no CAs by which to trust oidc.jwksUrl: set oidc.caSecretName" }}
+{{- end }}
+{{- else if or $oidc.issuer $oidc.audiences $oidc.jwksUrl $oidc.caSecretName }}
+{{- fail "nobody would be asked for a token of oidc: give one of listeners the mechanism OAUTHBEARER" }}
+{{- end }}
+
+{{- /* In `settings` these would pass the guards above, or win over what the values say. */}}
+{{- $owners := dict "authorizer.class.name" "acls.enabled" "semel.acl.mode" "acls.mode" "semel.tls.mode" "tls.mode"
+  "semel.node.secret.file" "nodes" "semel.node.principals" "nodes" "semel.node.authentication" "nodes" }}
+{{- if ne $acl "off" }}{{ $_ := set $owners "super.users" "acls.superUsers" }}{{ end }}
+{{- if .Values.listeners }}
+{{- range concat (list "advertised.listeners" "sasl.enabled.mechanisms" "ssl.client.auth") (include "semel.listenerSettings" . | fromYaml | keys) }}
+{{- $_ := set $owners . (contains "oauthbearer" . | ternary "oidc" "listeners") }}
+{{- end }}
+{{- end }}
+{{- range $role := list "broker" "transactionCoordinator" "groupCoordinator" }}
+{{- range $name, $_ := (get $.Values $role).settings }}
+{{- with get $owners (lower $name) }}{{ fail (printf "%s.settings must not have %s: use the value %s" $role $name .) }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* What runs, by the brokers' file and pods. */}}
+{{- $file := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-broker" $full) | dig "data" "broker.toml" "" }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-broker" $full) }}
+{{- $was := dict "semel.tls.mode" (toJson .spec.template.spec | contains "SEMEL_TLS__DIR" | ternary "required" "off") "semel.node.authentication" "off" "semel.acl.mode" "off" }}
+{{- range $name := keys $was }}
+{{- with regexFind (printf "%q = \"[a-z]+" $name) $file }}{{ $_ := set $was $name (splitList "\"" . | last) }}{{ end }}
+{{- end }}
+{{- $isChanged := false }}
+{{- range list
+  (dict "what" "TLS" "value" "tls.mode" "from" (get $was "semel.tls.mode") "to" $tls "steps" (dict "off" 0 "accept" 1 "prefer" 2 "required" 3) "order" "off, accept, prefer, required")
+  (dict "what" "node identity" "value" "nodes.authentication" "from" (get $was "semel.node.authentication") "to" $node "steps" (dict "off" 0 "log" 1 "required" 2) "order" "off, log, required")
+  (dict "what" "ACLs" "value" "acls.mode" "from" (get $was "semel.acl.mode") "to" $acl "steps" (dict "off" 0 "log" 1 "enforce" 2) "order" "off, log, enforce")
+}}
+{{- $distance := sub (get .steps .to) (get .steps .from) }}
+{{- if or (gt $distance 1) (lt $distance -1) }}
+{{- fail (printf "%s can't go from %s to %s pod by pod: if that is meant, take one step with each upgrade, by %s (%s)" .what .from .to .value .order) }}
+{{- end }}
+{{- if $distance }}{{ $isChanged = true }}{{ end }}
+{{- end }}
+{{- if $isChanged }}
+{{- range $component, $kind := dict "broker" "StatefulSet" "controller" "StatefulSet" "transaction-coordinator" "Deployment" "group-coordinator" "Deployment" }}
+{{- $status := lookup "apps/v1" $kind $.Release.Namespace (printf "%s-%s" $full $component) | dig "status" dict }}
+{{- if lt (dig "updatedReplicas" 0 $status | int) (dig "replicas" 0 $status | int) }}
+{{- fail (printf "the last upgrade has not replaced every %s yet, and the next step needs that: wait for it, or helm rollback" $component) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.listeners }}
+{{- if and (contains "[kafka]" $file) (ne (int (first .Values.listeners).port) 9092) }}
+{{- fail "while brokers are replaced, the default listener's clients are sent to the first of listeners: give that one port 9092" }}
+{{- end }}
+{{- else }}
+{{- if and (contains "\"listener.security.protocol.map\" =" $file) (not (hasKey .Values.broker.settings "listener.security.protocol.map")) }}
+{{- fail "brokers have listeners, and the default one in their place could let everybody in: keep listeners in the values" }}
+{{- end }}
+{{- if and (contains "SCRAM-SHA" $file) .Values.users.required (not .Values.users.secretName) (not (hasKey .Values.broker.settings "sasl.enabled.mechanisms")) }}
+{{- fail "brokers ask for passwords, and without users.secretName they would let everybody in: if that is meant, set users.required=false" }}
+{{- end }}
+{{- end }}
