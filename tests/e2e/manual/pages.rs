@@ -20,10 +20,9 @@ pub(super) struct Block {
 
 /// Every page that is written for users.
 pub(super) fn all() -> Result<Vec<Page>> {
-    let mut paths =
-        ["README.md", "CHANGELOG.md", "crates/client/GUIDE.md", "deploy/README.md", "helm/semel/README.md"]
-            .map(String::from)
-            .to_vec();
+    let elsewhere = ["crates/client/GUIDE.md", "deploy/README.md", "helm/semel/README.md"];
+    let at_the_top = ["README.md", "CHANGELOG.md", "SECURITY.md"];
+    let mut paths: Vec<_> = at_the_top.into_iter().chain(elsewhere).map(String::from).collect();
     for dir in ["docs", "docs/reference"] {
         for entry in fs::read_dir(tools::root().join(dir))? {
             paths.push(format!("{dir}/{}", entry?.file_name().display()));
