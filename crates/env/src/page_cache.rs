@@ -5,7 +5,8 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 use crate::blocking;
 
 /// The distance between the pages that are looked for. Pages leave memory in long runs, and each look costs a system call.
-const STRIDE: u64 = 512 << 10;
+const STRIDE_MIN: u64 = 128 << 10;
+const STRIDE_MAX: u64 = 512 << 10;
 /// So much comes with the page before it, which the caller has read.
 pub(crate) const READ_AHEAD_MIN: u64 = 16 << 10;
 
@@ -22,10 +23,12 @@ pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result
 /// See [`DiskFile::page_in`](crate::DiskFile::page_in); for more than [`READ_AHEAD_MIN`] bytes.
 pub(crate) fn page_in(file: &File, offset: u64, len: u64) {
     let end = offset + len;
-    let mut probes = (offset + READ_AHEAD_MIN..end).step_by(STRIDE as usize).chain([end - 1]);
+    // Some must be in the middle: both ends are often warm from the reading of headers.
+    let stride = (len / 4).clamp(STRIDE_MIN, STRIDE_MAX);
+    let mut probes = (offset + READ_AHEAD_MIN..end).step_by(stride as usize).chain([end - 1]);
     if probes.any(|at| is_cold(file, at)) {
         blocking(|| {
-            let (mut scratch, mut at) = (vec![0; len.min(STRIDE) as usize], offset);
+            let (mut scratch, mut at) = (vec![0; len.min(STRIDE_MAX) as usize], offset);
             while at < end
                 && let Ok(read @ 1..) = file.read_at(&mut scratch, at)
             {

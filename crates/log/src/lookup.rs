@@ -169,8 +169,8 @@ impl<D: Disk> PartitionLog<D> {
                 Place::Active(log) => &log.active.txn,
                 Place::Closed(warm) => &warm.txn,
             };
-            for at in txn.first_ending_at(start)?..txn.count() {
-                let entry = txn.get(at)?;
+            for entry in txn.entries(txn.first_ending_at(start)?) {
+                let entry = entry?;
                 if entry.first_offset < end {
                     if found.len() == max {
                         return Err(StorageError::invalid(

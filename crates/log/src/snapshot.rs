@@ -20,7 +20,7 @@ use crate::{
 const VERSION: i16 = 1;
 const HEAD: usize = 10;
 const ENTRY: usize = 46;
-/// Room for five million producers: more than any table may hold.
+/// Room for forty million producers: more than any table may hold.
 const SNAPSHOT_BYTES_MAX: u64 = 2 << 30;
 
 pub(crate) fn encode(entries: &[ProducerSnapshotEntry]) -> Vec<u8> {

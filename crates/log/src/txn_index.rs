@@ -137,6 +137,28 @@ impl<D: Disk> TxnIndex<D> {
         AbortedTransaction::decode(&bytes).ok_or_else(|| invalid("malformed entry"))
     }
 
+    /// The entries from `from` on, read in blocks that grow: most readers need one or two, the cleaner all.
+    pub(crate) fn entries(
+        &self,
+        from: u64,
+    ) -> impl Iterator<Item = Result<AbortedTransaction, StorageError>> {
+        const BLOCK_ENTRIES_MAX: u64 = 4096;
+        let (mut block, mut used) = (Vec::new(), 0);
+        (from..self.count).map(move |at| {
+            let invalid = |why| StorageError::invalid("read", &self.path, why);
+            if used == block.len() {
+                let entries = (at - from).clamp(8, BLOCK_ENTRIES_MAX).min(self.count - at);
+                block.resize(entries as usize * SIZE, 0);
+                used = 0;
+                let file = self.file.as_ref().ok_or_else(|| invalid("no entries"))?;
+                file.read_exact_at(&mut block, at * SIZE as u64).doing("read", &self.path)?;
+            }
+            used += SIZE;
+            let bytes = block[..used].last_chunk::<SIZE>();
+            bytes.and_then(AbortedTransaction::decode).ok_or_else(|| invalid("malformed entry"))
+        })
+    }
+
     /// On an error the file is cut back to what it was, as well as can be.
     pub(crate) fn append(&mut self, disk: &D, entry: &AbortedTransaction) -> Result<(), StorageError> {
         let file = match &self.file {

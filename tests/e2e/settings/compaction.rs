@@ -130,3 +130,20 @@ fn the_cleaner_rests_for_its_backoff() -> Result<()> {
     alter(&mut node.client()?, BROKER, "", "log.cleaner.backoff.ms", Some("0"))?;
     becomes("k2 x1".to_owned(), || contents(&mut topic))
 }
+
+/// The smallest map holds some 33,000 keys.
+#[test]
+fn semel_cleans_in_several_passes_what_its_map_cannot_hold() -> Result<()> {
+    let node = Node::start(&["log.cleaner.dedupe.buffer.size=1048576", "log.cleaner.backoff.ms=3600000"])?;
+    let mut topic = topic_with(&node, &[])?;
+    let keys: Vec<_> = (0..20_000).map(|key| format!("{key}")).collect();
+    for (hours, prefix) in [(4, "a"), (3, "b"), (2, "a")] {
+        let keys: Vec<_> = keys.iter().map(|key| format!("{prefix}{key}")).collect();
+        let records: Vec<KeyValue<'_>> =
+            keys.iter().map(|key| (Some(key.as_bytes()), Some(&b"1"[..]))).collect();
+        append(&mut topic, hours * HOUR, &records)?;
+    }
+    append(&mut topic, 0, &[(Some(b"x"), Some(b"1"))])?;
+    alter(&mut node.client()?, BROKER, "", "log.cleaner.backoff.ms", Some("0"))?;
+    becomes(2 * keys.len() + 1, || Ok(contents(&mut topic)?.split(' ').count()))
+}

@@ -80,7 +80,8 @@ impl Layout {
         let mut all = Vec::new();
         for part in &topology.subtopologies {
             for (name, count) in inputs(part).filter_map(|name| self.partitions.get_key_value(name)) {
-                let here = tasks.iter().filter(|task| *task.subtopology == *part.subtopology_id);
+                let task = |partition| Task { subtopology: (*part.subtopology_id).into(), partition };
+                let here = tasks.range(task(i32::MIN)..=task(i32::MAX));
                 let partitions: Vec<_> = here.map(|task| task.partition).filter(|at| at < count).collect();
                 if !partitions.is_empty() {
                     all.push((name.clone(), partitions));

@@ -208,9 +208,6 @@ impl Running {
         if let Err(error) = doomed {
             self.trouble(&error);
         }
-        // The checkpoints must not speak of what is gone when its name is used again.
-
-        self.checkpoint();
     }
 
     /// Looks at what a change of the partition brought, and tells whoever waits for it.
