@@ -10,6 +10,7 @@ const PUBLIC: &[&str] = &[
     "semel/v1/transactions.proto",
     "semel/v1/groups.proto",
     "semel/v1/health.proto",
+    "semel/v1/security.proto",
 ];
 
 const INTERNAL: &[&str] = &[
@@ -19,6 +20,7 @@ const INTERNAL: &[&str] = &[
     "semel/internal/v1/raft.proto",
     "semel/internal/v1/coordinator.proto",
     "semel/internal/v1/replication.proto",
+    "semel/internal/v1/authentication.proto",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -10,6 +10,7 @@ use crate::{
     config::Config,
     error::Error,
     ops::{
+        alter_acls::{AlterAcls, AlteredAcls},
         alter_configs::{AlterConfigs, AlteredConfigs},
         alter_partition::{AlterPartition, AlteredPartitions},
         alter_reassignments::AlterPartitionReassignments,
@@ -109,6 +110,8 @@ pub enum Request {
     NoteVersion(NoteVersion),
     /// The cluster-wide settings in a node's file.
     RecordFile(RecordFile),
+    /// Deletes and creates ACLs.
+    AlterAcls(AlterAcls),
 }
 
 /// What the controller answers, variant for variant.
@@ -142,6 +145,8 @@ pub enum Reply {
     Coordinator(CoordinatorAnswer),
     /// To [`Request::RestoreTopic`] and [`Request::PurgeTopic`].
     LeftTrash(LeftTrash),
+    /// To [`Request::AlterAcls`].
+    AlteredAcls(AlteredAcls),
 }
 
 impl StateMachine for Control {
@@ -168,6 +173,7 @@ impl StateMachine for Control {
             Request::NoteVersion(request) => Ok(self.note_version(ctx, request)),
             Request::RecordFile(request) => Ok(self.record_file(ctx, request)),
             Request::CreatePartitions(request) => self.create_partitions(ctx, &request),
+            Request::AlterAcls(request) => self.alter_acls(ctx, &request),
             Request::AlterConfigs(request) => self.alter_configs(ctx, &request),
             Request::AllocateProducerIds(request) => self.allocate_producer_ids(ctx, &request),
             Request::AlterPartition(request) => self.alter_partition(ctx, &request),

@@ -90,7 +90,7 @@ mod tests {
         assert_eq!(reads.next_question(), None);
         assert_eq!(tokens(reads.confirmed(1)), [1, 2, 3]);
         assert_eq!(reads.next_question(), Some(2));
-        assert_eq!(tokens(reads.confirmed(1)), []);
+        assert_eq!(tokens(reads.confirmed(1)), [0_u32; 0]);
         assert_eq!(reads.next_question(), None);
         assert_eq!(tokens(reads.confirmed(2)), [4]);
         assert_eq!(reads.next_question(), None);
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(reads.fail(), [1, 2]);
         reads.hold(3, Ok(Reply::Done)).unwrap();
         assert_eq!(reads.next_question(), Some(2));
-        assert_eq!(tokens(reads.confirmed(1)), []);
+        assert_eq!(tokens(reads.confirmed(1)), [0_u32; 0]);
         assert_eq!(tokens(reads.confirmed(2)), [3]);
     }
 

@@ -503,6 +503,25 @@ pub(crate) fn unregistered_broker(
     Ok(pb::UnregisterBrokerResponse { metadata_index: unregistered.index.0 })
 }
 
+pub(crate) fn alter_acls(request: pb::AlterAclsRequest) -> Result<Request, MalformedMetadata> {
+    let v1::AlterAclsRequest { delete, create, validate_only } = request.change.unwrap_or_default();
+    Ok(Request::AlterAcls(semel_control::ops::alter_acls::AlterAcls {
+        delete: delete.iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+        create: create.iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+        validate_only,
+    }))
+}
+
+pub(crate) fn altered_acls(reply: Reply, _: ControllerEpoch) -> Result<pb::AlterAclsResponse, Status> {
+    let Reply::AlteredAcls(altered) = reply else { return Err(mismatched(&reply)) };
+    let [deleted, created] =
+        [altered.deleted, altered.created].map(|acls| acls.iter().map(Into::into).collect());
+    Ok(pb::AlterAclsResponse {
+        change: Some(v1::AlterAclsResponse { deleted, created }),
+        metadata_index: altered.index.0,
+    })
+}
+
 pub(crate) fn update_features(request: pb::UpdateFeaturesRequest) -> Request {
     let features = request.features.into_iter().map(|feature| FeatureUpdate {
         name: feature.name,

@@ -200,6 +200,13 @@ impl ControllerService for ControllerRpc {
         self.call(request, convert::altered_configs).await
     }
 
+    async fn alter_acls(
+        &self,
+        request: Rpc<pb::AlterAclsRequest>,
+    ) -> Result<Response<pb::AlterAclsResponse>, Status> {
+        self.call(convert::alter_acls(request.into_inner()).map_err(malformed)?, convert::altered_acls).await
+    }
+
     async fn allocate_producer_ids(
         &self,
         request: Rpc<pb::AllocateProducerIdsRequest>,

@@ -1,5 +1,6 @@
 //! The cluster at one index.
 
+use semel_acl::Acls;
 use std::sync::{Arc, LazyLock};
 
 use imbl::{OrdMap, OrdSet, Vector};
@@ -9,7 +10,11 @@ use semel_model::{
 };
 
 use crate::{
-    config::{FileOwner, quota::Entity},
+    access::AccessControl,
+    config::{
+        FileOwner,
+        quota::{Address, Entity},
+    },
     coordinator::Coordination,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     tally::Tally,
@@ -41,6 +46,10 @@ pub struct ClusterImage {
     pub(crate) group_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) quotas: OrdMap<Entity, Configs>,
+    pub(crate) address_quotas: OrdMap<Address, Configs>,
+    pub(crate) acls: Acls,
+    /// Follows from `files` and `cluster_configs`.
+    pub(crate) access: Option<Arc<AccessControl>>,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) coordination: Coordination,
     pub(crate) controllers: OrdMap<ControllerId, Controller>,
@@ -214,6 +223,9 @@ impl ClusterImage {
             group_configs: OrdMap::new(),
             user_configs: OrdMap::new(),
             quotas: OrdMap::new(),
+            address_quotas: OrdMap::new(),
+            acls: Acls::default(),
+            access: None,
             next_producer_id: ProducerId(0),
             coordination: Coordination::default(),
             controllers: OrdMap::new(),
@@ -406,6 +418,17 @@ impl ClusterImage {
         self.quotas.iter()
     }
 
+    /// The rates that were set for exactly this address.
+    #[must_use]
+    pub fn address_quota(&self, address: Address) -> &Configs {
+        self.address_quotas.get(&address).unwrap_or(&NO_CONFIGS)
+    }
+
+    /// Every quota of an address, in order.
+    pub fn address_quotas(&self) -> impl Iterator<Item = (&Address, &Configs)> {
+        self.address_quotas.iter()
+    }
+
     /// The first producer id that was never handed out.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -463,6 +486,7 @@ impl ClusterImage {
                     self.brokers.remove(broker);
                     self.versions.remove(&NodeId::Broker(*broker));
                     self.files.remove(&FileOwner::Broker(*broker));
+                    self.resolve_access();
                 }
             }
             Record::TopicCreated { name, id } => self.create_topic(name, *id),
@@ -485,8 +509,11 @@ impl ClusterImage {
             Record::FileSettings { owner, settings } => {
                 if !matches!(owner, FileOwner::Broker(id) if self.broker(*id).is_none()) {
                     self.files.insert(*owner, settings.clone());
+                    self.resolve_access();
                 }
             }
+            Record::AclChange { acl, deleted: false } => self.acls.insert(acl),
+            Record::AclChange { acl, deleted: true } => self.acls.remove(acl),
             Record::PartitionState(state) => self.set_partition(state),
             Record::ConfigChange { resource, key, value } => self.set_config(resource, key, value.as_ref()),
             Record::ProducerIdBlock { next_producer_id, .. } => {
@@ -578,6 +605,10 @@ impl ClusterImage {
         for (entity, configs) in &self.quotas {
             push_configs(&mut records, at, &ConfigResource::Quota(entity.clone()), configs);
         }
+        for (address, configs) in &self.address_quotas {
+            push_configs(&mut records, at, &ConfigResource::AddressQuota(*address), configs);
+        }
+        records.extend(self.acls.iter().map(|acl| (at, Record::AclChange { acl, deleted: false })));
         if self.next_producer_id > ProducerId(0) {
             records.push((
                 at,
@@ -707,7 +738,11 @@ impl ClusterImage {
             ConfigResource::Group(id) => set_of(&mut self.group_configs, id, key, value),
             ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
             ConfigResource::Quota(entity) => set_of(&mut self.quotas, entity, key, value),
-            ConfigResource::Cluster => set(&mut self.cluster_configs, key, value),
+            ConfigResource::AddressQuota(address) => set_of(&mut self.address_quotas, address, key, value),
+            ConfigResource::Cluster => {
+                set(&mut self.cluster_configs, key, value);
+                self.resolve_access();
+            }
         }
     }
 }

@@ -15,11 +15,13 @@
 //! Start with [`record`], then [`image`]; a node follows the controllers with [`session`]; [`config`] is the
 //! table of Kafka's topic and broker configurations.
 
+pub mod access;
 pub mod change;
 pub mod config;
 pub mod coordinator;
 pub mod feature;
 pub mod image;
+pub mod listeners;
 pub mod read_index;
 pub mod record;
 pub mod registration;

@@ -143,6 +143,13 @@ pub enum Record {
         /// By Kafka's names.
         settings: crate::Configs,
     },
+    /// An ACL is created or deleted. From [`crate::version::ACLS`] on.
+    AclChange {
+        /// The ACL.
+        acl: semel_acl::Acl,
+        /// Whether it is deleted.
+        deleted: bool,
+    },
 }
 
 /// A broker as it registers.
@@ -203,6 +210,8 @@ pub enum ConfigResource {
     User(Arc<str>),
     /// Clients with a quota.
     Quota(crate::config::quota::Entity),
+    /// Connections from an IP address, or from each that has no quota of its own. From [`crate::version::ACLS`] on.
+    AddressQuota(crate::config::quota::Address),
 }
 
 /// Drawn by a process at its start: tells the retry of a registration from another process with the same id.

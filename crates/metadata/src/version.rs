@@ -15,8 +15,10 @@ pub const FIRST: i16 = 25;
 pub const TRASH: i16 = 26;
 /// Log directories have a journal, which an earlier build would not replay. Kafka's tools call it 4.1-IV1.
 pub const JOURNAL: i16 = 27;
+/// ACLs, and quotas of addresses. Kafka's tools call it 4.2-IV0.
+pub const ACLS: i16 = 28;
 /// The newest level that this build supports.
-pub const LATEST: i16 = JOURNAL;
+pub const LATEST: i16 = ACLS;
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,6 +6,8 @@
 //!
 //! Start with `proto/semel/v1/log.proto`; [`error`] carries Kafka's error names through a gRPC status.
 
+#[cfg(feature = "internal")]
+pub mod acl;
 pub mod error;
 #[cfg(feature = "internal")]
 pub mod files;

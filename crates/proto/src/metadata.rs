@@ -4,6 +4,7 @@
 //! [`encode_batch`] and [`decode_batch`] are one Raft entry, [`encode_image`] and [`decode_image`] one snapshot;
 //! [`delta_message`], [`image_message`] and [`watch_message`] are the watch stream's.
 
+use semel_metadata::config::quota::{Address, Entity};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -182,6 +183,9 @@ impl From<&Record> for pb::MetadataRecord {
                 deleted_at_ms: deleted_at.0,
                 until_ms: until.0,
             }),
+            Record::AclChange { acl, deleted } => {
+                P::AclChange(pb::AclChange { acl: Some(acl.into()), deleted: *deleted })
+            }
             Record::NodeVersion { node, version } => return version::to_record(*node, version),
             Record::FileSettings { owner, settings } => return files::to_record(*owner, settings),
             Record::PartitionState(state) => P::PartitionState(pb::PartitionState {
@@ -205,6 +209,7 @@ impl From<&Record> for pb::MetadataRecord {
                     ConfigResource::Group(id) => (Resource::Group, id.to_string()),
                     ConfigResource::User(name) => (Resource::User, name.to_string()),
                     ConfigResource::Quota(entity) => (Resource::Quota, entity.to_string()),
+                    ConfigResource::AddressQuota(address) => (Resource::Quota, address.to_string()),
                 };
                 P::ConfigChange(pb::ConfigChange {
                     resource: resource.into(),
@@ -292,6 +297,11 @@ impl TryFrom<pb::MetadataRecord> for Record {
                 id: topic_id(&topic.topic_id)?,
             },
             P::TopicRemoved(topic) => Self::TopicRemoved { id: topic_id(&topic.topic_id)? },
+            P::AclChange(pb::AclChange { acl, deleted }) => {
+                let acl =
+                    acl.as_ref().ok_or(MalformedMetadata::Missing { message: "AclChange", field: "acl" })?;
+                Self::AclChange { acl: acl.try_into()?, deleted }
+            }
             P::TopicTrashed(topic) => Self::TopicTrashed {
                 id: topic_id(&topic.topic_id)?,
                 deleted_at: Timestamp(topic.deleted_at_ms),
@@ -467,8 +477,8 @@ fn config_resource(kind: i32, name: &str) -> Result<ConfigResource, MalformedMet
         Resource::Group => Ok(ConfigResource::Group(name.into())),
         Resource::User => Ok(ConfigResource::User(name.into())),
         Resource::Quota => {
-            let entity = semel_metadata::config::quota::Entity::parse(name);
-            entity.map(ConfigResource::Quota).ok_or_else(wrong)
+            let address = || Address::parse(name).map(ConfigResource::AddressQuota);
+            Entity::parse(name).map(ConfigResource::Quota).or_else(address).ok_or_else(wrong)
         }
     }
 }
@@ -621,7 +631,28 @@ mod tests {
             file(FileOwner::Broker(BrokerId(2))),
             file(FileOwner::Controller),
             file(FileOwner::Coordinator(CoordinatorKind::Group)),
+            acl(false),
+            acl(true),
+            acl(false),
+            Record::ConfigChange {
+                resource: ConfigResource::AddressQuota(Address::parse("ips/::1").unwrap()),
+                key: "connection_creation_rate".into(),
+                value: Some("2.5".into()),
+            },
         ]
+    }
+
+    fn acl(deleted: bool) -> Record {
+        use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
+        let pattern =
+            Pattern { kind: ResourceType::Topic, pattern_type: PatternType::Prefixed, name: "t".into() };
+        let entry = Entry {
+            principal: "User:a".into(),
+            host: "*".into(),
+            operation: Operation::Read,
+            permission: Permission::Deny,
+        };
+        Record::AclChange { acl: Acl { pattern, entry }, deleted }
     }
 
     fn file(owner: FileOwner) -> Record {

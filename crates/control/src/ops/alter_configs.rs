@@ -113,6 +113,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         ConfigResource::Group(id) => changes.image().group_configs(id).clone(),
         ConfigResource::User(name) => changes.image().user_configs(name).clone(),
         ConfigResource::Quota(entity) => changes.image().quota(entity).clone(),
+        ConfigResource::AddressQuota(address) => changes.image().address_quota(*address).clone(),
     };
     let mut next = if asked.replace { Configs::new() } else { now.clone() };
     for (name, operation) in &asked.changes {
@@ -149,7 +150,8 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         | ConfigResource::Cluster
         | ConfigResource::Group(_)
         | ConfigResource::User(_)
-        | ConfigResource::Quota(_) => {}
+        | ConfigResource::Quota(_)
+        | ConfigResource::AddressQuota(_) => {}
     }
     Ok(())
 }
@@ -170,9 +172,13 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
         }
         ResourceRef::Group(id) => Ok(ConfigResource::Group(id.as_str().into())),
         ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
+        ResourceRef::Quota(text) if let Some(address) = quota::Address::parse(text) => {
+            super::alter_acls::require_level(changes.image(), "quotas of addresses")?;
+            Ok(ConfigResource::AddressQuota(address))
+        }
         ResourceRef::Quota(text) => quota::Entity::parse(text).map(ConfigResource::Quota).ok_or_else(|| {
             Error::InvalidRequest(format!(
-                "'{text}' is not users/NAME, clients/NAME or users/NAME/clients/NAME"
+                "'{text}' is not users/NAME, clients/NAME, users/NAME/clients/NAME or ips/ADDRESS"
             ))
         }),
         ResourceRef::Broker(name) if name.is_empty() => Ok(ConfigResource::Cluster),
@@ -194,7 +200,10 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
         ConfigResource::Topic(_) => topic_def(name),
         ConfigResource::Broker(_) | ConfigResource::Cluster => broker_def(name),
         // They have no lists.
-        ConfigResource::Group(_) | ConfigResource::User(_) | ConfigResource::Quota(_) => None,
+        ConfigResource::Group(_)
+        | ConfigResource::User(_)
+        | ConfigResource::Quota(_)
+        | ConfigResource::AddressQuota(_) => None,
     }
 }
 
@@ -214,6 +223,7 @@ fn canonical(resource: &ConfigResource, name: &str, value: String) -> Result<Str
             value
         }
         ConfigResource::Group(_) => canonical_group(name, &value, None)?,
+        ConfigResource::AddressQuota(_) => quota::Address::validate(name, &value).map(|()| value)?,
         ConfigResource::Quota(_) => quota::validate(name, &value).map(|()| value)?,
         ConfigResource::User(_) => {
             let mechanism = Mechanism::named(name)

@@ -1,5 +1,6 @@
 //! What is asked of the controller: a file per operation, with its request, its answer and its rules.
 
+pub mod alter_acls;
 pub mod alter_configs;
 pub mod alter_partition;
 pub mod alter_reassignments;

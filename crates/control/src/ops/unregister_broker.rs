@@ -41,6 +41,11 @@ impl Control {
         }
         let mut changes = Changes::on(self, ctx);
         changes.push(Record::UnregisterBroker { broker: id, epoch: known.epoch });
+        if self.image.access_control().is_some() && changes.image().access_control().is_none() {
+            return Err(Error::InvalidRequest(format!(
+                "only the file of broker {id} has authorizer.class.name, so ACLs would end with it: set it on the controllers first"
+            )));
+        }
         let index = changes.index();
         Ok(changes.finish(false, Reply::UnregisteredBroker(UnregisteredBroker { index })))
     }

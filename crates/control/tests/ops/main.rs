@@ -1,5 +1,6 @@
 //! What the controller decides, one operation at a time, on its state machine alone.
 
+mod acls;
 mod bench;
 mod duties;
 mod elections;
@@ -260,7 +261,7 @@ fn topics_are_checked_as_kafka_checks_them() {
             twice: InvalidRequest: topic 'twice' is in the request twice
             twice: InvalidRequest: topic 'twice' is in the request twice
             p0: InvalidPartitions: 0 partitions: must be at least 1
-            many: PolicyViolation: 10001 partitions are more than the 9999 that may be added
+            many: PolicyViolation: 10001 partitions are more than the 9999 that may be added by one request, or to the cluster
             f0: InvalidReplicationFactor: replication factor 0: must be from 1 to 32767
             f3: InvalidReplicationFactor: replication factor 3 is larger than the number of registered brokers, 2
             c1: InvalidConfig: invalid value soon for configuration retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d

@@ -82,14 +82,19 @@ const FAMILIES: &[Family] = &[
             remote.log.storage.manager.class.name remote.log.storage.manager.class.path remote.log.storage.manager.impl.prefix",
     },
     Family {
+        support: Support::NoEffect,
+        doc: "Has no effect in Semel: it has no Kerberos tickets to renew.",
+        names: "sasl.kerberos.min.time.before.relogin sasl.kerberos.ticket.renew.jitter sasl.kerberos.ticket.renew.window.factor",
+    },
+    Family {
         support: Support::Unsupported,
         doc: "Not supported by Semel: it has no Kerberos and no delegation tokens, and only verifies the tokens of OAUTHBEARER, always with issuer and audience.",
         names: "\
             delegation.token.expiry.check.interval.ms=3600000 \
             delegation.token.expiry.time.ms=86400000 delegation.token.max.lifetime.ms=604800000 delegation.token.secret.key \
-            sasl.client.callback.handler.class sasl.kerberos.kinit.cmd=/usr/bin/kinit sasl.kerberos.min.time.before.relogin=60000 \
-            sasl.kerberos.principal.to.local.rules=DEFAULT sasl.kerberos.service.name sasl.kerberos.ticket.renew.jitter=0.05 \
-            sasl.kerberos.ticket.renew.window.factor=0.8 sasl.login.callback.handler.class sasl.login.class \
+            sasl.client.callback.handler.class sasl.kerberos.kinit.cmd=/usr/bin/kinit \
+            sasl.kerberos.principal.to.local.rules=DEFAULT sasl.kerberos.service.name \
+            sasl.login.callback.handler.class sasl.login.class \
             sasl.login.connect.timeout.ms sasl.login.read.timeout.ms sasl.login.refresh.buffer.seconds=300 \
             sasl.login.refresh.min.period.seconds=60 sasl.login.refresh.window.factor=0.8 sasl.login.refresh.window.jitter=0.05 \
             sasl.login.retry.backoff.max.ms=10000 sasl.login.retry.backoff.ms=100 sasl.mechanism.controller.protocol=GSSAPI \

@@ -319,7 +319,9 @@ impl ConfigDef {
     fn is_one_of(&self, value: &str, entry: &str) -> Result<(), InvalidConfig> {
         match self.bound {
             Bound::OneOf(allowed) if !allowed.contains(&entry) => {
-                Err(self.out_of_bounds(value, format!("must be one of {}", allowed.join(", "))))
+                let named: Vec<_> =
+                    allowed.iter().map(|one| if one.is_empty() { "(empty)" } else { one }).collect();
+                Err(self.out_of_bounds(value, format!("must be one of {}", named.join(", "))))
             }
             _ => Ok(()),
         }
@@ -409,7 +411,10 @@ mod tests {
                 fixed.push(setting.def.name);
             }
         }
-        // Kafka changes these for a named listener, and a broker has one listener.
-        assert_eq!(fixed, ["listeners", "sasl.enabled.mechanisms", "ssl.client.auth"]);
+        // Listeners are opened at the start only.
+        assert_eq!(
+            fixed,
+            ["listener.security.protocol.map", "listeners", "sasl.enabled.mechanisms", "ssl.client.auth"]
+        );
     }
 }

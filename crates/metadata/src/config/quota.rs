@@ -1,6 +1,6 @@
-//! How many bytes a second Kafka clients may write and read at each broker (KIP-13, KIP-55, KIP-546).
+//! What clients may use of each broker (KIP-13, KIP-55, KIP-124, KIP-546, KIP-599, KIP-612, KIP-936).
 
-use std::{fmt, sync::Arc};
+use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
 
 use super::InvalidConfig;
 use crate::ClusterImage;
@@ -9,6 +9,15 @@ use crate::ClusterImage;
 pub const PRODUCER_BYTE_RATE: &str = "producer_byte_rate";
 /// Bytes a second of fetched records.
 pub const CONSUMER_BYTE_RATE: &str = "consumer_byte_rate";
+
+/// Time spent on requests, in percent of one thread's.
+pub const REQUEST_PERCENTAGE: &str = "request_percentage";
+/// Partitions created or deleted a second.
+pub const CONTROLLER_MUTATION_RATE: &str = "controller_mutation_rate";
+/// New producer ids in an hour.
+pub const PRODUCER_IDS_RATE: &str = "producer_ids_rate";
+/// Kafka connections a second; the one quota of an [`Address`].
+pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
 /// Under a default, clients whose names begin with as many equal bytes share a quota.
 const NAME_BYTES: usize = 256;
@@ -28,7 +37,7 @@ pub enum Who {
 /// `<` percent-encoded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entity {
-    /// As SASL names them; `ANONYMOUS` without it.
+    /// As SASL or their certificates name them; `ANONYMOUS` without either.
     pub user: Who,
     /// As clients name themselves.
     pub client: Who,
@@ -64,19 +73,68 @@ impl fmt::Display for Entity {
     }
 }
 
-/// Checks one entry of a quota. Kafka's other kinds (of request time, connections, topic changes) are not known: nothing would keep
-/// them.
-pub fn validate(name: &str, value: &str) -> Result<(), InvalidConfig> {
-    let name = [PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE]
-        .into_iter()
-        .find(|known| *known == name)
-        .ok_or_else(|| InvalidConfig::UnknownName { what: "quota", name: name.to_owned() })?;
-    match value.parse::<u64>() {
-        Ok(1..) => Ok(()),
-        Ok(0) | Err(_) => {
-            Err(InvalidConfig::WrongType { name, value: value.to_owned(), expected: "whole number above 0" })
+/// Whose connections a quota is for; `None` is each address that has no quota of its own. As text: `ips/ADDRESS` or `ips/<default>`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address(pub Option<IpAddr>);
+
+impl Address {
+    /// From its text.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        match text.strip_prefix("ips/")? {
+            "<default>" => Some(Self(None)),
+            address => address.parse::<IpAddr>().ok().map(|address| Self(Some(address.to_canonical()))),
         }
     }
+
+    /// Checks one entry of its quota.
+    pub fn validate(name: &str, value: &str) -> Result<(), InvalidConfig> {
+        validate_among(&[CONNECTION_CREATION_RATE], name, value)
+    }
+
+    /// The connections a second that a client's address may open.
+    #[must_use]
+    pub fn connection_rate(image: &ClusterImage, client: IpAddr) -> Option<f64> {
+        let mut addresses = [Some(client.to_canonical()), None].into_iter();
+        addresses.find_map(|address| {
+            image.address_quota(Self(address)).get(CONNECTION_CREATION_RATE)?.parse().ok()
+        })
+    }
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(address) => write!(f, "ips/{address}"),
+            None => f.write_str("ips/<default>"),
+        }
+    }
+}
+
+/// Checks one entry of the quota of an [`Entity`].
+pub fn validate(name: &str, value: &str) -> Result<(), InvalidConfig> {
+    let known = [
+        PRODUCER_BYTE_RATE,
+        CONSUMER_BYTE_RATE,
+        REQUEST_PERCENTAGE,
+        CONTROLLER_MUTATION_RATE,
+        PRODUCER_IDS_RATE,
+    ];
+    validate_among(&known, name, value)
+}
+
+fn validate_among(known: &[&'static str], name: &str, value: &str) -> Result<(), InvalidConfig> {
+    let name = *known
+        .iter()
+        .find(|known| **known == name)
+        .ok_or_else(|| InvalidConfig::UnknownName { what: "quota", name: name.to_owned() })?;
+    let (is_valid, expected) = match name {
+        PRODUCER_BYTE_RATE | CONSUMER_BYTE_RATE => {
+            (matches!(value.parse::<u64>(), Ok(1..)), "whole number above 0")
+        }
+        _ => (value.parse::<f64>().is_ok_and(|rate| rate.is_finite() && rate > 0.0), "number above 0"),
+    };
+    if is_valid { Ok(()) } else { Err(InvalidConfig::WrongType { name, value: value.to_owned(), expected }) }
 }
 
 /// The rate of that name which counts for a client, and who shares it. The quota that says most about the user wins, and of those
@@ -88,6 +146,17 @@ pub fn resolve(
     user: &Arc<str>,
     client: &Arc<str>,
 ) -> Option<(Entity, u64)> {
+    resolve_as(image, name, user, client)
+}
+
+/// As [`resolve`], for a rate of any type.
+#[must_use]
+pub fn resolve_as<T: FromStr>(
+    image: &ClusterImage,
+    name: &str,
+    user: &Arc<str>,
+    client: &Arc<str>,
+) -> Option<(Entity, T)> {
     if image.quotas.is_empty() {
         return None;
     }

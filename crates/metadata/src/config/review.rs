@@ -57,6 +57,12 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
                 continue;
             }
         };
+        if is_strict
+            && setting.def.name == broker::SUPER_USERS.name()
+            && file.contains_key(broker::AUTHORIZER_CLASS_NAME.name())
+        {
+            check_principals(value)?;
+        }
         let is_default = value.trim().eq_ignore_ascii_case(setting.def.default);
         match setting.support {
             Support::Critical if is_strict && !is_default => {
@@ -84,11 +90,29 @@ pub fn review(role: Role, file: &StaticConfigs) -> Result<Reviewed, InvalidConfi
     Ok(reviewed)
 }
 
+/// A super user that is misspelt would be found out when it is locked out.
+fn check_principals(list: &str) -> Result<(), InvalidConfig> {
+    let mut each = list.split(';').map(str::trim).filter(|one| !one.is_empty());
+    if each.all(|one| one.starts_with(semel_acl::USER) && !one.replace(' ', "").contains(",User:")) {
+        return Ok(());
+    }
+    let expected =
+        "must be principals that are separated by semicolons, as in User:admin;User:ops".to_owned();
+    Err(InvalidConfig::OutOfBounds { name: broker::SUPER_USERS.name(), value: list.to_owned(), expected })
+}
+
 fn find(name: &str) -> Result<&'static Setting, InvalidConfig> {
     if let Some(setting) = broker_setting(name) {
         return Ok(setting);
     }
-    if name.starts_with("listener.name.") {
+    if let Some((_, own)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) {
+        // To be told to remove a misspelt ssl.client.auth would be bad advice.
+        if broker_setting(own).is_none()
+            && !suggestion("broker", own).is_empty()
+            && !own.ends_with("sasl.jaas.config")
+        {
+            return Err(InvalidConfig::UnknownName { what: "broker", name: own.to_owned() });
+        }
         let why = "Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir.";
         return Err(InvalidConfig::Critical { name: name.to_owned(), why });
     }
@@ -185,6 +209,24 @@ mod tests {
             refused: invalid value -1 for configuration connections.max.reauth.ms: must be at least 0
             refused: log.cleaner.enable cannot be passed over. Not supported by Semel: compacted topics are always compacted. Remove it to start without it
             refused: listener.name.a.sasl.jaas.config cannot be passed over. Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
+    }
+
+    #[test]
+    fn a_slip_in_a_setting_of_security_is_named() {
+        for users in ["admin", "User:a,User:b"] {
+            assert!(
+                said(
+                    Role::Broker,
+                    &format!("authorizer.class.name={} super.users={users}", broker::STANDARD_AUTHORIZER)
+                )
+                .contains("separated by semicolons")
+            );
+        }
+        assert!(check_principals("User:CN=a,O=b; User:c").is_ok());
+        assert!(
+            said(Role::Broker, "listener.name.a.ssl.client.aut=required")
+                .contains("did you mean ssl.client.auth?")
+        );
     }
 
     #[test]

@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(validate_broker("log.retention.ms", "1000", true), Ok(()));
         assert!(matches!(validate_broker("log.dirs", "/x", false), Err(InvalidConfig::ReadOnly { .. })));
         assert_eq!(validate_broker("num.io.threads", "16", true), Ok(()));
-        for name in ["ssl.keystore.password", "ssl.keystore.location", "max.connection.creation.rate"] {
+        for name in ["ssl.keystore.password", "ssl.keystore.location", "max.connections.per.ip.overrides"] {
             assert!(
                 matches!(validate_broker(name, "1", false), Err(InvalidConfig::NotSupported { .. })),
                 "{name}"

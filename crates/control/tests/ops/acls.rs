@@ -1,0 +1,74 @@
+//! ACLs change all at once or not at all, and only where every node can read them.
+
+use semel_acl::{Acl, Entry, Filter, Operation, Pattern, PatternType, Permission, ResourceType};
+use semel_control::{Reply, Request, machine, ops::alter_acls::AlterAcls};
+use semel_metadata::{Record, feature::METADATA_VERSION, version};
+use semel_model::{ControllerEpoch, MetadataIndex};
+use semel_rsm::StateMachine as _;
+
+use crate::bench::{Bench, say};
+
+fn reads(principal: &str, topic: &str) -> Acl {
+    Acl {
+        pattern: Pattern {
+            kind: ResourceType::Topic,
+            pattern_type: PatternType::Literal,
+            name: topic.into(),
+        },
+        entry: Entry {
+            principal: principal.into(),
+            host: "*".into(),
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        },
+    }
+}
+
+fn replacing(principal: &str, topics: &[&str]) -> AlterAcls {
+    AlterAcls {
+        delete: vec![Filter { principal: Some(principal.into()), ..Filter::default() }],
+        create: topics.iter().map(|topic| reads(principal, topic)).collect(),
+        validate_only: false,
+    }
+}
+
+fn alter(bench: &mut Bench, request: AlterAcls) -> Result<(Vec<Acl>, Vec<Acl>), String> {
+    match bench.ask(Request::AlterAcls(request)) {
+        Ok(Reply::AlteredAcls(altered)) => Ok((altered.deleted, altered.created)),
+        Ok(other) => panic!("{other:?}"),
+        Err(error) => Err(say(&error)),
+    }
+}
+
+#[test]
+fn a_principals_rules_are_replaced_in_one_step_and_those_that_stay_never_leave() {
+    let mut bench = Bench::with_brokers(1);
+    alter(&mut bench, replacing("User:alice", &["a", "b"])).unwrap();
+    alter(&mut bench, replacing("User:bob", &["a"])).unwrap();
+    let (before, change) = (bench.image().clone(), replacing("User:alice", &["b", "c", "c"]));
+    let expected = Ok((vec![reads("User:alice", "a")], vec![reads("User:alice", "c")]));
+
+    assert_eq!(alter(&mut bench, AlterAcls { validate_only: true, ..change.clone() }), expected);
+    assert!(
+        alter(&mut bench, replacing("User:alice", &["c", ""])).unwrap_err().starts_with("InvalidRequest")
+    );
+    assert_eq!(bench.image(), &before);
+
+    assert_eq!(alter(&mut bench, change.clone()), expected);
+    assert_eq!(bench.image().index().0, before.index().0 + 1);
+    let kept = [reads("User:bob", "a"), reads("User:alice", "b"), reads("User:alice", "c")];
+    assert_eq!(Vec::from_iter(bench.image().acls().iter()), kept);
+    assert_eq!(alter(&mut bench, change), Ok((Vec::new(), Vec::new())));
+}
+
+#[test]
+fn none_is_written_before_the_cluster_is_at_their_level() {
+    let mut bench = Bench::with_brokers(1);
+    bench.control.apply(&machine::Entry {
+        index: MetadataIndex(bench.index),
+        controller_epoch: ControllerEpoch(1),
+        record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level: version::ACLS - 1 }),
+    });
+    let refusal = alter(&mut bench, replacing("User:alice", &["a"])).unwrap_err();
+    assert!(refusal.contains("finish its upgrade") && bench.image().acls().is_empty(), "{refusal}");
+}
