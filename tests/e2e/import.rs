@@ -85,11 +85,18 @@ fn transact(at: &mut Routed, id: &str, commits: Option<bool>) -> Result<Producer
 
 #[test]
 fn java_kafkas_directory_is_adopted_whole() -> Result<()> {
-    let mut site = Site::planned(Shape::Node, Programs::default(), &[])?;
+    let authorizer = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("super.users", "User:ANONYMOUS"),
+    ];
+    let mut site = Site::planned(Shape::Node, Programs::default(), &authorizer)?;
     let (data, port) = (site.dir().join("kafka"), free_port()?);
     let address = ([127, 0, 0, 1], port).into();
-    let mut kafka = start_kafka(&data, "run", &[&port.to_string(), "log.retention.hours=999"])?;
+    let [class, users] = authorizer.map(|(name, value)| format!("{name}={value}"));
+    let mut kafka =
+        start_kafka(&data, "run", &[&port.to_string(), "log.retention.hours=999", &class, &users])?;
     await_kafka(&mut kafka)?;
+    deny_one_of_two(&mut Client::open(address)?)?;
     let (mut conn, mut at) = (Conn::open(address)?, Routed::new(vec![address], LIMIT));
     conn.create_topic("t", 2, &[("max.message.bytes", "4321")])?;
     conn.create_topic("gone", 1, &[])?;
@@ -148,7 +155,38 @@ fn java_kafkas_directory_is_adopted_whole() -> Result<()> {
     ensure!(group.contains("\"committed\":1"), "{group}");
     let configs = site.semel("topic configs t")?;
     ensure!(configs.contains("4321") && configs.contains(&(999 * 3_600_000_i64).to_string()), "{configs}");
+    let acls: serde_json::Value = serde_json::from_str(&site.semel("acl list --output json")?)?;
+    let kept = serde_json::json!([{"principal": "User:kept", "permission": "deny", "operation": "write", "resource_type": "topic",
+        "name": "t", "pattern_type": "prefixed", "host": "10.0.0.1"}]);
+    assert_eq!(acls, kept);
     site.stop()
+}
+
+/// Creates two ACLs and deletes one.
+fn deny_one_of_two(client: &mut Client) -> Result<()> {
+    let creation = |principal: &'static str| m::create_acls::AclCreation {
+        resource_type: 2,
+        resource_name: "t".into(),
+        resource_pattern_type: 4,
+        principal: principal.into(),
+        host: "10.0.0.1".into(),
+        operation: 4,
+        permission_type: 2,
+    };
+    client
+        .ask(3, m::CreateAclsRequest { creations: vec![creation("User:kept"), creation("User:former")] })?;
+    let filter = m::delete_acls::DeleteAclsFilter {
+        resource_type_filter: 1,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: Some("User:former".into()),
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+    };
+    let deleted = client.ask(3, m::DeleteAclsRequest { filters: vec![filter] })?;
+    ensure!(deleted.filter_results[0].matching_acls.len() == 1, "{deleted:?}");
+    Ok(())
 }
 
 /// Puts what an import made where the cluster's processes look.

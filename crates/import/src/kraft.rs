@@ -15,8 +15,8 @@ use semel_env::RealDisk;
 use semel_kafka_wire::{
     decode_body,
     messages::kraft_log::{
-        KraftClearElr, KraftClientQuota, KraftConfig, KraftPartition, KraftPartitionChange, KraftProducerIds,
-        KraftRemoveScramCredential, KraftRemoveTopic, KraftScramCredential, KraftTopic,
+        KraftAcl, KraftClearElr, KraftClientQuota, KraftConfig, KraftPartition, KraftPartitionChange,
+        KraftProducerIds, KraftRemoveScramCredential, KraftRemoveTopic, KraftScramCredential, KraftTopic,
     },
 };
 use semel_model::{Offset, TopicId};
@@ -41,8 +41,8 @@ pub(crate) struct Metadata {
     pub(crate) credentials: BTreeMap<(String, i8), KraftScramCredential>,
     pub(crate) next_producer_id: i64,
     pub(crate) controllers: BTreeSet<i32>,
-    /// Only their ids.
-    pub(crate) acls: BTreeSet<Bytes>,
+    /// By their ids.
+    pub(crate) acls: BTreeMap<TopicId, KraftAcl>,
 }
 
 /// A copy of the metadata log, read to its end.
@@ -113,7 +113,7 @@ impl MetadataLog {
         // Versions are those of each kind, and only partitions' records have more than one.
         let known = if matches!(kind, 3 | 5) { 2 } else { 0 };
         ensure!(
-            version <= known || !matches!(kind, 2..=5 | 9 | 11 | 14 | 15 | 22 | 28),
+            version <= known || !matches!(kind, 2..=5 | 9 | 11 | 14 | 15 | 18 | 22 | 28),
             "it is of a newer Kafka than 4.4"
         );
         match kind {
@@ -141,8 +141,13 @@ impl MetadataLog {
             15 => {
                 metadata.next_producer_id = decode_body::<KraftProducerIds>(body, version)?.next_producer_id
             }
-            18 => drop(metadata.acls.insert(body.slice(..body.len().min(16)))),
-            19 => drop(metadata.acls.remove(&body[..body.len().min(16)])),
+            18 => {
+                let acl: KraftAcl = decode_body(body, version)?;
+                metadata.acls.insert(acl.id, acl);
+            }
+            19 => {
+                drop(metadata.acls.remove(&TopicId::from_bytes(*body.first_chunk().context("it has no id")?)))
+            }
             22 => {
                 let gone: KraftRemoveScramCredential = decode_body(body, version)?;
                 metadata.credentials.remove(&(gone.name.to_string(), gone.mechanism));

@@ -53,7 +53,7 @@ pub struct Arguments {
     /// The id of the controller that is made; it is the only voter at first
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     controller_id: u64,
-    /// Go on although something cannot be carried over, such as ACLs
+    /// Go on although something cannot be carried over, such as the progress of share groups
     #[arg(long)]
     accept_loss: bool,
 }

@@ -7,7 +7,7 @@ use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
         Source, StaticConfigs, Support, TOPIC_CONFIGS, broker_setting,
-        quota::{self, Entity, Who},
+        quota::{self, Address, Entity, Who},
         resolve_topic, validate_broker, validate_group, validate_topic,
     },
 };
@@ -48,9 +48,17 @@ pub(crate) fn carry_over(metadata: &Metadata, plan: &mut Plan) {
         }
     }
     for ((whose, key), value) in &metadata.quotas {
-        let value = format!("{value:.0}");
-        match entity(whose).filter(|_| quota::validate(key, &value).is_ok()) {
-            Some(entity) => set(plan, ConfigResource::Quota(entity), key, &value),
+        let value = if key.ends_with("_byte_rate") { format!("{value:.0}") } else { value.to_string() };
+        let resource = match &whose[..] {
+            [(kind, ip)] if kind == "ip" => {
+                Address::parse(&format!("ips/{}", ip.as_deref().unwrap_or("<default>")))
+                    .filter(|_| Address::validate(key, &value).is_ok())
+                    .map(ConfigResource::AddressQuota)
+            }
+            _ => entity(whose).filter(|_| quota::validate(key, &value).is_ok()).map(ConfigResource::Quota),
+        };
+        match resource {
+            Some(resource) => set(plan, resource, key, &value),
             None => {
                 let name = |(kind, name): &(String, Option<String>)| {
                     format!("{kind} {}", name.as_deref().unwrap_or("<default>"))
@@ -177,8 +185,7 @@ pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
         }
     }
     if file.get("authorizer.class.name").is_some_and(|name| !name.is_empty()) {
-        plan.losses
-            .push("Kafka had an authorizer, and Semel has none: every user could do everything".to_owned());
+        plan.notes.push("Kafka had an authorizer: until Semel's nodes have authorizer.class.name too, every user can do everything".to_owned());
     }
     let names =
         file.keys().map(String::as_str).filter(|name| !of_topics(name) && !OF_THE_NODE.contains(name));

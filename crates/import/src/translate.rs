@@ -1,5 +1,7 @@
 //! Kafka's metadata in Semel's records, held against the logs that were found.
 
+use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
+use semel_kafka_wire::messages::kraft_log::KraftAcl;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
@@ -70,9 +72,15 @@ pub(crate) fn kafkas_metadata(source: &Source, plan: &mut Plan) -> Result<()> {
                 .to_owned(),
         );
     }
+    for stored in metadata.acls.values() {
+        plan.push(&Record::AclChange {
+            acl: acl(stored).context("an ACL is of a newer Kafka than 4.4")?,
+            deleted: false,
+        });
+    }
     if !metadata.acls.is_empty() {
-        plan.losses.push(format!(
-            "Semel has no ACLs, and Kafka has {}: every user could do everything",
+        plan.notes.push(format!(
+            "{} ACLs are carried over; until the brokers have authorizer.class.name and a node identity, every user may do everything",
             metadata.acls.len()
         ));
     }
@@ -131,4 +139,19 @@ fn partition_state(
         ..leaderless(id, &replicas, &isr, LeaderEpoch(kafkas.leader_epoch), found)
     };
     (state, is_found)
+}
+
+fn acl(stored: &KraftAcl) -> Option<Acl> {
+    let pattern = Pattern {
+        kind: ResourceType::of(stored.resource_type.into())?,
+        pattern_type: PatternType::of(stored.pattern_type.into())?,
+        name: (*stored.resource_name).into(),
+    };
+    let entry = Entry {
+        principal: (*stored.principal).into(),
+        host: (*stored.host).into(),
+        operation: Operation::of(stored.operation.into())?,
+        permission: Permission::of(stored.permission_type.into())?,
+    };
+    Some(Acl { pattern, entry })
 }
