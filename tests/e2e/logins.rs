@@ -86,7 +86,10 @@ fn signer() -> Ed25519KeyPair {
 
 /// Of Alice, until `expires_ms`.
 fn token(expires_ms: i64) -> String {
-    let claims = json!({"iss": "issuer", "aud": "semel", "sub": "alice", "exp": expires_ms as f64 / 1000.0});
+    signed(json!({"iss": "issuer", "aud": "semel", "sub": "alice", "exp": expires_ms as f64 / 1000.0}))
+}
+
+fn signed(claims: serde_json::Value) -> String {
     let signed = [json!({"alg": "EdDSA"}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
     format!("{signed}.{}", BASE64.encode(signer().sign(signed.as_bytes())))
 }
@@ -176,6 +179,41 @@ fn a_connection_lasts_as_long_as_its_newest_token() -> Result<()> {
     ensure!(lapsed.provoke(&frame(3, 1, 3, &Body::new().i32(-1)), LIMIT)? == Fate::Closed);
     let refused = log_in(&mut Conn::open(node.kafka())?, &token(ends))?;
     ensure!(refused == Err("authentication failed: the token has expired".to_owned()), "{refused:?}");
+    node.stop()
+}
+
+#[test]
+fn semel_judges_tokens_by_its_settings() -> Result<()> {
+    let secrets = Secrets::new()?;
+    let keys = secrets.path("other-keys.json");
+    fs::rename(secrets.path("keys.json"), &keys)?;
+    let mut node = secrets.node(&format!(
+        "--set=sasl.enabled.mechanisms=OAUTHBEARER --set=sasl.oauthbearer.jwks.endpoint.url=file://{keys} \
+         --set=sasl.oauthbearer.jwks.endpoint.refresh.ms=1000 --set=sasl.oauthbearer.expected.issuer=bank \
+         --set=sasl.oauthbearer.expected.audience=ledger --set=sasl.oauthbearer.sub.claim.name=client \
+         --set=sasl.oauthbearer.clock.skew.seconds=600 --set=connections.max.reauth.ms=77000 \
+         --set=connection.failed.authentication.delay.ms=500"
+    ))?;
+    let by = |issuer: &str, audience: &str, expired_s: i64| {
+        let exp = clock::unix_ms() / 1000 - expired_s;
+        let claims = json!({"iss": issuer, "aud": audience, "sub": "alice", "client": "shop", "exp": exp});
+        log_in(&mut Conn::open(node.kafka())?, &signed(claims))
+    };
+    let lifetime = by("bank", "ledger", 100)?;
+    ensure!(matches!(lifetime, Ok(60_000..=77_000)), "{lifetime:?}");
+    audited(&node, &[r#"event="login""#, r#"user="shop""#])?;
+    for (issuer, audience, expired_s) in
+        [("issuer", "ledger", 0), ("bank", "semel", 0), ("bank", "ledger", 700)]
+    {
+        let began = clock::now();
+        ensure!(by(issuer, audience, expired_s)?.is_err(), "{issuer}, {audience}, {expired_s}");
+        ensure!(began.elapsed() >= Duration::from_millis(500), "the denial came at once");
+    }
+    // Nothing but the refresh tells the node that a key is withdrawn.
+    let other = Ed25519KeyPair::from_seed_unchecked(&[2; 32]).expect("any 32 bytes are a key");
+    let key = json!({"kty": "OKP", "crv": "Ed25519", "x": BASE64.encode(other.public_key())});
+    fs::write(&keys, json!({"keys": [key]}).to_string())?;
+    wait::until("the withdrawal of the key", LIMIT, || Ok(by("bank", "ledger", 0)?.err()))?;
     node.stop()
 }
 

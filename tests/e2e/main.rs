@@ -4,12 +4,14 @@
 //! (`.config/nextest.toml`). `SEMEL_TEST_PEER=kafka` runs the same tests on Apache Kafka, which tells a wrong test from
 //! a wrong Semel.
 
+mod acls;
 mod bad_input;
 mod bank;
 mod both_protocols;
 mod budgets;
 mod cli;
 mod cli_input;
+mod cli_security;
 mod clients;
 mod cluster;
 mod cluster_settings;
@@ -37,9 +39,13 @@ mod java_eos;
 mod journal;
 mod kill;
 mod lifecycle;
+mod listeners;
 mod log_dirs;
+mod logins;
 mod lost_metadata;
 mod manual;
+mod nodes;
+mod oidc;
 mod power;
 mod protocol;
 mod quotas;
@@ -47,6 +53,7 @@ mod reassignment;
 mod records;
 mod replication;
 mod restore;
+mod rights;
 mod rot;
 mod security;
 mod settings;

@@ -39,14 +39,13 @@ impl Provider {
         Ok(process)
     }
 
-    fn node(&self) -> Result<Dev> {
+    /// `trust` names the CA of the keys' URL.
+    fn node(&self, trust: &str) -> Result<Dev> {
         self.secrets.node(&format!(
             "--set=sasl.enabled.mechanisms=OAUTHBEARER --set=connections.max.reauth.ms=4000 \
-             --set=sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:{}/jwks --set=semel.oauthbearer.jwks.ca.file={} \
+             --set=sasl.oauthbearer.jwks.endpoint.url=https://127.0.0.1:{}/jwks {trust} \
              --set=sasl.oauthbearer.expected.issuer=http://127.0.0.1:{}",
-            self.https,
-            self.secrets.path("ca.crt"),
-            self.http
+            self.https, self.http
         ))
     }
 
@@ -85,7 +84,8 @@ fn who_am_i(node: &Dev, token: &str) -> Result<String> {
 #[test]
 fn long_clients_log_in_and_renew_their_logins() -> Result<()> {
     let provider = Provider::planned()?;
-    let (_running, mut node) = (provider.start("RS256")?, provider.node()?);
+    let trust = format!("--set=semel.oauthbearer.jwks.ca.file={}", provider.secrets.path("ca.crt"));
+    let (_running, mut node) = (provider.start("RS256")?, provider.node(&trust)?);
     let (bootstrap, token_url) =
         (node.kafka().to_string(), format!("http://127.0.0.1:{}/token", provider.http));
 
@@ -137,8 +137,9 @@ fn long_clients_log_in_and_renew_their_logins() -> Result<()> {
 #[test]
 fn long_keys_rotate_and_bad_tokens_are_refused() -> Result<()> {
     let provider = Provider::planned()?;
+    let trust = format!("--set=semel.oauthbearer.jwks.ca.file={}", provider.secrets.path("ca.crt"));
     // The provider is not up yet.
-    let mut node = provider.node()?;
+    let mut node = provider.node(&trust)?;
     let accepts = |token: &str| -> Result<()> {
         let (kafka, grpc) = (log_in(&mut Conn::open(node.kafka())?, token)?, who_am_i(&node, token)?);
         ensure!(kafka == Ok(4000) && grpc == "User:grpc", "{kafka:?}, {grpc}");

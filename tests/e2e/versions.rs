@@ -10,7 +10,7 @@ use semel_model::TopicId;
 use semel_tests::{batch::Batch, clock, node::Dev, typed::Client, wire};
 
 /// A request of this kind about `topic`, in a form that `version` can carry.
-fn request(key: ApiKey, version: i16, topic: &str, id: TopicId, fresh: &str) -> Result<Request> {
+pub(crate) fn request(key: ApiKey, version: i16, topic: &str, id: TopicId, fresh: &str) -> Result<Request> {
     let name = || KString::from(topic);
     Ok(match key {
         ApiKey::ApiVersions => m::ApiVersionsRequest {

@@ -21,8 +21,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sasl", &[]),
     // Cores
     ("rsm", &[]),
-    ("metadata", &[]),
-    ("control", &["metadata", "rsm", "sasl"]),
+    ("acl", &[]),
+    ("metadata", &["acl"]),
+    ("control", &["acl", "metadata", "rsm", "sasl"]),
     // It picks the error codes of its decisions, so that the broker and the simulator send the same ones.
     ("partition", &["metadata", "kafka-wire"]),
     // What both kinds of coordinator have in common, decided without I/O.
@@ -40,9 +41,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("store", &["partition", "metadata", "kafka-wire", "log", "env"]),
     ("raft-store", &["control", "env"]),
     // Shells
-    ("proto", &["metadata"]),
+    ("proto", &["acl", "metadata"]),
     ("tls", &[]),
-    ("service", &["proto", "metadata", "env", "tls"]),
+    ("service", &["acl", "sasl", "proto", "metadata", "env", "tls"]),
     // Both kinds of coordinator answer requests of Kafka's protocol that brokers carry to them.
     ("coordinator-runtime", &["rsm", "shard", "kafka-wire", "metadata", "proto", "env", "service"]),
     ("kafka-gateway", &["kafka-wire", "service", "sasl", "tls"]),
@@ -50,6 +51,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sql", &["client", "client-core", "env"]),
     // The broker's layers
     ("broker-membership", &["metadata", "log", "service", "proto"]),
+    ("broker-authn", &["broker-membership", "env", "metadata", "sasl", "service"]),
     (
         "broker-replicas",
         &[
@@ -85,6 +87,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "broker-ops",
         &[
+            "acl",
             "broker-health",
             "broker-replicas",
             "broker-membership",
@@ -103,6 +106,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "broker-kafka",
         &[
+            "acl",
+            "broker-authn",
             "broker-ops",
             "kafka-gateway",
             "kafka-wire",
@@ -115,11 +120,15 @@ const ARROWS: &[(&str, &[&str])] = &[
             "proto",
         ],
     ),
-    ("broker-grpc", &["broker-ops", "kafka-wire", "partition", "metadata", "service", "proto"]),
+    (
+        "broker-grpc",
+        &["acl", "broker-authn", "broker-ops", "kafka-wire", "partition", "metadata", "service", "proto"],
+    ),
     // Roles
     (
         "broker",
         &[
+            "broker-authn",
             "broker-kafka",
             "broker-grpc",
             "broker-ops",
@@ -138,11 +147,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("controller", &["control", "raft-store", "metadata", "rsm", "service", "proto", "env"]),
     (
         "transaction-coordinator",
-        &["txn", "coordinator-runtime", "kafka-wire", "metadata", "rsm", "service", "proto", "env"],
+        &["acl", "txn", "coordinator-runtime", "kafka-wire", "metadata", "rsm", "service", "proto", "env"],
     ),
     (
         "group-coordinator",
         &[
+            "acl",
             "group",
             "share",
             "coordinator-runtime",
@@ -159,7 +169,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("cli", &["client", "sql", "proto", "metadata", "planner"]),
     ("demo", &["client", "sql", "env"]),
     // It writes a controller's store, and reads the coordinators' topics as they will.
-    ("import", &["controller", "metadata", "log", "env", "kafka-wire", "sasl", "shard", "group", "txn"]),
+    (
+        "import",
+        &["acl", "controller", "metadata", "log", "env", "kafka-wire", "sasl", "shard", "group", "txn"],
+    ),
     ("console", &["client"]),
     (
         "semel",
@@ -210,6 +223,7 @@ const CORES: &[&str] = &[
     "kafka-wire",
     "sasl",
     "rsm",
+    "acl",
     "metadata",
     "control",
     "partition",

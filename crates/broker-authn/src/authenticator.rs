@@ -170,6 +170,17 @@ impl Authenticator {
         }
     }
 
+    /// Whose password an `authorization` header says it proves, for the audit log of a refusal.
+    #[must_use]
+    pub fn claimed_user(authorization: &str) -> Option<String> {
+        let mut words = authorization.split(' ');
+        let (scheme, first) = (words.next()?, BASE64.decode(words.next()?).ok()?);
+        if scheme.eq_ignore_ascii_case("Basic") {
+            return Some(Plain::parse_basic(&first).ok()?.user().to_owned());
+        }
+        Some(Greeting::parse(&first).ok()?.user().to_owned())
+    }
+
     /// Verifies a password that came over TLS.
     pub async fn verify_password(&self, plain: Plain) -> Result<Login, Refused> {
         if !self.config.has_plain {

@@ -1,5 +1,6 @@
 //! `AdminService`: topics, configurations, the cluster.
 
+use semel_acl::{Operation, Resource};
 use std::{sync::Arc, time::Duration};
 
 use semel_broker_ops::{Failure, Named, Operations, VoterChange, ids, offline};
@@ -85,16 +86,22 @@ pub(crate) fn describe_broker(broker: &semel_metadata::Broker) -> v1::describe_c
 
 /// The partitions that a request names. A topic without any means all of its own; one that isn't there keeps its name, for
 /// the answer.
-fn partitions_of(image: &ClusterImage, topics: Vec<v1::elect_leaders_request::Topic>) -> Vec<Named> {
+fn partitions_of(
+    image: &ClusterImage,
+    topics: Vec<v1::elect_leaders_request::Topic>,
+) -> Result<Vec<Named>, Failure> {
+    let count = |name: &str| image.topic_by_name(name).map_or(1, Topic::partition_count);
+    let sizes = topics.iter().map(|topic| match topic.partitions.len() {
+        0 => (&*topic.name, count(&topic.name).unsigned_abs() as usize),
+        named => (&*topic.name, named),
+    });
+    Named::check_sizes(sizes)?;
     let each = topics.into_iter().flat_map(|topic| {
-        let partitions = if topic.partitions.is_empty() {
-            (0..image.topic_by_name(&topic.name).map_or(1, Topic::partition_count)).collect()
-        } else {
-            topic.partitions
-        };
+        let partitions =
+            if topic.partitions.is_empty() { (0..count(&topic.name)).collect() } else { topic.partitions };
         partitions.into_iter().map(move |partition| Named { topic: topic.name.clone(), partition })
     });
-    each.collect()
+    Ok(each.collect())
 }
 
 const fn source(source: Source) -> GrpcSource {
@@ -200,16 +207,22 @@ impl AdminService for AdminApi {
     ) -> Result<Response<v1::DescribeTopicsResponse>, Status> {
         let context = context(&request);
         let names = request.into_inner().names;
-        let image = self.gate.get()?.cluster.image(&context);
+        let ops = self.gate.get()?;
+        let (image, rights) = (ops.cluster.image(&context), ops.access.of(&context));
         let topics = if names.is_empty() {
-            image.topics().map(|topic| describe_topic(&image, topic)).collect()
+            image
+                .topics()
+                .filter(|topic| rights.sees(topic.name.as_str()))
+                .map(|topic| describe_topic(&image, topic))
+                .collect()
         } else {
-            let describe = |name: String| match image.topic_by_name(&name) {
-                Some(topic) => describe_topic(&image, topic),
-                None => {
-                    let error = Some(Failure::unknown_topic(&name).to_grpc());
-                    v1::Topic { name, error, ..Default::default() }
-                }
+            let find = |name: &str| {
+                rights.require(Operation::Describe, Resource::topic(name))?;
+                image.topic_by_name(name).ok_or_else(|| Failure::unknown_topic(name))
+            };
+            let describe = |name: String| match find(&name) {
+                Ok(topic) => describe_topic(&image, topic),
+                Err(failure) => v1::Topic { name, error: Some(failure.to_grpc()), ..Default::default() },
             };
             names.into_iter().map(describe).collect()
         };
@@ -300,7 +313,7 @@ impl AdminService for AdminApi {
             .gate
             .get()?
             .log_dirs
-            .describe(&context)
+            .describe(&context)?
             .into_iter()
             .map(|directory| v1::describe_log_dirs_response::Directory {
                 path: directory.path.display().to_string(),
@@ -369,7 +382,8 @@ impl AdminService for AdminApi {
         let context = context(&request);
         let v1::ElectLeadersRequest { topics, unclean } = request.into_inner();
         let ops = self.gate.get()?;
-        let partitions = (!topics.is_empty()).then(|| partitions_of(&ops.cluster.image(&context), topics));
+        let partitions =
+            (!topics.is_empty()).then(|| partitions_of(&ops.cluster.image(&context), topics)).transpose()?;
         let outcomes = ops.admin.elect_leaders(&context, partitions, unclean, WITHIN).await?;
         let results = outcomes.into_iter().map(|(named, result)| v1::elect_leaders_response::Result {
             topic: named.topic,
@@ -420,10 +434,18 @@ impl AdminService for AdminApi {
         request: Request<v1::DescribeQuotasRequest>,
     ) -> Result<Response<v1::DescribeQuotasResponse>, Status> {
         let context = context(&request);
-        let image = self.gate.get()?.cluster.image(&context);
-        let quotas = image.quotas().map(|(entity, rates)| v1::describe_quotas_response::Quota {
-            entity: entity.to_string(),
+        let ops = self.gate.get()?;
+        ops.access.require_on_cluster(&context, Operation::DescribeConfigs)?;
+        let image = ops.cluster.image(&context);
+        let addresses = image.address_quotas().map(|(address, rates)| (address.to_string(), rates));
+        let all = image.quotas().map(|(entity, rates)| (entity.to_string(), rates)).chain(addresses);
+        let quotas = all.map(|(entity, rates)| v1::describe_quotas_response::Quota {
+            entity,
             rates: rates
+                .iter()
+                .filter_map(|(name, rate)| Some((name.to_string(), rate.parse().ok()?)))
+                .collect(),
+            exact_rates: rates
                 .iter()
                 .filter_map(|(name, rate)| Some((name.to_string(), rate.parse().ok()?)))
                 .collect(),
@@ -436,7 +458,9 @@ impl AdminService for AdminApi {
         request: Request<v1::DescribeUsersRequest>,
     ) -> Result<Response<v1::DescribeUsersResponse>, Status> {
         let context = context(&request);
-        let image = self.gate.get()?.cluster.image(&context);
+        let ops = self.gate.get()?;
+        ops.access.require_on_cluster(&context, Operation::Describe)?;
+        let image = ops.cluster.image(&context);
         let users = image.users().map(|name| v1::describe_users_response::User {
             name: name.to_owned(),
             mechanisms: image.user_configs(name).keys().map(ToString::to_string).collect(),

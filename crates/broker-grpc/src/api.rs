@@ -9,16 +9,17 @@ use semel_proto::{
         shard_log_service_server::ShardLogServiceServer,
     },
     v1::{
-        admin_service_server::AdminServiceServer, cluster_service_server::ClusterServiceServer,
-        health_service_server::HealthServiceServer, log_service_server::LogServiceServer,
+        acl_service_server::AclServiceServer, admin_service_server::AdminServiceServer,
+        cluster_service_server::ClusterServiceServer, health_service_server::HealthServiceServer,
+        log_service_server::LogServiceServer,
     },
 };
 use semel_service::grpc::Server;
 use tokio::sync::Semaphore;
 
 use crate::{
-    admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi, log::LogApi,
-    shard_log::ShardLogApi,
+    acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
+    log::LogApi, shard_log::ShardLogApi,
 };
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
@@ -69,6 +70,7 @@ impl GrpcApi {
             .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
             .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
             .add_service(admission)
+            .add_service(AclServiceServer::new(AclApi { gate: gate() }).max_decoding_message_size(bytes_max))
             .add_service(
                 ShardLogServiceServer::new(ShardLogApi { gate: gate() })
                     .max_decoding_message_size(SHARD_APPEND_BYTES_MAX),

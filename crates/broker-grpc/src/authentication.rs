@@ -83,7 +83,7 @@ impl LoginVerifier for AuthenticationApi {
                     Ok(verified) => login(&verified.user, verified.lifetime),
                     // Clients do not repeat a login that was refused.
                     Err(why) if why.is_transient() => return Err(unavailable(why.to_string())),
-                    Err(why) => refused(why),
+                    Err(why) => refusal(why.to_string(), Authenticator::claimed_user(&header).as_deref()),
                 }
             }
             Some(Credential::CertificateSubject(subject)) => {

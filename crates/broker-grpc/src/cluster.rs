@@ -1,10 +1,12 @@
 //! `ClusterService`: the cluster as gRPC clients need it, kept up to date.
 
+use semel_acl::{Operation, Resource};
+use semel_service::access::Rights;
 use std::{pin::Pin, sync::Arc};
 
 use semel_broker_ops::{Failure, Operations};
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::{Change, ClusterImage, CoordinatorKind, changes_between};
+use semel_metadata::{Change, ClusterImage, CoordinatorKind, Topic, changes_between};
 use semel_proto::v1::{self, cluster_service_server::ClusterService};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
@@ -22,19 +24,23 @@ pub(crate) struct ClusterApi {
 }
 
 /// The whole picture.
-fn full(image: &ClusterImage) -> v1::WatchClusterResponse {
+fn full(image: &ClusterImage, rights: &Rights) -> v1::WatchClusterResponse {
     v1::WatchClusterResponse {
         index: image.index().get(),
         controller_epoch: image.controller_epoch().get(),
         full: true,
         brokers: image.brokers().map(describe_broker).collect(),
-        topics: image.topics().map(|topic| describe_topic(image, topic)).collect(),
+        topics: image
+            .topics()
+            .filter(|topic| rights.sees(topic.name.as_str()))
+            .map(|topic| describe_topic(image, topic))
+            .collect(),
         ..Default::default()
     }
 }
 
 /// What changed, topics whole; `None` if nothing a client sees did.
-fn difference(old: &ClusterImage, new: &ClusterImage) -> Option<v1::WatchClusterResponse> {
+fn difference(old: &ClusterImage, new: &ClusterImage, rights: &Rights) -> Option<v1::WatchClusterResponse> {
     let mut response = v1::WatchClusterResponse {
         index: new.index().get(),
         controller_epoch: new.controller_epoch().get(),
@@ -45,7 +51,9 @@ fn difference(old: &ClusterImage, new: &ClusterImage) -> Option<v1::WatchCluster
         match change {
             Change::Broker(id) => response.brokers.extend(new.broker(id).map(describe_broker)),
             Change::BrokerRemoved(id) => response.removed_brokers.push(id.get()),
-            Change::TopicRemoved { id, .. } => response.deleted_topic_ids.push(id.to_string()),
+            Change::TopicRemoved { id, name } => {
+                response.deleted_topic_ids.extend(rights.sees(name.as_str()).then(|| id.to_string()))
+            }
             Change::TopicCreated(id) => {
                 topics.insert(id);
             }
@@ -64,8 +72,12 @@ fn difference(old: &ClusterImage, new: &ClusterImage) -> Option<v1::WatchCluster
             | Change::ShardLease(_) => {}
         }
     }
-    response.topics =
-        topics.into_iter().filter_map(|id| new.topic(id)).map(|topic| describe_topic(new, topic)).collect();
+    response.topics = topics
+        .into_iter()
+        .filter_map(|id| new.topic(id))
+        .filter(|topic| rights.sees(topic.name.as_str()))
+        .map(|topic| describe_topic(new, topic))
+        .collect();
     let silent = response.brokers.is_empty()
         && response.removed_brokers.is_empty()
         && response.deleted_topic_ids.is_empty()
@@ -82,24 +94,33 @@ impl ClusterService for ClusterApi {
         request: Request<v1::WatchClusterRequest>,
     ) -> Result<Response<Self::WatchClusterStream>, Status> {
         let (context, v1::WatchClusterRequest { after_index: after }) = split(request);
-        let cluster = self.gate.get()?.cluster.clone();
+        let Operations { cluster, access, .. } = Operations::clone(&*self.gate.get()?);
         let mut applied = cluster.changes();
         applied.mark_unchanged();
         let first = cluster.image(&context);
         // A client that is at this very index needs nothing; any other starts from the whole picture, since a
         // broker keeps one image and no history.
-        let opening = (after != first.index().get()).then(|| full(&first));
+        let opening = (after != first.index().get()).then(|| full(&first, &access.by(&first, &context)));
         // A slow client is never queued for: when it asks next it gets the difference up to that moment.
         let changes = futures::stream::unfold(
-            (applied, first, cluster, context),
-            |(mut applied, mut seen, cluster, context)| async move {
+            (applied, first, cluster, access, context),
+            |(mut applied, mut seen, cluster, access, context)| async move {
                 loop {
                     applied.changed().await.ok()?;
                     let image = cluster.image(&context);
-                    let difference = difference(&seen, &image);
+                    let (before, rights) = (access.by(&seen, &context), access.by(&image, &context));
+                    let is_seen_alike =
+                        |topic: &Topic| before.sees(topic.name.as_str()) == rights.sees(topic.name.as_str());
+                    let difference = if rights.is_unchanged(&before)
+                        || seen.topics().chain(image.topics()).all(is_seen_alike)
+                    {
+                        difference(&seen, &image, &rights)
+                    } else {
+                        Some(full(&image, &rights))
+                    };
                     seen = image;
                     if let Some(difference) = difference {
-                        return Some((Ok(difference), (applied, seen, cluster, context)));
+                        return Some((Ok(difference), (applied, seen, cluster, access, context)));
                     }
                 }
             },
@@ -121,7 +142,16 @@ impl ClusterService for ClusterApi {
                 return Err(Failure::new(ErrorCode::InvalidRequest, message).into());
             }
         };
-        let grpc_addresses = self.gate.get()?.coordinators.addresses(&context, kind, &request.key).await?;
+        let ops = self.gate.get()?;
+        if !request.key.is_empty() {
+            let key = if kind == CoordinatorKind::Group {
+                Resource::group(&request.key)
+            } else {
+                Resource::transactional_id(&request.key)
+            };
+            ops.access.of(&context).require(Operation::Describe, key)?;
+        }
+        let grpc_addresses = ops.coordinators.addresses(&context, kind, &request.key).await?;
         Ok(Response::new(v1::FindCoordinatorResponse { grpc_addresses }))
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use semel_broker_ops::{Origin, RequestContext};
-use semel_model::ANONYMOUS;
+use semel_service::caller::Caller;
 use tonic::Request;
 
 /// The header in which a caller may name itself, as a Kafka client does by `client.id`.
@@ -11,13 +11,17 @@ const CLIENT_ID: &str = "client-id";
 
 /// The context of a call.
 pub(crate) fn context<T>(request: &Request<T>) -> RequestContext {
-    static PRINCIPAL: LazyLock<Arc<str>> = LazyLock::new(|| ANONYMOUS.into());
     static LISTENER: LazyLock<Arc<str>> = LazyLock::new(|| "GRPC".into());
     let header = |name| {
         request.metadata().get(name).and_then(|value| value.to_str().ok()).map(Arc::from).unwrap_or_default()
     };
+    let (principal, is_node) = match Caller::of(request) {
+        Caller::Node => (Arc::default(), true),
+        Caller::User(user) => (user, false),
+    };
     RequestContext {
-        principal: PRINCIPAL.clone(),
+        principal,
+        is_node,
         host: request.remote_addr(),
         listener: LISTENER.clone(),
         client_id: header(CLIENT_ID),

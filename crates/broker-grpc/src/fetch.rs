@@ -71,8 +71,10 @@ impl Reading {
     ) -> Result<Self, Failure> {
         let ops = gate.get()?;
         let mut context = context.clone();
-        if CoordinatorKind::of_topic(&request.topic).is_some() {
-            // Coordinators load their shards by this call, and no client's quota may hold them up. The principal stays.
+        if &*context.principal == semel_model::ANONYMOUS
+            && CoordinatorKind::of_topic(&request.topic).is_some()
+        {
+            // Where nodes have no identity this is how coordinators load their shards, and no client's quota may hold them up.
             context.origin = Origin::Broker;
         }
         let max_bytes = match request.max_bytes {
@@ -88,7 +90,6 @@ impl Reading {
         };
         let (mut fetch, offset) = (ops.records.fetch(&context, options), Offset(request.offset));
         fetch.add(
-            &context,
             TopicRef::Name(&request.topic),
             request.partition,
             FetchPosition { offset, max_bytes, leader_epoch: None },

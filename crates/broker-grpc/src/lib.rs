@@ -3,9 +3,11 @@
 //!
 //! Start with [`GrpcApi`].
 
+mod acls;
 mod admin;
 mod admission;
 mod api;
+mod authentication;
 mod cluster;
 mod context;
 mod fetch;
@@ -19,4 +21,5 @@ mod tickets;
 
 pub use admission::ENVELOPE_BYTES;
 pub use api::GrpcApi;
+pub use authentication::AuthenticationApi;
 pub use gate::Gate;

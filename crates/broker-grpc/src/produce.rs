@@ -103,6 +103,7 @@ fn append(
         .then(|| Claim { transactional_id: request.transactional_id.clone(), protocol: Protocol::Add });
     let topic = std::mem::take(&mut request.topic);
     let (append, _in_flight) = gate.write(|ops| {
+        let _timed = ops.quotas.time(context);
         ops.records.produce(context, acks, transaction).append(
             TopicRef::Name(&topic),
             request.partition,

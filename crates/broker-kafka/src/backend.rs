@@ -16,6 +16,7 @@ use crate::{
     fetch::FetchSessions,
     range::Range,
     requests::{self, Services},
+    rights,
 };
 
 /// Answers Kafka requests. Cheap to clone.
@@ -28,12 +29,13 @@ impl KafkaBackend {
     /// `clock` ages the fetch sessions.
     #[must_use]
     pub fn new(operations: Operations, sessions: SessionCache, clock: Arc<dyn Clock>) -> Self {
-        let Operations { cluster, admin, records, log_dirs, coordinators, shares, quotas, health: _ } =
+        let Operations { access, cluster, admin, records, log_dirs, coordinators, shares, quotas, health: _ } =
             operations;
         let fetch_sessions = Arc::new(FetchSessions { cache: sessions, clock });
         let held_heartbeats = Arc::default();
         Self {
             services: Arc::new(Services {
+                access,
                 cluster,
                 admin,
                 records,
@@ -52,7 +54,8 @@ impl Backend for KafkaBackend {
     type Range = Range;
 
     fn call(&self, header: &Header, request: Request) -> Reply<Range> {
-        requests::dispatch(&self.services, Call::from(header), request)
+        let call = Call::new(header, &self.services.access);
+        rights::refusal(&call, &request).unwrap_or_else(|| requests::dispatch(&self.services, call, request))
     }
 
     fn apis(&self) -> Vec<ApiRange> {
@@ -67,8 +70,13 @@ impl Backend for KafkaBackend {
         let kind = match traffic {
             Traffic::Produced => QuotaKind::Produce,
             Traffic::Fetched => QuotaKind::Fetch,
+            Traffic::RequestTime => QuotaKind::RequestTime,
         };
         self.services.quotas.charge_client(&client.user, &client.id, kind, bytes)
+    }
+
+    fn admit(&self, peer: std::net::IpAddr) -> Duration {
+        self.services.quotas.admit_connection(peer)
     }
 
     fn closed(&self, connection: &ConnectionInfo) {

@@ -1,6 +1,7 @@
 //! What requests for groups and transactions have in common: finding the broker that answers a key, splitting a
 //! request about several keys by shard, and telling topics that exist from others.
 
+use semel_acl::{Operation, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_broker_ops::{Cluster, Coordinators, Failure};
@@ -12,8 +13,11 @@ use crate::call::Call;
 
 /// The broker that clients are told to ask about a key: any could answer, so the keys are spread over all that live, and
 /// a broker that comes or goes moves only its own share (rendezvous hashing).
-pub(crate) fn broker_of<'a>(image: &'a ClusterImage, key: &str) -> Option<&'a Broker> {
-    image.alive_brokers().max_by_key(|broker| weight(key, broker.id.get()))
+pub(crate) fn broker_of<'a>(image: &'a ClusterImage, key: &str, listener: &str) -> Option<&'a Broker> {
+    image
+        .alive_brokers()
+        .filter(|broker| image.kafka_address(broker, listener).is_some())
+        .max_by_key(|broker| weight(key, broker.id.get()))
 }
 
 /// FNV-1a over key and broker, stirred so that close ids differ in the upper bits too.
@@ -28,8 +32,16 @@ fn weight(key: &str, broker: i32) -> u64 {
 
 /// Keeps of a list what this broker answers for. Clients ask every broker for its groups and transactions and put the
 /// lists together: each may be in one of them only.
-pub(crate) fn is_ours(cluster: &Cluster, image: &ClusterImage, key: &str) -> bool {
-    broker_of(image, key).is_none_or(|broker| broker.id == cluster.broker_id())
+pub(crate) fn is_ours(cluster: &Cluster, image: &ClusterImage, call: &Call, key: &str) -> bool {
+    broker_of(image, key, &call.context.listener).is_none_or(|broker| broker.id == cluster.broker_id())
+}
+
+/// What the ACLs call a coordinator's key.
+pub(crate) const fn resource_of(kind: CoordinatorKind, key: &str) -> Resource<'_> {
+    match kind {
+        CoordinatorKind::Group => Resource::group(key),
+        CoordinatorKind::Transaction => Resource::transactional_id(key),
+    }
 }
 
 /// Carries a request about one key, and makes the answer to a failure with `refused`.
@@ -60,22 +72,35 @@ pub(crate) struct Part<K, T> {
     pub(crate) answer: Result<T, Failure>,
 }
 
-/// Splits a request about several keys by shard, asks all shards at once, and gives what each said.
+/// Splits a request about several keys by shard, asks all shards at once, and gives what each said. A key to which the
+/// client may not do `need` is refused here.
 pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
     coordinators: &Coordinators,
     call: &Call,
-    kind: CoordinatorKind,
+    (kind, need): (CoordinatorKind, Option<Operation>),
     version: i16,
-    items: Vec<K>,
+    mut items: Vec<K>,
     key_of: impl Fn(&K) -> &str,
     request_of: impl Fn(Vec<K>) -> R,
 ) -> Vec<Part<K, R::Response>> {
+    let mut parts = Vec::new();
+    items.retain(|item| {
+        let Some(Err(denied)) = need.map(|need| call.rights.require(need, resource_of(kind, key_of(item))))
+        else {
+            return true;
+        };
+        parts.push(Part { items: vec![item.clone()], answer: Err(denied.into()) });
+        false
+    });
     if items.is_empty() {
-        return Vec::new();
+        return parts;
     }
     let partitions = match coordinators.partitions_for(kind, &call.context).await {
         Ok(partitions) => partitions,
-        Err(failure) => return vec![Part { items, answer: Err(failure) }],
+        Err(failure) => {
+            parts.push(Part { items, answer: Err(failure) });
+            return parts;
+        }
     };
     let calls = by_shard(items, partitions, &key_of).into_values().map(|items| {
         let request = request_of(items.clone());
@@ -85,7 +110,8 @@ pub(crate) async fn each_shard<R: ApiRequest, K: Clone>(
             Part { items, answer }
         }
     });
-    futures::future::join_all(calls).await
+    parts.extend(futures::future::join_all(calls).await);
+    parts
 }
 
 fn by_shard<K>(
@@ -119,20 +145,21 @@ pub(crate) fn in_order<T>(
     keys.iter().map(|key| by_key.remove(key.as_str()).unwrap_or_else(|| missing(key.clone()))).collect()
 }
 
-/// A topic as a request names it: by id from some version on.
+/// A topic that the client may read, as its request names it: by id from some version on.
 ///
-/// Errors: UNKNOWN_TOPIC_ID, UNKNOWN_TOPIC_OR_PARTITION.
-pub(crate) fn topic<'a>(
+/// Errors: UNKNOWN_TOPIC_ID, TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION.
+pub(crate) fn readable<'a>(
+    call: &Call,
     image: &'a ClusterImage,
-    by_id: bool,
     name: &str,
-    id: TopicId,
+    id: Option<TopicId>,
 ) -> Result<&'a Topic, ErrorCode> {
-    if by_id {
-        image.topic(id).ok_or(ErrorCode::UnknownTopicId)
-    } else {
-        image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)
-    }
+    let Some(id) = id else {
+        call.require_on_topic(Operation::Read, name)?;
+        return image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition);
+    };
+    let topic = image.topic(id).ok_or(ErrorCode::UnknownTopicId)?;
+    call.require_on_topic(Operation::Read, topic.name.as_str()).map(|()| topic)
 }
 
 /// What to say of a partition before anybody is asked.

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use semel_acl::{CLUSTER, Operation};
 use semel_broker_ops::{
     Cluster, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Records, ServedBy, TopicRef,
 };
@@ -50,10 +51,7 @@ pub(crate) fn fetch(
     mut request: FetchRequest,
 ) -> Reply<Range> {
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
-        // Brokers replicate by gRPC; a Kafka broker that follows this one is not one of ours.
-        let response =
-            FetchResponse { error_code: ErrorCode::ClusterAuthorizationFailed, ..Default::default() };
-        return Reply::now(response);
+        return Reply::now(refuse_follower(&call, request));
     }
     let session = match sessions.cache.begin(&mut request, call.version, sessions.clock.monotonic_stamp()) {
         Ok(session) => session,
@@ -89,10 +87,33 @@ fn begin(records: &Arc<Records>, call: &Call, request: &FetchRequest, topics: &[
                 max_bytes: bytes(asked.partition_max_bytes),
                 leader_epoch: told(asked.current_leader_epoch),
             };
-            fetch.add(&call.context, topic_ref(topic, call.version), asked.partition, position);
+            fetch.add(topic_ref(topic, call.version), asked.partition, position);
         }
     }
     fetch
+}
+
+/// Brokers replicate by gRPC; a Kafka broker that follows this one is not one of ours. With ACLs the errors are Kafka's.
+fn refuse_follower(call: &Call, request: FetchRequest) -> FetchResponse {
+    if !call.rights.is_limited() {
+        return FetchResponse { error_code: ErrorCode::ClusterAuthorizationFailed, ..Default::default() };
+    }
+    let error_code = match call.rights.require(Operation::ClusterAction, CLUSTER) {
+        Ok(()) => ErrorCode::NotLeaderOrFollower,
+        Err(_) => ErrorCode::TopicAuthorizationFailed,
+    };
+    let refused = |partition_index| PartitionData {
+        partition_index,
+        error_code,
+        high_watermark: -1,
+        records: RecordsField::Bytes(Bytes::new()),
+        ..Default::default()
+    };
+    let responses = request.topics.into_iter().map(|FetchTopic { topic, topic_id, partitions }| {
+        let partitions = partitions.iter().map(|asked| refused(asked.partition)).collect();
+        FetchableTopicResponse { topic, topic_id, partitions }
+    });
+    FetchResponse { responses: responses.collect(), ..Default::default() }
 }
 
 fn respond(

@@ -1,6 +1,7 @@
 //! FindCoordinator: which broker a client asks about a group or a transactional id. Any could answer; see
 //! [`broker_of`].
 
+use semel_acl::Operation;
 use semel_broker_ops::{Cluster, Coordinators, Failure};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -8,7 +9,10 @@ use semel_kafka_wire::{
 };
 use semel_metadata::{ClusterImage, CoordinatorKind};
 
-use crate::{call::Call, coordinated::broker_of};
+use crate::{
+    call::Call,
+    coordinated::{broker_of, resource_of},
+};
 
 /// From here on a request names several keys.
 const SEVERAL_KEYS_FROM: i16 = 4;
@@ -31,31 +35,41 @@ pub(crate) async fn find_coordinator(
             format!("coordinator type {other} is neither 0 (group) nor 1 (transaction)"),
         )),
     };
+    let keys = if call.version >= SEVERAL_KEYS_FROM { request.coordinator_keys } else { vec![request.key] };
+    let check = |key: &KString| {
+        let kind = kind.clone()?;
+        Ok(call.rights.require(Operation::Describe, resource_of(kind, key)).map(|()| kind)?)
+    };
+    let checked: Vec<Result<_, Failure>> = keys.iter().map(check).collect();
     // The first who asks creates the coordinators' topic.
-    let ready = match kind {
-        Ok(kind) => coordinators.partitions_of(kind).await.map(|_| ()),
-        Err(failure) => Err(failure),
+    let ready = match checked.iter().flatten().next() {
+        Some(kind) => coordinators.partitions_of(*kind).await.map(drop),
+        None => Ok(()),
     };
     let image = cluster.image(&call.context);
-    let answer = |key: &KString| match &ready {
-        Ok(()) => found(&image, key),
-        Err(failure) => refused(key, failure),
-    };
+    let mut answers =
+        keys.iter().zip(checked).map(|(key, checked)| match checked.and_then(|_| ready.clone()) {
+            Ok(()) => found(&image, key, &call.context.listener),
+            Err(failure) => refused(key, &failure),
+        });
     if call.version >= SEVERAL_KEYS_FROM {
-        let coordinators = request.coordinator_keys.iter().map(answer).collect();
+        let coordinators = answers.collect();
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
-    let Coordinator { node_id, host, port, error_code, error_message, .. } = answer(&request.key);
+    let Coordinator { node_id, host, port, error_code, error_message, .. } =
+        answers.next().unwrap_or_default();
     FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
 }
 
-fn found(image: &ClusterImage, key: &KString) -> Coordinator {
-    match broker_of(image, key) {
-        Some(broker) => Coordinator {
+fn found(image: &ClusterImage, key: &KString, listener: &str) -> Coordinator {
+    match broker_of(image, key, listener)
+        .and_then(|broker| Some((broker, image.kafka_address(broker, listener)?)))
+    {
+        Some((broker, (host, port))) => Coordinator {
             key: key.clone(),
             node_id: broker.id.get(),
-            host: KString::from(&*broker.kafka_host),
-            port: i32::from(broker.kafka_port),
+            host: KString::from(host),
+            port: i32::from(port),
             ..Default::default()
         },
         None => refused(key, &Failure::new(ErrorCode::CoordinatorNotAvailable, "no broker is alive")),

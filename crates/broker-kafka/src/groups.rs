@@ -3,6 +3,7 @@
 //! Coordinators know topics by name only. What names them by id is turned around here, and partitions that don't exist
 //! are answered here, as Kafka's brokers do.
 
+use semel_acl::{CLUSTER, Operation, Resource};
 use std::collections::BTreeMap;
 
 use semel_broker_ops::{Cluster, Coordinators, GroupProtocol};
@@ -36,7 +37,7 @@ use semel_metadata::CoordinatorKind::Group;
 
 use crate::{
     call::Call,
-    coordinated::{distinct, each_shard, in_order, is_ours, one, presence, topic},
+    coordinated::{distinct, each_shard, in_order, is_ours, one, presence, readable},
 };
 
 /// Of OffsetCommit: from here on topics are named by id; the newest version that names them.
@@ -49,14 +50,21 @@ pub(crate) async fn join_group(
     call: &Call,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
-    one(coordinators, call, &request.group_id, &request, |error_code| JoinGroupResponse {
+    one(coordinators, call, &request.group_id, &request, |code| not_joined(call, &request, code)).await
+}
+
+pub(crate) fn not_joined(
+    call: &Call,
+    request: &JoinGroupRequest,
+    error_code: ErrorCode,
+) -> JoinGroupResponse {
+    JoinGroupResponse {
         error_code,
         // Before version 7 it can't be null.
         protocol_name: (call.version < 7).then(KString::default),
         member_id: request.member_id.clone(),
         ..Default::default()
-    })
-    .await
+    }
 }
 
 /// What a member that has joined is told: Java's consumers take COORDINATOR_LOAD_IN_PROGRESS for a fault then, and SyncGroup
@@ -135,7 +143,22 @@ pub(crate) async fn in_protocol<R: ApiRequest>(
 /// Partitions that don't exist are answered here, and topics that are named by id get their names. OffsetCommit and
 /// TxnOffsetCommit differ in the names of their messages, and in the version from which ids are used.
 macro_rules! commit {
-    ($name:ident, $request:ident, $response:ident, $topic:ident, $partition:ident, $ids_from:ident) => {
+    ($name:ident, $refused:ident, $request:ident, $response:ident, $topic:ident, $partition:ident, $ids_from:ident) => {
+        pub(crate) fn $refused(request: &$request, error_code: ErrorCode) -> $response {
+            let topics = request.topics.iter().map(|asked| {
+                let partitions = asked
+                    .partitions
+                    .iter()
+                    .map(|one| $partition { partition_index: one.partition_index, error_code });
+                $topic {
+                    name: asked.name.clone(),
+                    topic_id: asked.topic_id,
+                    partitions: partitions.collect(),
+                }
+            });
+            $response { topics: topics.collect(), ..Default::default() }
+        }
+
         pub(crate) async fn $name(
             coordinators: &Coordinators,
             cluster: &Cluster,
@@ -146,7 +169,7 @@ macro_rules! commit {
             let image = cluster.image(&call.context);
             let mut response = $response::default();
             for asked in &mut request.topics {
-                let known = topic(&image, by_id, &asked.name, asked.topic_id);
+                let known = readable(call, &image, &asked.name, by_id.then_some(asked.topic_id));
                 if by_id && let Ok(topic) = known {
                     asked.name = KString::from(topic.name.as_str());
                 }
@@ -182,6 +205,7 @@ macro_rules! commit {
 
 commit!(
     offset_commit,
+    no_offset_commit,
     OffsetCommitRequest,
     OffsetCommitResponse,
     OffsetCommitResponseTopic,
@@ -192,6 +216,7 @@ commit!(
 // asked before, and a marker that comes in between must not be overtaken.
 commit!(
     txn_offset_commit,
+    no_txn_offset_commit,
     TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
     TxnOffsetCommitResponseTopic,
@@ -208,7 +233,7 @@ pub(crate) async fn offset_delete(
     let image = cluster.image(&call.context);
     let mut response = OffsetDeleteResponse::default();
     for asked in &mut request.topics {
-        let known = image.topic_by_name(&asked.name).ok_or(ErrorCode::UnknownTopicOrPartition);
+        let known = readable(call, &image, &asked.name, None);
         response.topics.push(OffsetDeleteResponseTopic {
             name: asked.name.clone(),
             partitions: asked
@@ -283,18 +308,54 @@ pub(crate) async fn describe_groups(
     let groups = each_group(
         coordinators,
         call,
-        request.groups,
+        (Operation::Describe, request.groups),
         |groups| DescribeGroupsRequest { groups, include_authorized_operations },
         |answer| answer.groups,
         |group| &group.group_id,
         |group_id, error_code| DescribedGroup { group_id, error_code, ..Default::default() },
     );
-    DescribeGroupsResponse { groups: groups.await, ..Default::default() }
+    let mut groups = groups.await;
+    groups
+        .iter_mut()
+        .for_each(|group| limit_operations(call, &group.group_id, &mut group.authorized_operations));
+    DescribeGroupsResponse { groups, ..Default::default() }
 }
 
-/// Describes groups of a kind that may be turned off. The three kinds differ in the names of their messages.
+/// Coordinators name all operations, if any were asked for.
+fn limit_operations(call: &Call, group: &str, operations: &mut i32) {
+    if *operations != i32::MIN {
+        *operations &= call.rights.operations(Resource::group(group));
+    }
+}
+
+fn topics_of_consumers(
+    group: &messages::consumer_group_describe::DescribedGroup,
+) -> impl Iterator<Item = &KString> {
+    let assignments = group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]);
+    assignments.flat_map(|assignment| &assignment.topic_partitions).map(|topic| &topic.topic_name)
+}
+
+fn topics_of_shares(
+    group: &messages::share_group_describe::DescribedGroup,
+) -> impl Iterator<Item = &KString> {
+    group.members.iter().flat_map(|member| &member.assignment.topic_partitions).map(|topic| &topic.topic_name)
+}
+
+fn topics_of_streams(
+    group: &messages::streams_group_describe::DescribedGroup,
+) -> impl Iterator<Item = &KString> {
+    group.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten()).flat_map(|part| {
+        let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+        part.source_topics
+            .iter()
+            .chain(&part.repartition_sink_topics)
+            .chain(internal.map(|topic| &topic.name))
+    })
+}
+
+/// Describes groups of a kind that may be turned off, if the client may describe their topics too. The three kinds differ in the names of their messages.
 macro_rules! describe {
-    ($name:ident, $module:ident, $request:ident, $response:ident, $protocol:expr) => {
+    ($name:ident, $module:ident, $request:ident, $response:ident, $protocol:expr, $topics:ident) => {
         pub(crate) async fn $name(
             coordinators: &Coordinators,
             call: &Call,
@@ -306,12 +367,12 @@ macro_rules! describe {
                 ..Default::default()
             };
             let asked = std::mem::take(&mut request.group_ids);
-            let groups = if coordinators.speaks($protocol) {
+            let mut groups = if coordinators.speaks($protocol) {
                 let part = |group_ids| messages::$request { group_ids, ..request };
                 each_group(
                     coordinators,
                     call,
-                    asked,
+                    (Operation::Describe, asked),
                     part,
                     |answer| answer.groups,
                     |one| &one.group_id,
@@ -321,6 +382,16 @@ macro_rules! describe {
             } else {
                 distinct(asked).into_iter().map(|id| failed(id, ErrorCode::UnsupportedVersion)).collect()
             };
+            for group in &mut groups {
+                limit_operations(call, &group.group_id, &mut group.authorized_operations);
+                let denied =
+                    $topics(group).try_for_each(|topic| call.require_on_topic(Operation::Describe, topic));
+                if let Err(code) = denied {
+                    *group = failed(group.group_id.clone(), code);
+                    group.error_message =
+                        Some("the group has topics that the client may not describe".into());
+                }
+            }
             messages::$response { groups, ..Default::default() }
         }
     };
@@ -331,21 +402,24 @@ describe!(
     consumer_group_describe,
     ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse,
-    GroupProtocol::Consumer
+    GroupProtocol::Consumer,
+    topics_of_consumers
 );
 describe!(
     streams_group_describe,
     streams_group_describe,
     StreamsGroupDescribeRequest,
     StreamsGroupDescribeResponse,
-    GroupProtocol::Streams
+    GroupProtocol::Streams,
+    topics_of_streams
 );
 describe!(
     share_group_describe,
     share_group_describe,
     ShareGroupDescribeRequest,
     ShareGroupDescribeResponse,
-    GroupProtocol::Share
+    GroupProtocol::Share,
+    topics_of_shares
 );
 
 pub(crate) async fn delete_groups(
@@ -356,13 +430,21 @@ pub(crate) async fn delete_groups(
     let results = each_group(
         coordinators,
         call,
-        request.groups_names,
+        (Operation::Delete, request.groups_names),
         |groups_names| DeleteGroupsRequest { groups_names },
         |answer| answer.results,
         |result| &result.group_id,
         |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() },
     );
-    DeleteGroupsResponse { results: results.await, ..Default::default() }
+    let results = results.await;
+    for deleted in results.iter().filter(|result| result.error_code.is_none()) {
+        semel_service::audit::change(
+            &call.context,
+            "delete_group",
+            format_args!("{:?}", deleted.group_id.as_str()),
+        );
+    }
+    DeleteGroupsResponse { results, ..Default::default() }
 }
 
 /// Asks about several groups, each at its shard, and gives what is said of each in the order asked. A shard that failed did so for
@@ -370,16 +452,23 @@ pub(crate) async fn delete_groups(
 pub(crate) async fn each_group<R: ApiRequest, I>(
     coordinators: &Coordinators,
     call: &Call,
-    groups: Vec<KString>,
+    (need, groups): (Operation, Vec<KString>),
     request_of: impl Fn(Vec<KString>) -> R,
     items: impl Fn(R::Response) -> Vec<I>,
     group_of: impl Fn(&I) -> &KString,
     failed: impl Fn(KString, ErrorCode) -> I,
 ) -> Vec<I> {
     let (asked, mut all) = (distinct(groups), Vec::new());
-    for part in
-        each_shard(coordinators, call, Group, call.version, asked.clone(), |key| key.as_str(), request_of)
-            .await
+    for part in each_shard(
+        coordinators,
+        call,
+        (Group, Some(need)),
+        call.version,
+        asked.clone(),
+        |key| key.as_str(),
+        request_of,
+    )
+    .await
     {
         match part.answer {
             Ok(answer) => all.extend(items(answer)),
@@ -403,7 +492,12 @@ pub(crate) async fn list_groups(
             }
             let image = cluster.image(&call.context);
             let mut groups: Vec<_> = answers.into_iter().flat_map(|answer| answer.groups).collect();
-            groups.retain(|group| is_ours(cluster, &image, &group.group_id));
+            let sees_all = call.rights.permits(Operation::Describe, CLUSTER);
+            groups.retain(|group| {
+                is_ours(cluster, &image, call, &group.group_id)
+                    && (sees_all
+                        || call.rights.permits(Operation::Describe, Resource::group(&group.group_id)))
+            });
             ListGroupsResponse { groups, ..Default::default() }
         }
     }

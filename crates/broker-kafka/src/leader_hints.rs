@@ -41,9 +41,10 @@ impl<'a> LeaderHints<'a> {
             return Vec::new();
         }
         let image = self.cluster.image(&self.call.context);
-        let told = self.named.into_iter().filter_map(|id| image.broker(id)).map(|broker| {
+        let told = self.named.into_iter().filter_map(|id| image.broker(id)).filter_map(|broker| {
+            let (host, port) = image.kafka_address(broker, &self.call.context.listener)?;
             let rack = broker.rack.as_deref().map(KString::from);
-            endpoint(broker.id.get(), KString::from(&*broker.kafka_host), broker.kafka_port.into(), rack)
+            Some(endpoint(broker.id.get(), KString::from(host), port.into(), rack))
         });
         told.collect()
     }

@@ -1,7 +1,7 @@
 //! A broker's Kafka API: each request of the wire protocol is decoded, given to an operation of [`semel_broker_ops`], and its result
 //! encoded. It knows nothing of logs, of their locks, or of the gRPC API.
 //!
-//! Start with the table in `requests.rs`.
+//! Start with the table in `requests.rs`; that in `rights.rs` says who may send each.
 
 mod acls;
 mod backend;
@@ -25,6 +25,7 @@ mod quotas;
 mod range;
 mod reassignments;
 mod requests;
+mod rights;
 mod security;
 mod share_fetch;
 mod share_groups;
@@ -35,4 +36,4 @@ mod users;
 
 pub use backend::KafkaBackend;
 pub use range::Range;
-pub use security::{ClientAuthWithoutTls, security};
+pub use security::{ClientAuthWithoutTls, listener_security, security};

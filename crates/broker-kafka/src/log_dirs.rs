@@ -30,10 +30,19 @@ pub(crate) fn describe_log_dirs(
             topics.iter().any(|asked| asked.topic == topic && asked.partitions.contains(&partition))
         })
     };
+    let directories = match log_dirs.describe(&call.context) {
+        Ok(directories) => directories,
+        // Before version 3 an empty response is all that can be said.
+        Err(failure) => {
+            return DescribeLogDirsResponse {
+                error_code: if call.version >= 3 { failure.code } else { ErrorCode::None },
+                ..Default::default()
+            };
+        }
+    };
     // Tools take a copy that is being made for a move that has not ended.
     let arriving = log_dirs.moving(&call.context);
-    let results = log_dirs
-        .describe(&call.context)
+    let results = directories
         .into_iter()
         .map(|directory| {
             let mut topics: BTreeMap<String, Vec<DescribeLogDirsPartition>> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! Metadata, DescribeCluster, DescribeTopicPartitions: the cluster as this broker last heard of it.
 
-use std::sync::Arc;
+use semel_acl::{CLUSTER, Operation, Resource};
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_broker_ops::{Admin, Cluster, ids, offline};
 use semel_kafka_gateway::Reply;
@@ -23,10 +24,6 @@ use semel_model::{BrokerId, TopicId, TopicName};
 
 use crate::{call::Call, range::Range, topics::auto_create};
 
-/// What Kafka answers as "authorized operations" where no authorizer is configured: all that apply to a topic.
-const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// The same for the cluster.
-const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 /// DescribeTopicPartitions: partitions in one answer at the most (Kafka's `max.request.partition.size.limit`).
 const PARTITIONS_MAX: i32 = 2000;
 
@@ -43,8 +40,22 @@ pub(crate) fn metadata(
         .iter()
         .flatten()
         .filter(|topic| request.allow_auto_topic_creation && topic.topic_id == TopicId::ZERO);
-    let missing = admin.topics_to_create(&call.context, named.filter_map(|topic| topic.name.as_deref()));
-    let response = describe(cluster, &call, &request);
+    let named = named.filter_map(|topic| topic.name.as_deref()).filter(|name| call.rights.sees(name));
+    let (missing, denied): (Vec<_>, Vec<_>) =
+        admin.topics_to_create(&call.context, named).into_iter().partition(|name| {
+            call.rights
+                .require_unless(Operation::Create, Operation::Create, Resource::topic(name.as_str()))
+                .is_ok()
+        });
+    let denied: BTreeSet<_> = denied.iter().map(TopicName::as_str).collect();
+    let mut response = describe(cluster, &call, &request);
+    for topic in response
+        .topics
+        .iter_mut()
+        .filter(|topic| topic.name.as_deref().is_some_and(|name| denied.contains(name)))
+    {
+        *topic = hidden(topic.name.take(), TopicId::ZERO);
+    }
     if missing.is_empty() {
         return Reply::now(response);
     }
@@ -59,24 +70,25 @@ fn describe(cluster: &Cluster, call: &Call, request: &MetadataRequest) -> Metada
     let image = cluster.image(&call.context);
     // Version 0 has no null: there an empty list asks for everything.
     let topics = match &request.topics {
-        None => all_topics(&image),
-        Some(named) if named.is_empty() && call.version == 0 => all_topics(&image),
+        None => all_topics(call, &image),
+        Some(named) if named.is_empty() && call.version == 0 => all_topics(call, &image),
         Some(named) => named
             .iter()
             .map(|wanted| match &wanted.name {
                 // Java's clients send an empty name beside an id.
-                Some(name) if wanted.topic_id == TopicId::ZERO => by_name(&image, name),
-                _ => by_id(&image, wanted.topic_id),
+                Some(name) if wanted.topic_id == TopicId::ZERO => by_name(call, &image, name),
+                _ => by_id(call, &image, wanted.topic_id),
             })
             .collect(),
     };
     let mut response = MetadataResponse {
         brokers: image
             .alive_brokers()
-            .map(|broker| MetadataResponseBroker {
+            .filter_map(|broker| Some((broker, image.kafka_address(broker, &call.context.listener)?)))
+            .map(|(broker, (host, port))| MetadataResponseBroker {
                 node_id: broker.id.get(),
-                host: KString::from(&*broker.kafka_host),
-                port: i32::from(broker.kafka_port),
+                host: KString::from(host),
+                port: i32::from(port),
                 rack: broker.rack.as_deref().map(KString::from),
             })
             .collect(),
@@ -86,12 +98,15 @@ fn describe(cluster: &Cluster, call: &Call, request: &MetadataRequest) -> Metada
         ..Default::default()
     };
     if request.include_topic_authorized_operations {
-        for topic in &mut response.topics {
-            topic.topic_authorized_operations = TOPIC_OPERATIONS;
+        let is_shown =
+            |topic: &&mut MetadataResponseTopic| topic.error_code != ErrorCode::TopicAuthorizationFailed;
+        for topic in response.topics.iter_mut().filter(is_shown) {
+            topic.topic_authorized_operations =
+                call.rights.operations(Resource::topic(topic.name.as_deref().unwrap_or_default()));
         }
     }
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = CLUSTER_OPERATIONS;
+        response.cluster_authorized_operations = cluster_operations(call);
     }
     response
 }
@@ -104,13 +119,34 @@ fn any_broker(cluster: &Cluster, image: &ClusterImage) -> i32 {
     image.alive_brokers().next().map_or(BrokerId::NONE, |broker| broker.id).get()
 }
 
-fn all_topics(image: &ClusterImage) -> Vec<MetadataResponseTopic> {
-    image.topics().map(|topic| known(image, topic)).collect()
+fn cluster_operations(call: &Call) -> i32 {
+    if call.rights.permits(Operation::Describe, CLUSTER) { call.rights.operations(CLUSTER) } else { 0 }
 }
 
-fn by_name(image: &ClusterImage, name: &KString) -> MetadataResponseTopic {
+fn all_topics(call: &Call, image: &ClusterImage) -> Vec<MetadataResponseTopic> {
+    image
+        .topics()
+        .filter(|topic| call.rights.sees(topic.name.as_str()))
+        .map(|topic| known(call, image, topic))
+        .collect()
+}
+
+/// It tells no more of a topic than the request did.
+fn hidden(name: Option<KString>, topic_id: TopicId) -> MetadataResponseTopic {
+    MetadataResponseTopic {
+        error_code: ErrorCode::TopicAuthorizationFailed,
+        name,
+        topic_id,
+        ..Default::default()
+    }
+}
+
+fn by_name(call: &Call, image: &ClusterImage, name: &KString) -> MetadataResponseTopic {
+    if call.require_on_topic(Operation::Describe, name).is_err() {
+        return hidden(Some(name.clone()), TopicId::ZERO);
+    }
     if let Some(topic) = image.topic_by_name(name) {
-        return known(image, topic);
+        return known(call, image, topic);
     }
     let error_code = match TopicName::new(name) {
         Ok(_) => ErrorCode::UnknownTopicOrPartition,
@@ -119,9 +155,13 @@ fn by_name(image: &ClusterImage, name: &KString) -> MetadataResponseTopic {
     MetadataResponseTopic { error_code, name: Some(name.clone()), ..Default::default() }
 }
 
-fn by_id(image: &ClusterImage, id: TopicId) -> MetadataResponseTopic {
+fn by_id(call: &Call, image: &ClusterImage, id: TopicId) -> MetadataResponseTopic {
     match image.topic(id) {
-        Some(topic) => known(image, topic),
+        Some(topic) if call.require_on_topic(Operation::Describe, topic.name.as_str()).is_ok() => {
+            known(call, image, topic)
+        }
+        // Before version 12 a name can't be null.
+        Some(_) => hidden((call.version < 12).then(KString::default), id),
         None => MetadataResponseTopic {
             error_code: ErrorCode::UnknownTopicId,
             // Before version 12 a name can't be null.
@@ -132,17 +172,18 @@ fn by_id(image: &ClusterImage, id: TopicId) -> MetadataResponseTopic {
     }
 }
 
-fn known(image: &ClusterImage, topic: &Topic) -> MetadataResponseTopic {
+fn known(call: &Call, image: &ClusterImage, topic: &Topic) -> MetadataResponseTopic {
     MetadataResponseTopic {
         name: Some(KString::from(topic.name.as_str())),
         topic_id: topic.id,
         is_internal: topic.name.is_internal(),
         partitions: topic
             .iter()
-            .map(|(id, partition)| MetadataResponsePartition {
-                error_code: leader_error(partition),
+            .map(|(id, partition)| (id, partition, leader_of(call, image, partition)))
+            .map(|(id, partition, (error_code, leader))| MetadataResponsePartition {
+                error_code,
                 partition_index: id.partition.get(),
-                leader_id: partition.leader.unwrap_or(BrokerId::NONE).get(),
+                leader_id: leader.get(),
                 leader_epoch: partition.leader_epoch.get(),
                 replica_nodes: ids(&partition.replicas),
                 isr_nodes: ids(&partition.isr),
@@ -153,8 +194,18 @@ fn known(image: &ClusterImage, topic: &Topic) -> MetadataResponseTopic {
     }
 }
 
-fn leader_error(partition: &Partition) -> ErrorCode {
-    if partition.leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable }
+/// A leader that lacks the client's listener is none to it.
+fn leader_of(call: &Call, image: &ClusterImage, partition: &Partition) -> (ErrorCode, BrokerId) {
+    /// From this version on clients know the error.
+    const LISTENER_NOT_FOUND_FROM: i16 = 6;
+    let Some(leader) = partition.leader else { return (ErrorCode::LeaderNotAvailable, BrokerId::NONE) };
+    match image.broker(leader).map(|broker| image.kafka_address(broker, &call.context.listener)) {
+        Some(None) if call.version >= LISTENER_NOT_FOUND_FROM => {
+            (ErrorCode::ListenerNotFound, BrokerId::NONE)
+        }
+        Some(None) => (ErrorCode::LeaderNotAvailable, BrokerId::NONE),
+        Some(Some(_)) | None => (ErrorCode::None, leader),
+    }
 }
 
 pub(crate) fn describe_cluster(
@@ -182,16 +233,17 @@ pub(crate) fn describe_cluster(
         brokers: image
             .brokers()
             .filter(|broker| broker.is_alive() || request.include_fenced_brokers)
-            .map(|broker| DescribeClusterBroker {
+            .filter_map(|broker| Some((broker, image.kafka_address(broker, &call.context.listener)?)))
+            .map(|(broker, (host, port))| DescribeClusterBroker {
                 broker_id: broker.id.get(),
-                host: KString::from(&*broker.kafka_host),
-                port: i32::from(broker.kafka_port),
+                host: KString::from(host),
+                port: i32::from(port),
                 rack: broker.rack.as_deref().map(KString::from),
                 is_fenced: broker.fenced,
             })
             .collect(),
         cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            CLUSTER_OPERATIONS
+            cluster_operations(call)
         } else {
             i32::MIN
         },
@@ -211,7 +263,11 @@ pub(crate) fn describe_topic_partitions(
         None => ("", 0),
     };
     let mut names: Vec<String> = if request.topics.is_empty() {
-        image.topics_from(from_topic).map(|topic| topic.name.as_str().to_owned()).collect()
+        image
+            .topics_from(from_topic)
+            .filter(|topic| call.rights.sees(topic.name.as_str()))
+            .map(|topic| topic.name.as_str().to_owned())
+            .collect()
     } else {
         request
             .topics
@@ -230,6 +286,15 @@ pub(crate) fn describe_topic_partitions(
             response.next_cursor = cursor(0);
             break;
         }
+        if let Err(error_code) = call.require_on_topic(Operation::Describe, &name) {
+            let name = Some(KString::from(&*name));
+            response.topics.push(DescribeTopicPartitionsResponseTopic {
+                error_code,
+                name,
+                ..Default::default()
+            });
+            continue;
+        }
         let Some(topic) = image.topic_by_name(&name) else {
             response.topics.push(DescribeTopicPartitionsResponseTopic {
                 error_code: match TopicName::new(&name) {
@@ -237,6 +302,7 @@ pub(crate) fn describe_topic_partitions(
                     Err(_) => ErrorCode::InvalidTopicException,
                 },
                 name: Some(KString::from(&*name)),
+                topic_authorized_operations: call.rights.operations(Resource::topic(&name)),
                 ..Default::default()
             });
             continue;
@@ -249,10 +315,11 @@ pub(crate) fn describe_topic_partitions(
                 break;
             }
             room -= 1;
+            let (error_code, leader) = leader_of(call, &image, partition);
             described.push(DescribeTopicPartitionsResponsePartition {
-                error_code: leader_error(partition),
+                error_code,
                 partition_index: id.partition.get(),
-                leader_id: partition.leader.unwrap_or(BrokerId::NONE).get(),
+                leader_id: leader.get(),
                 leader_epoch: partition.leader_epoch.get(),
                 replica_nodes: ids(&partition.replicas),
                 isr_nodes: ids(&partition.isr),
@@ -266,7 +333,7 @@ pub(crate) fn describe_topic_partitions(
             name: Some(KString::from(&*name)),
             topic_id: topic.id,
             is_internal: topic.name.is_internal(),
-            topic_authorized_operations: TOPIC_OPERATIONS,
+            topic_authorized_operations: call.rights.operations(Resource::topic(&name)),
             partitions: described,
             ..Default::default()
         });

@@ -1,6 +1,9 @@
 //! OffsetFetch: one group in older versions, several from version 8 on, topic ids from version 10 on. Coordinators are
 //! asked in one form, with names.
 
+use std::collections::{BTreeMap, VecDeque};
+
+use semel_acl::Operation;
 use semel_broker_ops::{Cluster, Coordinators};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -40,7 +43,7 @@ pub(crate) async fn offset_fetch(
     let parts = each_shard(
         coordinators,
         call,
-        CoordinatorKind::Group,
+        (CoordinatorKind::Group, Some(Operation::Describe)),
         CARRIED,
         asked.clone(),
         |group| group.group_id.as_str(),
@@ -57,14 +60,21 @@ pub(crate) async fn offset_fetch(
             })),
         }
     }
+    let mut by_group = BTreeMap::<KString, VecDeque<_>>::new();
+    for answer in answered {
+        by_group.entry(answer.group_id.clone()).or_default().push_back(answer);
+    }
     let image = cluster.image(&call.context);
     let groups = asked.iter().zip(unknown).map(|(group, unknown)| {
-        let at = answered.iter().position(|answer| answer.group_id == group.group_id);
-        let mut answer = at.map(|at| answered.swap_remove(at)).unwrap_or_else(|| OffsetFetchResponseGroup {
-            group_id: group.group_id.clone(),
-            error_code: ErrorCode::UnknownServerError,
-            ..Default::default()
-        });
+        let mut answer =
+            by_group.get_mut(&group.group_id).and_then(VecDeque::pop_front).unwrap_or_else(|| {
+                OffsetFetchResponseGroup {
+                    group_id: group.group_id.clone(),
+                    error_code: ErrorCode::UnknownServerError,
+                    ..Default::default()
+                }
+            });
+        hide_topics(call, group, &mut answer);
         if call.version >= IDS_FROM {
             identify_topics(&image, group, &mut answer);
             if answer.error_code.is_none() {
@@ -122,6 +132,21 @@ fn name_topics(image: &ClusterImage, group: &mut OffsetFetchRequestGroup) -> Vec
         }
     });
     unknown
+}
+
+/// A topic that the client may not describe is refused if it was asked for, and else left out.
+fn hide_topics(call: &Call, asked: &OffsetFetchRequestGroup, answer: &mut OffsetFetchResponseGroup) {
+    if asked.topics.is_none() {
+        return answer.topics.retain(|topic| call.rights.sees(&topic.name));
+    }
+    for topic in &mut answer.topics {
+        if let Err(code) = call.require_on_topic(Operation::Describe, &topic.name) {
+            topic
+                .partitions
+                .iter_mut()
+                .for_each(|partition| *partition = failed_partition(partition.partition_index, code));
+        }
+    }
 }
 
 fn failed_partition(partition_index: i32, error_code: ErrorCode) -> OffsetFetchResponsePartitions {

@@ -1,5 +1,6 @@
 //! ListOffsets, OffsetForLeaderEpoch, DeleteRecords.
 
+use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -104,7 +105,7 @@ fn list_offset(
     let mut answer =
         ListOffsetsPartitionResponse { partition_index: asked.partition_index, ..Default::default() };
     let found = position(asked.timestamp).and_then(|position| match position {
-        None => Ok(None),
+        None => Ok(call.rights.require(Operation::Describe, Resource::topic(topic)).map(|()| None)?),
         Some(position) => records.list_offset(
             &call.context,
             (topic, asked.partition_index),

@@ -154,7 +154,7 @@ fn failed(index: i32, failure: &Failure) -> PartitionProduceResponse {
     }
 }
 
-fn refuse_all(request: &ProduceRequest, failure: &Failure) -> ProduceResponse {
+pub(crate) fn refuse_all(request: &ProduceRequest, failure: &Failure) -> ProduceResponse {
     let responses = request
         .topic_data
         .iter()

@@ -220,13 +220,14 @@ pub(crate) async fn update_features(
         }
         Err(failure) => Err(failure),
     };
-    // All or none: one error is that of each.
+    // All or none: as in Kafka, a failure has no results.
     let (error_code, error_message) = error_fields(done.err());
-    let named = if call.version <= FEATURE_RESULTS_UNTIL { &*request.feature_updates } else { &[] };
+    let has_results = call.version <= FEATURE_RESULTS_UNTIL && error_code.is_none();
+    let named = if has_results { &*request.feature_updates } else { &[] };
     let results = named.iter().map(|update| UpdatableFeatureResult {
         feature: update.feature.clone(),
         error_code,
-        error_message: error_message.clone(),
+        error_message: None,
     });
     UpdateFeaturesResponse { results: results.collect(), error_code, error_message, ..Default::default() }
 }

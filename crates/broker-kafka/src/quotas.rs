@@ -5,7 +5,7 @@ use semel_kafka_wire::{
     ErrorCode, KString,
     messages::{alter_client_quotas as alter, describe_client_quotas as describe},
 };
-use semel_metadata::config::quota::{self, Entity, Who};
+use semel_metadata::config::quota::{self, Address, Entity, Who};
 use semel_proto::{
     internal::v1::alter_configs_request::Resource,
     v1::{
@@ -18,13 +18,23 @@ use crate::{call::Call, configs, errors::error_fields};
 
 const USER: &str = "user";
 const CLIENT: &str = "client-id";
+const IP: &str = "ip";
 
 fn invalid(why: String) -> Failure {
     Failure::new(ErrorCode::InvalidRequest, why)
 }
 
-fn parts_of(entity: &Entity) -> impl Iterator<Item = (&'static str, &Who)> {
-    [(USER, &entity.user), (CLIENT, &entity.client)].into_iter().filter(|(_, who)| **who != Who::All)
+/// Kafka's entity types with their names; `None` is the default.
+type Parts = Vec<(&'static str, Option<String>)>;
+
+fn parts_of(entity: &Entity) -> Parts {
+    let parts =
+        [(USER, &entity.user), (CLIENT, &entity.client)].into_iter().filter_map(|(kind, who)| match who {
+            Who::All => None,
+            Who::Default => Some((kind, None)),
+            Who::Named(name) => Some((kind, Some(name.to_string()))),
+        });
+    parts.collect()
 }
 
 pub(crate) fn describe(
@@ -33,9 +43,9 @@ pub(crate) fn describe(
     request: &describe::DescribeClientQuotasRequest,
 ) -> describe::DescribeClientQuotasResponse {
     let image = &*cluster.image(&call.context);
-    // There are no quotas by address, so to ask for them finds none.
+
     let is_known = |one: &describe::ComponentData| {
-        [USER, CLIENT, "ip"].contains(&&*one.entity_type)
+        [USER, CLIENT, IP].contains(&&*one.entity_type)
             && matches!((one.match_type, &one.r#match), (0, Some(_)) | (1 | 2, None))
     };
     if let Some(wrong) = request.components.iter().find(|one| !is_known(one)) {
@@ -47,23 +57,20 @@ pub(crate) fn describe(
             throttle_time_ms: 0,
         };
     }
-    let fits = |entity: &Entity| {
+    let fits = |parts: &Parts| {
         let has = |asked: &describe::ComponentData| {
-            parts_of(entity).filter(|(kind, _)| asked.entity_type == *kind).any(|(_, who)| {
-                match asked.match_type {
-                    0 => matches!(who, Who::Named(name) if asked.r#match.as_deref() == Some(name)),
-                    1 => *who == Who::Default,
-                    _ => true,
-                }
-            })
+            let mut of_kind = parts.iter().filter(|(kind, _)| asked.entity_type == *kind);
+            of_kind.any(|(_, name)| asked.match_type == 2 || name.as_deref() == asked.r#match.as_deref())
         };
-        request.components.iter().all(has)
-            && (!request.strict || parts_of(entity).count() == request.components.len())
+        request.components.iter().all(has) && (!request.strict || parts.len() == request.components.len())
     };
-    let entries = image.quotas().filter(|(entity, _)| fits(entity)).map(|(entity, rates)| {
-        let entity = parts_of(entity).map(|(kind, who)| describe::EntityData {
+    let addresses =
+        image.address_quotas().map(|(Address(ip), rates)| (vec![(IP, ip.map(|ip| ip.to_string()))], rates));
+    let all = image.quotas().map(|(entity, rates)| (parts_of(entity), rates)).chain(addresses);
+    let entries = all.filter(|(parts, _)| fits(parts)).map(|(parts, rates)| {
+        let entity = parts.into_iter().map(|(kind, name)| describe::EntityData {
             entity_type: kind.into(),
-            entity_name: if let Who::Named(name) = who { Some(KString::from(&**name)) } else { None },
+            entity_name: name.map(KString::from),
         });
         let values = rates.iter().filter_map(|(key, rate)| {
             Some(describe::ValueData { key: KString::from(&**key), value: rate.parse().ok()? })
@@ -94,24 +101,39 @@ pub(crate) async fn alter(
     alter::AlterClientQuotasResponse { entries: entries.collect(), throttle_time_ms: 0 }
 }
 
-fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
+/// The entity as the metadata names it, and whether it is an address.
+fn entity(parts: &[alter::EntityData]) -> Result<(String, bool), Failure> {
+    if let [part] = parts
+        && part.entity_type == IP
+    {
+        let text = format!("ips/{}", part.entity_name.as_deref().unwrap_or("<default>"));
+        let address =
+            Address::parse(&text).ok_or_else(|| invalid(format!("{:?} is no IP address", &text[4..])))?;
+        return Ok((address.to_string(), true));
+    }
     let mut entity = Entity { user: Who::All, client: Who::All };
-    for part in &entry.entity {
+    for part in parts {
         let who = match &*part.entity_type {
             USER if entity.user == Who::All => &mut entity.user,
             CLIENT if entity.client == Who::All => &mut entity.client,
             other => {
                 return Err(invalid(format!(
-                    "quotas are for a {USER}, a {CLIENT}, or one of each; not for {other:?}"
+                    "quotas are for a {USER}, a {CLIENT}, one of each, or an {IP}; not for {other:?}"
                 )));
             }
         };
         *who = part.entity_name.as_deref().map_or(Who::Default, |name| Who::Named(name.into()));
     }
+    Ok((entity.to_string(), false))
+}
+
+fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
+    let (entity, is_address) = entity(&entry.entity)?;
+    let validate = if is_address { Address::validate } else { quota::validate };
     let changes = entry.ops.iter().map(|op| {
         let (name, value) = (op.key.to_string(), op.value.to_string());
         if !op.remove {
-            quota::validate(&name, &value).map_err(|why| invalid(why.to_string()))?;
+            validate(&name, &value).map_err(|why| invalid(why.to_string()))?;
         }
         Ok(Change {
             name,
@@ -120,5 +142,5 @@ fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
         })
     });
     let changes = changes.collect::<Result<_, Failure>>()?;
-    Ok(Resource { r#type: ResourceType::Quota.into(), name: entity.to_string(), changes, replace: false })
+    Ok(Resource { r#type: ResourceType::Quota.into(), name: entity, changes, replace: false })
 }

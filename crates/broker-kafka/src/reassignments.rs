@@ -43,6 +43,11 @@ pub(crate) async fn elect_leaders(
     call: &Call,
     request: ElectLeadersRequest,
 ) -> ElectLeadersResponse {
+    let named =
+        request.topic_partitions.iter().flatten().map(|topic| (&*topic.topic, topic.partitions.len()));
+    if let Err(failure) = Named::check_sizes(named) {
+        return elections(Err(failure), None, call.version);
+    }
     let partitions: Option<Vec<Named>> = request.topic_partitions.map(|topics| {
         let named = topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|&partition| Named { topic: topic.topic.to_string(), partition })
@@ -85,6 +90,16 @@ pub(crate) async fn alter_partition_reassignments(
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
     let allow_factor_change = request.allow_replication_factor_change;
+    let named = request.topics.iter().map(|topic| (&*topic.name, topic.partitions.len()));
+    if let Err(failure) = Named::check_sizes(named) {
+        let (error_code, error_message) = error_fields(Some(failure));
+        return AlterPartitionReassignmentsResponse {
+            allow_replication_factor_change: allow_factor_change,
+            error_code,
+            error_message,
+            ..Default::default()
+        };
+    }
     let mut outcomes: Vec<Outcome> = Vec::new();
     let mut targets = Vec::new();
     for topic in &request.topics {
@@ -105,8 +120,17 @@ pub(crate) async fn alter_partition_reassignments(
     };
     match admin.reassign(&call.context, targets, allow_factor_change, within(request.timeout_ms)).await {
         Err(failure) => {
+            // As in Kafka, each partition has the code too.
+            outcomes = request
+                .topics
+                .iter()
+                .flat_map(|topic| {
+                    let named = |partition| Named { topic: topic.name.to_string(), partition };
+                    topic.partitions.iter().map(move |partition| named(partition.partition_index))
+                })
+                .map(|named| (named, Err(failure.clone())))
+                .collect();
             (response.error_code, response.error_message) = error_fields(Some(failure));
-            return response;
         }
         Ok(answered) => outcomes.extend(answered),
     }

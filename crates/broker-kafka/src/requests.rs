@@ -15,7 +15,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_ops::{Admin, Cluster, Coordinators, LogDirAdmin, Quotas, Records, Shares};
+use semel_broker_ops::{Access, Admin, Cluster, Coordinators, LogDirAdmin, Quotas, Records, Shares};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{ApiKey, Request};
 
@@ -23,6 +23,7 @@ use crate::{call::Call, fetch::FetchSessions, held_heartbeats::HeldHeartbeats, r
 
 /// What a row may name: the operations, and the state that only Kafka's protocol has.
 pub(crate) struct Services {
+    pub(crate) access: Arc<Access>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) admin: Arc<Admin>,
     pub(crate) records: Arc<Records>,
@@ -160,7 +161,7 @@ requests! {
     AlterUserScramCredentials: change users::change(admin, cluster);
     DescribeClientQuotas: now quotas::describe(cluster);
     AlterClientQuotas: change quotas::alter(admin);
-    DescribeAcls: now acls::describe();
-    CreateAcls: now acls::create();
-    DeleteAcls: now acls::delete();
+    DescribeAcls: now acls::describe(access);
+    CreateAcls: change acls::create(admin);
+    DeleteAcls: change acls::delete(admin);
 }

@@ -1,5 +1,7 @@
 //! Requests for a share group's coordinator (KIP-932). What its members read is in [`share_fetch`](super::share_fetch).
 
+use semel_acl::Operation;
+use semel_model::TopicId;
 use std::collections::BTreeMap;
 
 use semel_broker_ops::{Coordinators, GroupProtocol::Share};
@@ -8,9 +10,13 @@ use semel_kafka_wire::{
     messages::{
         AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
         DeleteShareGroupOffsetsResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+        alter_share_group_offsets::{
+            AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+        },
+        delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic,
         describe_share_group_offsets::{
             DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
-            DescribeShareGroupOffsetsResponseGroup,
+            DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
         },
     },
 };
@@ -20,19 +26,81 @@ use crate::{
     groups::{each_group, in_protocol},
 };
 
-/// They differ in the names of their messages.
-macro_rules! carried {
-    ($name:ident, $request:ident, $response:ident) => {
-        pub(crate) async fn $name(coordinators: &Coordinators, call: &Call, request: $request) -> $response {
-            let refused = |error_code| $response { error_code, ..Default::default() };
-            in_protocol(Share, coordinators, call, &request.group_id, &request, refused).await
-        }
-    };
+pub(crate) async fn heartbeat(
+    coordinators: &Coordinators,
+    call: &Call,
+    request: ShareGroupHeartbeatRequest,
+) -> ShareGroupHeartbeatResponse {
+    let refused = |error_code| ShareGroupHeartbeatResponse { error_code, ..Default::default() };
+    in_protocol(Share, coordinators, call, &request.group_id, &request, refused).await
 }
 
-carried!(heartbeat, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse);
-carried!(alter_offsets, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse);
-carried!(delete_offsets, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse);
+pub(crate) async fn alter_offsets(
+    coordinators: &Coordinators,
+    call: &Call,
+    mut request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    let mut denied = Vec::new();
+    request.topics.retain(|topic| {
+        let Err(error_code) = call.require_on_topic(Operation::Read, &topic.topic_name) else { return true };
+        let partitions = topic.partitions.iter().map(|one| AlterShareGroupOffsetsResponsePartition {
+            partition_index: one.partition_index,
+            error_code,
+            error_message: None,
+        });
+        denied.push(AlterShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        });
+        false
+    });
+    let refused = |error_code| AlterShareGroupOffsetsResponse { error_code, ..Default::default() };
+    let mut response = in_protocol(Share, coordinators, call, &request.group_id, &request, refused).await;
+    response.responses.extend(denied.into_iter().filter(|_| response.error_code.is_none()));
+    response
+}
+
+pub(crate) async fn delete_offsets(
+    coordinators: &Coordinators,
+    call: &Call,
+    mut request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    let mut denied = Vec::new();
+    request.topics.retain(|topic| {
+        let Err(error_code) = call.require_on_topic(Operation::Read, &topic.topic_name) else { return true };
+        denied.push(DeleteShareGroupOffsetsResponseTopic {
+            topic_name: topic.topic_name.clone(),
+            error_code,
+            ..Default::default()
+        });
+        false
+    });
+    let refused = |error_code| DeleteShareGroupOffsetsResponse { error_code, ..Default::default() };
+    let mut response = in_protocol(Share, coordinators, call, &request.group_id, &request, refused).await;
+    response.responses.extend(denied.into_iter().filter(|_| response.error_code.is_none()));
+    response
+}
+
+/// A topic that the client may not describe is refused if it was asked for, and else left out.
+fn hide_topics(call: &Call, was_named: bool, group: &mut DescribeShareGroupOffsetsResponseGroup) {
+    if !was_named {
+        return group.topics.retain(|topic| call.rights.sees(&topic.topic_name));
+    }
+    for topic in &mut group.topics {
+        if let Err(error_code) = call.require_on_topic(Operation::Describe, &topic.topic_name) {
+            topic.topic_id = TopicId::ZERO;
+            for one in &mut topic.partitions {
+                *one = DescribeShareGroupOffsetsResponsePartition {
+                    partition_index: one.partition_index,
+                    start_offset: -1,
+                    error_code,
+                    ..Default::default()
+                };
+            }
+        }
+    }
+}
 
 pub(crate) async fn describe_offsets(
     coordinators: &Coordinators,
@@ -50,16 +118,20 @@ pub(crate) async fn describe_offsets(
         let part = |ids: Vec<KString>| DescribeShareGroupOffsetsRequest {
             groups: ids.iter().map(|id| by_id[id].clone()).collect(),
         };
-        each_group(
+        let mut groups = each_group(
             coordinators,
             call,
-            asked.collect(),
+            (Operation::Describe, asked.collect()),
             part,
             |answer| answer.groups,
             |one| &one.group_id,
             failed,
         )
-        .await
+        .await;
+        for group in &mut groups {
+            hide_topics(call, by_id.get(&group.group_id).is_some_and(|asked| asked.topics.is_some()), group);
+        }
+        groups
     } else {
         asked.map(|id| failed(id, ErrorCode::UnsupportedVersion)).collect()
     };

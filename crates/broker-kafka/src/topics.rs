@@ -1,11 +1,13 @@
 //! CreateTopics, DeleteTopics, CreatePartitions: read here, decided by the controller.
 
+use semel_acl::{Operation, Resource};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
-use semel_broker_ops::{Admin, Cluster, Failure, within};
+use semel_broker_ops::{Admin, Cluster, Failure, Origin, RequestContext, within};
 use semel_kafka_wire::{
     ErrorCode, KString,
     messages::{
@@ -83,7 +85,7 @@ pub(crate) async fn create_topics(
 ) -> CreateTopicsResponse {
     let twice = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut results: Vec<CreatableTopicResult> = Vec::with_capacity(request.topics.len());
-    let mut wanted = Vec::new();
+    let (mut wanted, mut refused) = (Vec::new(), BTreeSet::new());
     let failed = |name: &KString, failure: Failure| CreatableTopicResult {
         name: name.clone(),
         error_code: failure.code,
@@ -94,12 +96,17 @@ pub(crate) async fn create_topics(
         let checked = if twice.contains(topic.name.as_str()) {
             Err(Failure::new(ErrorCode::InvalidRequest, "the request names this topic more than once"))
         } else {
-            new_topic(topic)
+            let allowed = call.rights.require_unless(
+                Operation::Create,
+                Operation::Create,
+                Resource::topic(&topic.name),
+            );
+            allowed.map_err(Failure::from).and_then(|()| new_topic(topic))
         };
         match checked {
             Ok(new) => wanted.push((topic, new)),
             Err(failure) => {
-                if !results.iter().any(|result| result.name == topic.name) {
+                if refused.insert(topic.name.as_str()) {
                     results.push(failed(&topic.name, failure));
                 }
             }
@@ -112,7 +119,7 @@ pub(crate) async fn create_topics(
         topics: wanted.iter().map(|(_, new)| new.clone()).collect(),
         validate_only: request.validate_only,
     };
-    match admin.create_topics(&call.context, carried, within(request.timeout_ms)).await {
+    match admin.create_topics(&paced(admin, call, 6).await, carried, within(request.timeout_ms)).await {
         Err(failure) => results.extend(wanted.iter().map(|(topic, _)| failed(&topic.name, failure.clone()))),
         Ok(response) => {
             let asked: BTreeMap<&str, &v1::NewTopic> =
@@ -122,7 +129,30 @@ pub(crate) async fn create_topics(
             }
         }
     }
-    CreateTopicsResponse { topics: results, ..Default::default() }
+    CreateTopicsResponse { topics: results, throttle_time_ms: throttle_time_ms(admin, call) }
+}
+
+/// The context of a change of partitions. Versions before `refusable_from` wait for their quota here (KIP-599).
+async fn paced(admin: &Admin, call: &Call, refusable_from: i16) -> RequestContext {
+    /// Clients give a request up after 30 s.
+    const WAIT_MAX: Duration = Duration::from_secs(20);
+    let mut context = call.context.clone();
+    if let Origin::Kafka { has_waited, .. } = &mut context.origin
+        && call.version < refusable_from
+    {
+        let owed = admin.mutation_throttle(&call.context);
+        if !owed.is_zero() {
+            tokio::time::sleep(owed.min(WAIT_MAX)).await;
+        }
+        // One that still owes is refused all the same: else it could go on at a request every 20 s.
+        *has_waited = owed <= WAIT_MAX;
+    }
+    context
+}
+
+/// How long the client should wait before its next change (KIP-599).
+fn throttle_time_ms(admin: &Admin, call: &Call) -> i32 {
+    i32::try_from(admin.mutation_throttle(&call.context).as_millis()).unwrap_or(i32::MAX)
 }
 
 fn created(
@@ -136,6 +166,19 @@ fn created(
     if error_code != ErrorCode::None {
         return CreatableTopicResult { name, error_code, error_message, ..Default::default() };
     }
+    let topic_id = TopicId::parse(&result.topic_id).unwrap_or(TopicId::ZERO);
+    if !call.rights.permits(Operation::DescribeConfigs, Resource::topic(&name)) {
+        // Older versions have no configurations, and no field for the error.
+        let topic_config_error_code =
+            if call.version >= 5 { ErrorCode::TopicAuthorizationFailed } else { ErrorCode::None };
+        return CreatableTopicResult {
+            name,
+            topic_id,
+            topic_config_error_code,
+            error_message,
+            ..Default::default()
+        };
+    }
     let own = asked.get(&*result.name).into_iter().flat_map(|new| &new.configs);
     let configs = admin.entries_with(
         &call.context,
@@ -143,7 +186,7 @@ fn created(
     );
     CreatableTopicResult {
         name,
-        topic_id: TopicId::parse(&result.topic_id).unwrap_or(TopicId::ZERO),
+        topic_id,
         error_code,
         num_partitions: result.partitions,
         replication_factor: i16::try_from(result.replication_factor).unwrap_or(i16::MAX),
@@ -208,7 +251,9 @@ pub(crate) async fn delete_topics(
         request.topic_names.iter().map(|name| Topic { by: Some(By::Name(name.to_string())) }).collect()
     };
     let by_id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(TopicId::ZERO, TopicId::from_bytes);
-    let responses = match admin.delete_topics(&call.context, topics.clone(), within(request.timeout_ms)).await
+    let responses = match admin
+        .delete_topics(&paced(admin, call, 5).await, topics.clone(), within(request.timeout_ms))
+        .await
     {
         Ok(response) => response
             .results
@@ -240,7 +285,7 @@ pub(crate) async fn delete_topics(
             })
             .collect(),
     };
-    DeleteTopicsResponse { responses, ..Default::default() }
+    DeleteTopicsResponse { responses, throttle_time_ms: throttle_time_ms(admin, call) }
 }
 
 pub(crate) async fn create_partitions(
@@ -284,7 +329,8 @@ pub(crate) async fn create_partitions(
             topics: topics.clone(),
             validate_only: request.validate_only,
         };
-        match admin.create_partitions(&call.context, carried, within(request.timeout_ms)).await {
+        match admin.create_partitions(&paced(admin, call, 3).await, carried, within(request.timeout_ms)).await
+        {
             Ok(response) => results.extend(response.results.into_iter().map(|result| {
                 let (error_code, error_message) = error_fields(result.error.map(Failure::from));
                 CreatePartitionsTopicResult { name: KString::from(&*result.name), error_code, error_message }
@@ -296,5 +342,5 @@ pub(crate) async fn create_partitions(
             })),
         }
     }
-    CreatePartitionsResponse { results, ..Default::default() }
+    CreatePartitionsResponse { results, throttle_time_ms: throttle_time_ms(admin, call) }
 }

@@ -1,6 +1,7 @@
 //! Requests for transactions: carried to the coordinator that holds the transactional id; markers that an administrator
 //! writes.
 
+use semel_acl::{Operation, Resource};
 use semel_broker_ops::{Cluster, Coordinators, Ending, Records};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -35,7 +36,7 @@ use crate::{
 };
 
 /// AddPartitionsToTxn: from here on several transactions in one request, as brokers send it.
-const SEVERAL_TRANSACTIONS_FROM: i16 = 4;
+pub(crate) const SEVERAL_TRANSACTIONS_FROM: i16 = 4;
 
 /// Of a producer without a transactional id it needs no coordinator: this broker has ids.
 pub(crate) async fn init_producer_id(
@@ -63,14 +64,11 @@ pub(crate) async fn add_partitions_to_txn(
     let image = cluster.image(&call.context);
     if call.version < SEVERAL_TRANSACTIONS_FROM {
         let topics = &request.v3_and_below_topics;
-        let results = match unknown_partitions(&image, topics) {
+        let results = match refused_partitions(&image, topics, |topic| check_writable(call, topic)) {
             Some(results) => results,
             None => {
                 let id = &request.v3_and_below_transactional_id;
-                let refused = |code| AddPartitionsToTxnResponse {
-                    results_by_topic_v3_and_below: each_partition(topics, |_, _| code),
-                    ..Default::default()
-                };
+                let refused = |code| none_added(&request, code);
                 return one(coordinators, call, id, &request, refused).await;
             }
         };
@@ -83,7 +81,7 @@ pub(crate) async fn add_partitions_to_txn(
     let mut results = Vec::new();
     let mut asked: Vec<AddPartitionsToTxnTransaction> = Vec::new();
     for transaction in request.transactions {
-        match unknown_partitions(&image, &transaction.topics) {
+        match refused_partitions(&image, &transaction.topics, |_| Ok(())) {
             Some(unknown) => results.push(result(&transaction.transactional_id, unknown)),
             None => asked.push(transaction),
         }
@@ -91,7 +89,7 @@ pub(crate) async fn add_partitions_to_txn(
     let parts = each_shard(
         coordinators,
         call,
-        CoordinatorKind::Transaction,
+        (CoordinatorKind::Transaction, None),
         call.version,
         asked,
         |transaction| transaction.transactional_id.as_str(),
@@ -113,19 +111,38 @@ pub(crate) async fn add_partitions_to_txn(
     AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
 }
 
-/// If a partition doesn't exist nothing is added: the others are told that it was not tried, as Kafka does.
-fn unknown_partitions(
+/// Of a client's request.
+pub(crate) fn none_added(request: &AddPartitionsToTxnRequest, code: ErrorCode) -> AddPartitionsToTxnResponse {
+    AddPartitionsToTxnResponse {
+        results_by_topic_v3_and_below: each_partition(&request.v3_and_below_topics, |_, _| code),
+        ..Default::default()
+    }
+}
+
+/// No right lets a client add an internal topic.
+fn check_writable(call: &Call, topic: &str) -> Result<(), ErrorCode> {
+    if call.rights.is_limited() && CoordinatorKind::of_topic(topic).is_some() {
+        return Err(ErrorCode::TopicAuthorizationFailed);
+    }
+    call.require_on_topic(Operation::Write, topic)
+}
+
+/// If a topic fails `check` or a partition doesn't exist nothing is added: the others are told that it was not tried, as Kafka does.
+fn refused_partitions(
     image: &ClusterImage,
     topics: &[AddPartitionsToTxnTopic],
+    check: impl Fn(&str) -> Result<(), ErrorCode>,
 ) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
-    let code = |name: &KString, partition| {
-        let known = image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition);
-        presence(known, partition)
-    };
-    let results = each_partition(topics, |name, partition| match code(name, partition) {
-        ErrorCode::None => ErrorCode::OperationNotAttempted,
-        unknown => unknown,
+    let results = topics.chunks(1).flat_map(|topic| {
+        let name = &topic[0].name;
+        let known =
+            check(name).and_then(|()| image.topic_by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition));
+        each_partition(topic, |_, partition| match presence(known, partition) {
+            ErrorCode::None => ErrorCode::OperationNotAttempted,
+            refused => refused,
+        })
     });
+    let results: Vec<_> = results.collect();
     let mut codes = results.iter().flat_map(|topic| &topic.results_by_partition);
     codes.any(|one| one.partition_error_code != ErrorCode::OperationNotAttempted).then_some(results)
 }
@@ -191,10 +208,12 @@ pub(crate) async fn list_transactions(
             return ListTransactionsResponse { error_code: answer.error_code, ..Default::default() };
         }
         response.unknown_state_filters.extend(answer.unknown_state_filters);
-        let ours = answer.transaction_states.into_iter();
+        let ours = answer.transaction_states.into_iter().filter(|one| {
+            call.rights.permits(Operation::Describe, Resource::transactional_id(&one.transactional_id))
+        });
         response
             .transaction_states
-            .extend(ours.filter(|one| is_ours(cluster, &image, &one.transactional_id)));
+            .extend(ours.filter(|one| is_ours(cluster, &image, call, &one.transactional_id)));
     }
     response.unknown_state_filters = distinct(response.unknown_state_filters);
     response
@@ -214,7 +233,7 @@ pub(crate) async fn describe_transactions(
     let parts = each_shard(
         coordinators,
         call,
-        CoordinatorKind::Transaction,
+        (CoordinatorKind::Transaction, Some(Operation::Describe)),
         call.version,
         asked.clone(),
         KString::as_str,
@@ -227,6 +246,7 @@ pub(crate) async fn describe_transactions(
             Err(failure) => states.extend(part.items.into_iter().map(|id| failed(id, failure.code))),
         }
     }
+    states.iter_mut().for_each(|state| state.topics.retain(|one| call.rights.sees(&one.topic)));
     let states = in_order(
         &asked,
         states,
@@ -321,8 +341,9 @@ mod tests {
         let codes = |results: Vec<AddPartitionsToTxnTopicResult>| -> Vec<ErrorCode> {
             results.iter().map(|topic| topic.results_by_partition[0].partition_error_code).collect()
         };
-        assert_eq!(unknown_partitions(&image, &topics(vec![("known", 0)])), None);
-        let unknown = unknown_partitions(&image, &topics(vec![("known", 0), ("known", 7), ("unknown", 0)]));
+        assert_eq!(refused_partitions(&image, &topics(vec![("known", 0)]), |_| Ok(())), None);
+        let unknown =
+            refused_partitions(&image, &topics(vec![("known", 0), ("known", 7), ("unknown", 0)]), |_| Ok(()));
         let (not_tried, unknown_one) = (ErrorCode::OperationNotAttempted, ErrorCode::UnknownTopicOrPartition);
         assert_eq!(codes(unknown.unwrap()), [not_tried, unknown_one, unknown_one]);
     }

@@ -135,3 +135,17 @@ fn twice(user: &str) -> Failure {
 fn not_found(user: &str) -> Failure {
     Failure::new(ErrorCode::ResourceNotFound, format!("user {user:?} has no such credential"))
 }
+
+/// The same failure for each user of a request.
+pub(crate) fn none_changed(
+    request: &AlterUserScramCredentialsRequest,
+    failure: &Failure,
+) -> AlterUserScramCredentialsResponse {
+    let names =
+        request.deletions.iter().map(|one| &one.name).chain(request.upsertions.iter().map(|one| &one.name));
+    let results = std::collections::BTreeSet::from_iter(names).into_iter().map(|user| {
+        let (error_code, error_message) = error_fields(Some(failure.clone()));
+        AlterUserScramCredentialsResult { user: user.clone(), error_code, error_message }
+    });
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
+}

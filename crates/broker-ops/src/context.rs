@@ -13,6 +13,8 @@ use semel_proto::internal::v1 as internal;
 pub struct RequestContext {
     /// The authenticated user, or [`semel_model::ANONYMOUS`]; empty for the broker itself.
     pub principal: Arc<str>,
+    /// Whether it is one of the cluster's nodes, to which no ACL applies.
+    pub is_node: bool,
     /// The client's address.
     pub host: Option<SocketAddr>,
     /// The name of the listener that it came through.
@@ -32,6 +34,8 @@ pub enum Origin {
         connection: u64,
         /// The request's number in the connection, from 1.
         request: u64,
+        /// Whether its version is older than THROTTLING_QUOTA_EXCEEDED: it has waited for its quota, and is not refused.
+        has_waited: bool,
     },
     /// A gRPC client.
     Grpc {
@@ -48,6 +52,7 @@ impl RequestContext {
     pub fn broker() -> &'static Self {
         static BROKER: LazyLock<RequestContext> = LazyLock::new(|| RequestContext {
             principal: Arc::default(),
+            is_node: true,
             host: None,
             listener: Arc::default(),
             client_id: Arc::default(),
@@ -59,7 +64,7 @@ impl RequestContext {
     /// The numbers of a Kafka request's connection, and of the request in it.
     pub(crate) const fn connection(&self) -> Option<(u64, u64)> {
         match self.origin {
-            Origin::Kafka { connection, request } => Some((connection, request)),
+            Origin::Kafka { connection, request, .. } => Some((connection, request)),
             Origin::Grpc { .. } | Origin::Broker => None,
         }
     }
@@ -67,6 +72,16 @@ impl RequestContext {
     /// As Java prints an address, which is what DescribeGroups shows: `/127.0.0.1`.
     pub(crate) fn client_host(&self) -> String {
         self.host.map(|host| format!("/{}", host.ip().to_canonical())).unwrap_or_default()
+    }
+
+    /// Whether quotas apply.
+    pub(crate) fn is_client(&self) -> bool {
+        !self.is_node && self.origin != Origin::Broker
+    }
+
+    /// Notes in the audit log that it has changed something.
+    pub(crate) fn audit(&self, action: &str, what: fmt::Arguments<'_>) {
+        semel_service::audit::change(self, action, what);
     }
 
     /// As it travels to another node.
@@ -85,7 +100,8 @@ impl fmt::Display for RequestContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.origin {
             Origin::Kafka { .. } => write!(f, "user {}, Kafka client {}", self.principal, self.client_id)?,
-            Origin::Grpc { user_agent } => write!(f, "gRPC client {user_agent}")?,
+            Origin::Grpc { user_agent } if self.is_node => write!(f, "a node, gRPC client {user_agent}")?,
+            Origin::Grpc { user_agent } => write!(f, "user {}, gRPC client {user_agent}", self.principal)?,
             Origin::Broker => return f.write_str("this broker"),
         }
         match self.host {

@@ -207,7 +207,7 @@ impl Coordinators {
 
     /// Where the coordinator of `key` is reached, for a client that calls it itself; without a key, all that live.
     ///
-    /// Errors: COORDINATOR_NOT_AVAILABLE if nobody holds the key's shard just now.
+    /// The caller has checked that the client may describe the key. Errors: COORDINATOR_NOT_AVAILABLE if nobody holds its shard just now.
     pub async fn addresses(
         &self,
         _context: &RequestContext,

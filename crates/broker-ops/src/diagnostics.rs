@@ -7,27 +7,31 @@ use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
 use semel_proto::{internal::v1::ProbeBrokerResponse, v1};
 
-use crate::context::RequestContext;
+use crate::{access::Access, context::RequestContext};
 
 /// Checks the cluster's health.
-pub struct Diagnostics(pub(crate) Arc<HealthCheck>);
+pub struct Diagnostics {
+    pub(crate) access: Arc<Access>,
+    pub(crate) check: Arc<HealthCheck>,
+}
 
 impl Diagnostics {
     /// Asks every node, and names the causes of ill health. Errors: INVALID_REQUEST.
     pub async fn check(
         &self,
-        _context: &RequestContext,
+        context: &RequestContext,
         request: v1::CheckHealthRequest,
     ) -> Result<v1::CheckHealthResponse, Failure> {
+        self.access.require_on_cluster(context, semel_acl::Operation::Describe)?;
         if request.min_free_disk_percent() > 100 {
             return Err(Failure::new(ErrorCode::InvalidRequest, "min_free_disk_percent must be 0 to 100"));
         }
-        let causes = self.0.check(request).await;
+        let causes = self.check.check(request).await;
         causes.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, "the health check panicked"))
     }
 
     /// What only this broker knows, for the one that checks.
     pub async fn probe(&self, _context: &RequestContext) -> ProbeBrokerResponse {
-        self.0.report().await
+        self.check.report().await
     }
 }

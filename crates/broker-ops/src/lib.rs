@@ -1,11 +1,12 @@
 //! What a broker does for its clients, each operation once. The Kafka and the gRPC API only translate to these.
 //!
 //! Every operation takes the [`RequestContext`] of whoever asks, and passes it on with what it forwards to coordinators and
-//! controllers. Limits, quotas and errors are decided here or below, so they are the same by both protocols. Nothing here knows how
+//! controllers. Rights, limits, quotas and errors are decided here or below, so they are the same by both protocols. Nothing here knows how
 //! a client's request is encoded; what goes to a coordinator is in Kafka's messages because that is how coordinators are asked.
 //!
 //! Start with [`Operations`], which lists the services.
 
+mod access;
 mod admin;
 mod cluster;
 mod context;
@@ -15,9 +16,11 @@ mod log_dirs;
 mod operations;
 mod producer_ids;
 mod quotas;
+mod rates;
 mod records;
 mod shares;
 
+pub use access::Access;
 pub use admin::{
     Admin,
     cluster::VoterChange,
@@ -37,7 +40,7 @@ pub use records::{
     fetch::{Fetch, FetchOptions, FetchPosition, Fetched},
     markers::Unreplicated,
     offsets::Deletion,
-    produce::{PendingAck, PendingAppend, Produce, Receipt},
+    produce::{PendingAck, PendingAppend, Produce, Receipt, require_transaction},
     visible::{Visible, VisibleRecords},
 };
 pub use semel_broker_replicas::{

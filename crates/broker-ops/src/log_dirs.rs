@@ -1,5 +1,6 @@
 //! This broker's log directories, and moves between them.
 
+use semel_acl::Operation;
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -7,22 +8,23 @@ use std::{
 
 use semel_broker_replicas::{DirectoryInfo, Failure, Partitions, Relocations, ReplicaInfo};
 
-use crate::context::RequestContext;
+use crate::{access::Access, context::RequestContext};
 
 /// Describes log directories and moves replicas between them.
 pub struct LogDirAdmin {
+    pub(crate) access: Arc<Access>,
     pub(crate) partitions: Arc<Partitions>,
     pub(crate) relocations: Arc<Relocations>,
 }
 
 impl LogDirAdmin {
-    /// Every directory of the configuration, with its replicas.
-    #[must_use]
-    pub fn describe(&self, _context: &RequestContext) -> Vec<DirectoryInfo> {
-        self.partitions.describe_directories()
+    /// Every directory of the configuration, with its replicas. Errors: CLUSTER_AUTHORIZATION_FAILED.
+    pub fn describe(&self, context: &RequestContext) -> Result<Vec<DirectoryInfo>, Failure> {
+        self.access.require_on_cluster(context, Operation::Describe)?;
+        Ok(self.partitions.describe_directories())
     }
 
-    /// The replicas that are moving, each with the directory that it moves to.
+    /// The replicas that are moving, each with the directory that it moves to; for a client that may [`describe`](Self::describe).
     #[must_use]
     pub fn moving(&self, _context: &RequestContext) -> Vec<(PathBuf, ReplicaInfo)> {
         let moving = self.partitions.all().into_iter().filter_map(|partition| {
@@ -38,11 +40,14 @@ impl LogDirAdmin {
     /// Begins to move a replica to one of `log.dirs`. Errors: those of [`Relocations::relocate`].
     pub fn move_replica(
         &self,
-        _context: &RequestContext,
+        context: &RequestContext,
         topic: &str,
         partition: i32,
         to: &Path,
     ) -> Result<(), Failure> {
-        self.relocations.relocate(&self.partitions, topic, partition, to)
+        self.access.require_on_cluster(context, Operation::Alter)?;
+        self.relocations.relocate(&self.partitions, topic, partition, to)?;
+        context.audit("move_replica", format_args!("{topic}-{partition} to {to:?}"));
+        Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! The services of a broker, wired.
 
+use semel_service::metrics::Registry;
 use std::sync::Arc;
 
 use semel_broker_health::HealthCheck;
@@ -8,13 +9,15 @@ use semel_broker_replicas::{Partitions, Relocations};
 use semel_env::Clock;
 
 use crate::{
-    admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
+    access::Access, admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
     log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
 };
 
 /// The services that the APIs call. A handler is given only those that it needs.
 #[derive(Clone)]
 pub struct Operations {
+    /// The rights of clients.
+    pub access: Arc<Access>,
     /// The cluster's metadata.
     pub cluster: Arc<Cluster>,
     /// Changes that the controller makes.
@@ -42,7 +45,9 @@ impl Operations {
         relocations: Arc<Relocations>,
         health: Arc<HealthCheck>,
         clock: &Arc<dyn Clock>,
+        registry: &Registry,
     ) -> Self {
+        let access = Arc::new(Access::new(membership.clone(), registry));
         let coordinators = Arc::new(Coordinators::new(membership.clone()));
         let quotas = Arc::new(Quotas::new(membership.clone(), clock.clone()));
         let records = Records::new(
@@ -50,6 +55,7 @@ impl Operations {
             partitions.clone(),
             coordinators.clone(),
             quotas.clone(),
+            access.clone(),
             clock.clone(),
         );
         let shares = Shares::new(
@@ -57,15 +63,21 @@ impl Operations {
             partitions.clone(),
             coordinators.clone(),
             quotas.clone(),
+            access.clone(),
             clock.clone(),
         );
         Self {
             cluster: Arc::new(Cluster::new(membership.clone())),
-            admin: Arc::new(Admin::new(membership.clone())),
+            admin: Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone())),
             records: Arc::new(records),
-            log_dirs: Arc::new(LogDirAdmin { partitions: partitions.clone(), relocations }),
+            log_dirs: Arc::new(LogDirAdmin {
+                access: access.clone(),
+                partitions: partitions.clone(),
+                relocations,
+            }),
             shares: Arc::new(shares),
-            health: Arc::new(Diagnostics(health)),
+            health: Arc::new(Diagnostics { access: access.clone(), check: health }),
+            access,
             coordinators,
             quotas,
         }

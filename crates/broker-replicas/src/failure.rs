@@ -55,6 +55,12 @@ impl From<v1::Error> for Failure {
     }
 }
 
+impl From<semel_service::access::Denied> for Failure {
+    fn from(denied: semel_service::access::Denied) -> Self {
+        v1::Error::from(denied).into()
+    }
+}
+
 impl From<Failure> for tonic::Status {
     fn from(failure: Failure) -> Self {
         failure.to_grpc().into_status()

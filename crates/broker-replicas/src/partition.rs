@@ -367,6 +367,11 @@ impl Partition {
         self.as_leader(None, |replica, _| Ok(replica.active_producers().collect()))
     }
 
+    /// Whether a batch of that producer is remembered here.
+    pub fn knows_producer(&self, id: semel_model::ProducerId) -> bool {
+        self.lock().store.replica.knows_producer(id)
+    }
+
     /// The controller decided who leads.
     pub(crate) fn take_role(&self, state: &semel_metadata::Partition, now: Timestamp) {
         let mut locked = self.lock();

@@ -158,7 +158,7 @@ impl Planner<'_> {
         Ok(ListenerPlan { config, settings, speaks, tls_dir })
     }
 
-    /// Unless it has its own, gRPC has the mechanisms of all listeners, and verifies tokens as the first does that takes any.
+    /// Unless it has its own, gRPC has the mechanisms of all listeners, and treats tokens and certificates as the first does that takes any.
     fn grpc(&self, kafka: &[ListenerPlan]) -> Result<Effective, ConfigError> {
         let mut own = self.overrides(GRPC)?;
         if let Some(name) = [TLS_DIR, SSL_CLIENT_AUTH.name()].into_iter().find(|name| own.contains_key(*name))
@@ -180,6 +180,14 @@ impl Planner<'_> {
                 own.entry(name.to_owned())
                     .or_insert_with(|| first.settings.text(name).unwrap_or_default().to_owned());
             }
+        }
+        // Else one certificate would be two users, and the second free of the first's DENY rules.
+        let has_same_cas = |one: &&ListenerPlan| {
+            one.tls_dir.is_none() && matches!(one.speaks, Some(Speaks::ToCertified | Speaks::ToRequested))
+        };
+        let name = SSL_PRINCIPAL_MAPPING_RULES.name();
+        if let Some(rules) = kafka.iter().find(has_same_cas).and_then(|first| first.settings.text(name)) {
+            own.entry(name.to_owned()).or_insert_with(|| rules.to_owned());
         }
         Ok(self.resolve(own))
     }

@@ -35,7 +35,8 @@ pub(crate) fn static_configs(config: &Config, sockets: &[BoundSocket]) -> Static
     // Listeners have taken theirs, and DescribeConfigs shows the rest.
     settings.retain(|name, _| Override::parse(name).is_none());
     if let Some(url) = settings.get_mut(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name()) {
-        *url = without_userinfo(url);
+        // A query may hold a secret too.
+        *url = without_userinfo(url.split('?').next().unwrap_or_default());
     }
     // By it the heartbeats know whether the addresses are published.
     if !listeners::are_named(&settings) {

@@ -34,7 +34,13 @@ pub(crate) fn advice(error: &str, global: &Global) -> Option<String> {
             login.user.as_ref().map_or("PRINCIPAL".to_owned(), |user| quoted(&format!("User:{user}")));
         format!("{principal} OPERATION {resource}")
     });
-    Some(format!("see which rule is missing, or which denies it: semel acl explain {question}{server}"))
+    // A client looks a resource up before it uses it, so this is the first right to be missed, and seldom the one to grant.
+    let also = if said.contains(" lacks DESCRIBE on ") && *resource != "--cluster" {
+        "DESCRIBE comes with READ or WRITE; "
+    } else {
+        ""
+    };
+    Some(format!("{also}see which rule is missing, or which denies it: semel acl explain {question}{server}"))
 }
 
 /// The arguments of `semel acl explain` from a node's `: User:alice lacks WRITE on topic "orders"`.

@@ -29,8 +29,8 @@ pub struct Asked {
     /// The request's version; one that Kafka has.
     pub version: i16,
     /// The user that the client has logged in as; empty if a broker asks for itself.
-pub principal: String,
-/// What the client calls itself.
+    pub principal: String,
+    /// What the client calls itself.
     pub client_id: String,
     /// Its address, as DescribeGroups shows it.
     pub client_host: String,
@@ -91,7 +91,8 @@ where
     let request = decode_body(body, version).map_err(|cause| invalid(cause.to_string()))?;
     let sent = connection.and_then(sent_of);
     let hold = (hold_ms > 0).then_some(Millis(hold_ms.into()));
-    let asked = Asked { shard: PartitionIndex(shard), version, principal, client_id, client_host, sent, hold };
+    let asked =
+        Asked { shard: PartitionIndex(shard), version, principal, client_id, client_host, sent, hold };
     let response = answer(front, asked, request).await.map_err(status_of)?;
     let body = encode_body(&response, version)
         .map_err(|cause| Error::new(ErrorCode::UnknownServerError, cause.to_string()).into_status())?;

@@ -3,6 +3,12 @@
 mod classic;
 mod describe;
 
+use semel_acl::{CLUSTER, Operation, Resource};
+use semel_service::{
+    access::{Authorizer, Denied, Rights},
+    audit,
+    caller::Caller,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 use semel_coordinator_runtime::{Unavailable, status_of};
@@ -17,6 +23,7 @@ use semel_group::{
         transaction::TxnOffsetCommit,
     },
 };
+use semel_metadata::access::Viewer;
 use semel_metadata::{ClusterImage, CoordinatorKind, shard_of};
 use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use semel_proto::v1::{
@@ -33,11 +40,28 @@ const CLIENT_ID: &str = "grpc";
 /// The service.
 pub(crate) struct Groups<S> {
     front: Arc<Front<S>>,
+    authorizer: Authorizer,
 }
 
 impl<S: Shards> Groups<S> {
-    pub(crate) fn new(front: Arc<Front<S>>) -> Self {
-        Self { front }
+    pub(crate) fn new(front: Arc<Front<S>>, authorizer: Authorizer) -> Self {
+        Self { front, authorizer }
+    }
+
+    fn rights<T>(&self, request: &Request<T>) -> Rights {
+        self.authorizer.rights_of(&self.front.shards().image(), request)
+    }
+
+    /// The message of a call whose sender may do `operation` to its group, and the sender's rights.
+    fn admit<T>(
+        &self,
+        request: Request<T>,
+        operation: Operation,
+        id: fn(&T) -> &str,
+    ) -> Result<(T, Rights), Status> {
+        let rights = self.rights(&request);
+        rights.require(operation, Resource::group(id(request.get_ref())))?;
+        Ok((request.into_inner(), rights))
     }
 
     /// The shard of a group; another coordinator's is refused by the runtime.
@@ -104,7 +128,17 @@ impl<S: Shards> GroupService for Groups<S> {
         request: Request<v1::GroupHeartbeatRequest>,
     ) -> Result<Response<v1::GroupHeartbeatResponse>, Status> {
         let client_host = host(&request);
-        let request = request.into_inner();
+        let viewer = match Caller::of(&request) {
+            Caller::Node => Viewer::Node,
+            Caller::User(name) => {
+                Viewer::User { name, host: request.remote_addr().map(|address| address.ip()) }
+            }
+        };
+        let (request, rights) = self.admit(request, Operation::Read, |asked| &asked.group_id)?;
+        request
+            .topics
+            .iter()
+            .try_for_each(|topic| rights.require(Operation::Describe, Resource::topic(topic)))?;
         let image = self.front.shards().image();
         let joins = request.member_epoch == 0;
         let owned = request.owned.map(|owned| {
@@ -127,6 +161,7 @@ impl<S: Shards> GroupService for Groups<S> {
             owned: if joins { Some(owned.unwrap_or_default()) } else { owned },
             client_id: CLIENT_ID.into(),
             client_host: client_host.into(),
+            viewer,
         };
         let ask = Ask::Consumer(consumer::Request::Heartbeat(heartbeat));
         match self.ask(&request.group_id, ask).await? {
@@ -136,6 +171,12 @@ impl<S: Shards> GroupService for Groups<S> {
                 let assignment = beaten
                     .assignment
                     .map(|partitions| v1::GroupAssignment { partitions: named(&partitions, &image) });
+                // An expression is resolved with the rights of any one member. To leave a topic out here would leave it unread in silence.
+                for of in assignment.iter().flat_map(|assignment| &assignment.partitions) {
+                    rights
+                        .require(Operation::Describe, Resource::topic(&of.topic))
+                        .map_err(Denied::unnamed)?;
+                }
                 Ok(Response::new(v1::GroupHeartbeatResponse {
                     member_id: beaten.member_id.to_string(),
                     member_epoch: beaten.epoch,
@@ -151,16 +192,25 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-        let request = request.into_inner();
+        let (rights, request) = (self.rights(&request), request.into_inner());
+        if let Some(transaction) = &request.transaction {
+            rights.require(Operation::Write, Resource::transactional_id(&transaction.transactional_id))?;
+        }
+        rights.require(Operation::Read, Resource::group(&request.group_id))?;
         let image = self.front.shards().image();
-        let (known, unknown): (Vec<_>, Vec<_>) = request.offsets.into_iter().partition(|offset| {
-            let topic = image.topic_by_name(&offset.topic);
-            topic.is_some_and(|topic| topic.partition(PartitionIndex(offset.partition)).is_some())
-        });
-        let mut failed: Vec<GroupOffset> = unknown
-            .into_iter()
-            .map(|offset| GroupOffset { error: error_of(&Error::UnknownTopicOrPartition), ..offset })
-            .collect();
+        let (mut known, mut failed) = (Vec::new(), Vec::new());
+        for offset in request.offsets {
+            let partition = image
+                .topic_by_name(&offset.topic)
+                .and_then(|topic| topic.partition(PartitionIndex(offset.partition)));
+            match rights.require(Operation::Read, Resource::topic(&offset.topic)) {
+                Err(denied) => failed.push(GroupOffset { error: Some(denied.into()), ..offset }),
+                Ok(()) if partition.is_none() => {
+                    failed.push(GroupOffset { error: error_of(&Error::UnknownTopicOrPartition), ..offset })
+                }
+                Ok(()) => known.push(offset),
+            }
+        }
         if known.is_empty() {
             return Ok(Response::new(v1::CommitOffsetsResponse { failed }));
         }
@@ -220,21 +270,25 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        let request = request.into_inner();
+        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.group_id)?;
+
         let topics = request.partitions.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(PartitionIndex).collect();
             (Arc::from(topic.topic), partitions)
         });
         let topics: Vec<_> = topics.collect();
+        let were_named = !topics.is_empty();
         let fetch = OffsetFetch {
             group_id: GroupId::from(&*request.group_id),
             member: None,
-            topics: (!topics.is_empty()).then_some(topics),
+            topics: were_named.then_some(topics),
             require_stable: request.require_stable,
         };
         match self.ask(&request.group_id, Ask::Fetch(fetch)).await? {
             Reply::Fetched(fetched) => {
-                let offsets = fetched.topics.into_iter().flat_map(|(topic, partitions)| {
+                let shown = fetched.topics.into_iter().filter(|(topic, _)| were_named || rights.sees(topic));
+                let offsets = shown.flat_map(|(topic, partitions)| {
+                    let denied = rights.require(Operation::Describe, Resource::topic(&topic)).err();
                     partitions.into_iter().map(move |one| {
                         let none = GroupOffset {
                             topic: topic.to_string(),
@@ -244,6 +298,9 @@ impl<S: Shards> GroupService for Groups<S> {
                             ..Default::default()
                         };
                         match one.offset {
+                            _ if denied.is_some() => {
+                                GroupOffset { error: denied.clone().map(Into::into), ..none }
+                            }
                             Ok(None) => none,
                             Ok(Some(offset)) => GroupOffset {
                                 offset: offset.offset.0,
@@ -265,8 +322,20 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::DeleteOffsetsRequest>,
     ) -> Result<Response<v1::DeleteOffsetsResponse>, Status> {
-        let request = request.into_inner();
-        let partitions: Vec<_> = places(request.partitions).collect();
+        let (request, rights) = self.admit(request, Operation::Delete, |asked| &asked.group_id)?;
+
+        let (mut partitions, mut denied) = (Vec::new(), Vec::new());
+        for (topic, partition) in places(request.partitions) {
+            match rights.require(Operation::Read, Resource::topic(&topic)) {
+                Ok(()) => partitions.push((topic, partition)),
+                Err(why) => denied.push(GroupOffset {
+                    topic: topic.to_string(),
+                    partition: partition.0,
+                    error: Some(why.into()),
+                    ..Default::default()
+                }),
+            }
+        }
         let group_id = GroupId::from(&*request.group_id);
         let delete = OffsetDelete { group_id, partitions: partitions.clone() };
         match self.ask(&request.group_id, Ask::DeleteOffsets(delete)).await? {
@@ -277,7 +346,7 @@ impl<S: Shards> GroupService for Groups<S> {
                         let topic = topic.to_string();
                         Some(GroupOffset { topic, partition: partition.0, error, ..Default::default() })
                     });
-                Ok(Response::new(v1::DeleteOffsetsResponse { failed: failed.collect() }))
+                Ok(Response::new(v1::DeleteOffsetsResponse { failed: failed.chain(denied).collect() }))
             }
             reply => Err(wrong(&reply)),
         }
@@ -287,6 +356,7 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
+        let rights = self.rights(&request);
         let list = ListGroups { states: request.into_inner().states, types: Vec::new() };
         let mut groups = Vec::new();
         for reply in self.front.ask_each(Ask::List(list)).await? {
@@ -298,6 +368,9 @@ impl<S: Shards> GroupService for Groups<S> {
                 state: group.state.to_owned(),
             }));
         }
+        if !rights.permits(Operation::Describe, CLUSTER) {
+            groups.retain(|group| rights.permits(Operation::Describe, Resource::group(&group.group_id)));
+        }
         Ok(Response::new(v1::ListGroupsResponse { groups }))
     }
 
@@ -305,9 +378,25 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::DescribeGroupRequest>,
     ) -> Result<Response<v1::DescribeGroupResponse>, Status> {
-        let group_id = request.into_inner().group_id;
+        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.group_id)?;
+
+        let group_id = request.group_id;
         let shard = self.shard(&group_id)?;
-        let described = describe::describe(&self.front, shard, GroupId::from(&*group_id)).await?;
+        let mut described = describe::describe(&self.front, shard, GroupId::from(&*group_id)).await?;
+        let mut assigned = described.members.iter().flat_map(|member| &member.assigned);
+        // Kafka's clients get a classic group's assignment unread, and so unchecked.
+        if described.r#type != "classic" {
+            assigned.try_for_each(|of| {
+                rights.require(Operation::Describe, Resource::topic(&of.topic)).map_err(Denied::unnamed)
+            })?;
+        }
+        if described.r#type == "streams" {
+            let mut sources = described.members.iter().flat_map(|member| &member.subscribed);
+            sources.try_for_each(|topic| {
+                rights.require(Operation::Describe, Resource::topic(topic)).map_err(Denied::unnamed)
+            })?;
+        }
+        described.start_offsets.retain(|offset| rights.sees(&offset.topic));
         Ok(Response::new(v1::DescribeGroupResponse { group_id, ..described }))
     }
 
@@ -315,10 +404,16 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::DeleteGroupRequest>,
     ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
-        let group_id = request.into_inner().group_id;
+        let by = Caller::name_of(&request);
+        let (request, _) = self.admit(request, Operation::Delete, |asked| &asked.group_id)?;
+
+        let group_id = request.group_id;
         let delete = DeleteGroup { group_id: GroupId::from(&*group_id) };
         match self.ask(&group_id, Ask::Delete(delete)).await? {
-            Reply::Done => Ok(Response::new(v1::DeleteGroupResponse {})),
+            Reply::Done => {
+                audit::change(&by, "delete_group", format_args!("{group_id:?}"));
+                Ok(Response::new(v1::DeleteGroupResponse {}))
+            }
             reply => Err(wrong(&reply)),
         }
     }
@@ -328,21 +423,27 @@ impl<S: Shards> GroupService for Groups<S> {
         request: Request<v1::JoinGroupRequest>,
     ) -> Result<Response<v1::JoinGroupResponse>, Status> {
         let client_host = host(&request);
-        self.join(request.into_inner(), client_host).await.map(Response::new)
+        self.join(self.admit(request, Operation::Read, |asked| &asked.group_id)?.0, client_host)
+            .await
+            .map(Response::new)
     }
 
     async fn sync_group(
         &self,
         request: Request<v1::SyncGroupRequest>,
     ) -> Result<Response<v1::SyncGroupResponse>, Status> {
-        self.sync(request.into_inner()).await.map(Response::new)
+        let (request, _) = self.admit(request, Operation::Read, |asked| &asked.group_id)?;
+
+        self.sync(request).await.map(Response::new)
     }
 
     async fn classic_heartbeat(
         &self,
         request: Request<v1::ClassicHeartbeatRequest>,
     ) -> Result<Response<v1::ClassicHeartbeatResponse>, Status> {
-        self.beat(request.into_inner()).await?;
+        let (request, _) = self.admit(request, Operation::Read, |asked| &asked.group_id)?;
+
+        self.beat(request).await?;
         Ok(Response::new(v1::ClassicHeartbeatResponse {}))
     }
 
@@ -350,7 +451,9 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::LeaveGroupRequest>,
     ) -> Result<Response<v1::LeaveGroupResponse>, Status> {
-        self.leave(request.into_inner()).await?;
+        let (request, _) = self.admit(request, Operation::Read, |asked| &asked.group_id)?;
+
+        self.leave(request).await?;
         Ok(Response::new(v1::LeaveGroupResponse {}))
     }
 }
@@ -375,7 +478,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_member_works_from_join_to_leave() {
-        let groups = Groups::new(Memory::front());
+        let groups = Groups::new(Memory::front(), crate::testing::authorizer());
         let beat = |epoch| v1::GroupHeartbeatRequest {
             group_id: "g".into(),
             member_id: "m".into(),

@@ -21,6 +21,8 @@ mod settings;
 mod testing;
 mod transactions;
 
+use semel_metadata::access::AccessControl;
+use semel_service::access::Authorizer;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, NothingOwed, StartError, Surroundings};
@@ -30,7 +32,7 @@ use semel_proto::{
     internal::v1::group_coordinator_service_server::GroupCoordinatorServiceServer,
     v1::group_service_server::GroupServiceServer,
 };
-use semel_service::grpc::Server;
+use semel_service::grpc::{LoginVerifier, Server};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +47,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(2);
 pub struct GroupCoordinator {
     host: Host<GroupRole>,
     front: Arc<Front<Hosted>>,
+    authorizer: Authorizer,
     counting: JoinHandle<()>,
     /// Cancelled when the shards are handed over: brokers' streams end.
     stopped: CancellationToken,
@@ -60,12 +63,13 @@ impl Coordinator for GroupCoordinator {
         let derived = config.derive(CoordinatorKind::Group, settings::config_of)?;
         let role = GroupRole::following(derived.clone()).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
+        let authorizer = Authorizer::new(&surroundings.registry, AccessControl::of_file(&config.settings));
         let host = Host::start(role, NothingOwed, config, surroundings)?;
         // It ends with the host.
         tokio::spawn(semel_coordinator_runtime::settings::report_conflicts(derived, host.follow()));
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
         let counting = tokio::spawn(count(host.clone(), metrics));
-        Ok(Self { host, front, counting, stopped: CancellationToken::new() })
+        Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
     fn check(config: &Config) -> Result<(), StartError> {
@@ -78,9 +82,13 @@ impl Coordinator for GroupCoordinator {
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         server.add_service(calls).add_service(
-            GroupServiceServer::new(Groups::new(self.front.clone()))
+            GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))
                 .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
         )
+    }
+
+    fn login_verifier(&self) -> Arc<dyn LoginVerifier> {
+        self.host.login_verifier()
     }
 
     fn stop(self) -> impl Future<Output = ()> + Send {

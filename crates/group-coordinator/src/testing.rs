@@ -164,3 +164,8 @@ fn image() -> ClusterImage {
     }
     image
 }
+
+/// Of a cluster without ACLs.
+pub(crate) fn authorizer() -> semel_service::access::Authorizer {
+    semel_service::access::Authorizer::new(&Registry::new(), None)
+}

@@ -9,13 +9,13 @@ mod credential;
 mod exchange;
 #[cfg(feature = "server")]
 pub mod jwt;
+pub mod node;
 mod oauthbearer;
 mod plain;
 #[cfg(feature = "server")]
 mod principal_rules;
-pub mod stateless;
-pub mod node;
 pub mod scram_client;
+pub mod stateless;
 
 pub use credential::{Credential, ITERATIONS, Mechanism, Unacceptable};
 pub use exchange::{Challenge, Denied, Greeting};

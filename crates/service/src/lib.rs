@@ -20,9 +20,9 @@
 pub mod access;
 pub mod audit;
 pub mod caller;
-mod denials;
 pub mod config;
 pub mod controllers;
+mod denials;
 pub mod grpc;
 pub mod health;
 pub mod http;

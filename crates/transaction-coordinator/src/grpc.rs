@@ -1,5 +1,11 @@
 //! `semel.v1.TransactionService`: transactions for gRPC clients, by the newer protocol alone.
 
+use semel_acl::{Operation, Resource};
+use semel_service::{
+    access::{Authorizer, Rights},
+    audit,
+    caller::Caller,
+};
 use std::{collections::BTreeSet, sync::Arc};
 
 use semel_coordinator_runtime::{CallError, Unavailable, status_of};
@@ -20,11 +26,28 @@ const DEFAULT_TIMEOUT: Millis = Millis::from_secs(60);
 /// The service.
 pub(crate) struct Transactions<S> {
     front: Arc<Front<S>>,
+    authorizer: Authorizer,
 }
 
 impl<S: Shards> Transactions<S> {
-    pub(crate) fn new(front: Arc<Front<S>>) -> Self {
-        Self { front }
+    pub(crate) fn new(front: Arc<Front<S>>, authorizer: Authorizer) -> Self {
+        Self { front, authorizer }
+    }
+
+    fn rights<T>(&self, request: &Request<T>) -> Rights {
+        self.authorizer.rights_of(&self.front.shards().image(), request)
+    }
+
+    /// The message of a call whose sender may do `operation` to its transactional id, and the sender's rights.
+    fn admit<T>(
+        &self,
+        request: Request<T>,
+        operation: Operation,
+        id: fn(&T) -> &str,
+    ) -> Result<(T, Rights), Status> {
+        let rights = self.rights(&request);
+        rights.require(operation, Resource::transactional_id(id(request.get_ref())))?;
+        Ok((request.into_inner(), rights))
     }
 
     /// Asks the shard of `id`; another coordinator's is refused by the runtime.
@@ -92,7 +115,8 @@ fn state_of(state: i32) -> Result<State, Status> {
 #[tonic::async_trait]
 impl<S: Shards> TransactionService for Transactions<S> {
     async fn init(&self, request: Request<v1::InitRequest>) -> Result<Response<v1::InitResponse>, Status> {
-        let request = request.into_inner();
+        let (request, _) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
+
         let id = TransactionalId::from(&*request.transactional_id);
         let timeout = match request.timeout_ms {
             0 => DEFAULT_TIMEOUT,
@@ -118,7 +142,17 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::AddPartitionsRequest>,
     ) -> Result<Response<v1::AddPartitionsResponse>, Status> {
-        let request = request.into_inner();
+        let (request, rights) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
+        for topic in &request.topics {
+            rights.require(Operation::Write, Resource::topic(&topic.name))?;
+            if rights.is_limited() && CoordinatorKind::of_topic(&topic.name).is_some() {
+                return Err(v1::Error::new(
+                    ErrorCode::TopicAuthorizationFailed,
+                    "no client writes to an internal topic",
+                )
+                .into_status());
+            }
+        }
         let image = self.front.shards().image();
         let mut partitions = BTreeSet::new();
         for topic in &request.topics {
@@ -150,7 +184,8 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::AddGroupRequest>,
     ) -> Result<Response<v1::AddGroupResponse>, Status> {
-        let request = request.into_inner();
+        let (request, rights) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
+        rights.require(Operation::Read, Resource::group(&request.group_id))?;
         let id = TransactionalId::from(&*request.transactional_id);
         let add = AddOffsets {
             id: id.clone(),
@@ -168,7 +203,8 @@ impl<S: Shards> TransactionService for Transactions<S> {
     }
 
     async fn end(&self, request: Request<v1::EndRequest>) -> Result<Response<v1::EndResponse>, Status> {
-        let request = request.into_inner();
+        let (request, _) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
+
         let id = TransactionalId::from(&*request.transactional_id);
         let end = EndTransaction {
             id: id.clone(),
@@ -190,7 +226,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::ListTransactionsRequest>,
     ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
-        let request = request.into_inner();
+        let (rights, request) = (self.rights(&request), request.into_inner());
         let list = List {
             states: request.states.into_iter().map(state_of).collect::<Result<_, _>>()?,
             producer_ids: BTreeSet::new(),
@@ -213,6 +249,9 @@ impl<S: Shards> TransactionService for Transactions<S> {
                 Err(CallError::Refused(error)) => return Err(refused(&error).into_status()),
             }
         }
+        transactions.retain(|one| {
+            rights.permits(Operation::Describe, Resource::transactional_id(&one.transactional_id))
+        });
         Ok(Response::new(v1::ListTransactionsResponse { transactions }))
     }
 
@@ -220,7 +259,9 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::DescribeTransactionRequest>,
     ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
-        let id = TransactionalId::from(&*request.into_inner().transactional_id);
+        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.transactional_id)?;
+
+        let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Describe(Describe { id: id.clone() })).await? {
             Reply::Described(known) => Ok(Response::new(v1::DescribeTransactionResponse {
                 transactional_id: known.id.as_str().to_owned(),
@@ -231,6 +272,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
                 partitions: known
                     .partitions
                     .iter()
+                    .filter(|partition| rights.sees(partition.topic.as_str()))
                     .map(|partition| v1::describe_transaction_response::Partition {
                         topic: partition.topic.to_string(),
                         partition: partition.index.0,
@@ -242,9 +284,15 @@ impl<S: Shards> TransactionService for Transactions<S> {
     }
 
     async fn abort(&self, request: Request<v1::AbortRequest>) -> Result<Response<v1::AbortResponse>, Status> {
-        let id = TransactionalId::from(&*request.into_inner().transactional_id);
+        let by = Caller::name_of(&request);
+        let (request, _) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
+
+        let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Abort(AbortTransaction { id: id.clone() })).await? {
-            Reply::Aborted(aborted) => Ok(Response::new(v1::AbortResponse { aborted, error: None })),
+            Reply::Aborted(aborted) => {
+                audit::change(&by, "abort_transaction", format_args!("{:?}", id.as_str()));
+                Ok(Response::new(v1::AbortResponse { aborted, error: None }))
+            }
             reply => Err(unexpected(&reply)),
         }
     }

@@ -19,6 +19,8 @@ mod producer_ids;
 mod role;
 mod settings;
 
+use semel_metadata::access::AccessControl;
+use semel_service::access::Authorizer;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, StartError, Surroundings};
@@ -27,7 +29,7 @@ use semel_proto::{
     internal::v1::transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
     v1::transaction_service_server::TransactionServiceServer,
 };
-use semel_service::grpc::Server;
+use semel_service::grpc::{LoginVerifier, Server};
 use semel_txn::TransactionRole;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -43,6 +45,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(5);
 pub struct TransactionCoordinator {
     host: Host<TransactionRole>,
     front: Arc<Front<role::Hosted>>,
+    authorizer: Authorizer,
     counting: JoinHandle<()>,
     /// Cancelled when the shards are handed over: brokers' streams end.
     stopped: CancellationToken,
@@ -58,10 +61,11 @@ impl Coordinator for TransactionCoordinator {
         let derived = config.derive(CoordinatorKind::Transaction, settings::config_of)?;
         let role = TransactionRole::following(derived).map_err(StartError::Setting)?;
         let metrics = Metrics::new(&surroundings.registry);
+        let authorizer = Authorizer::new(&surroundings.registry, AccessControl::of_file(&config.settings));
         let host = Host::start(role, MarkerWriter::new(metrics.clone()), config, surroundings)?;
         let front = Arc::new(Front::new(role::Hosted::new(host.clone())));
         let counting = tokio::spawn(count(host.clone(), metrics));
-        Ok(Self { host, front, counting, stopped: CancellationToken::new() })
+        Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
     fn check(config: &Config) -> Result<(), StartError> {
@@ -75,9 +79,13 @@ impl Coordinator for TransactionCoordinator {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
         server.add_service(calls).add_service(
-            TransactionServiceServer::new(Transactions::new(self.front.clone()))
+            TransactionServiceServer::new(Transactions::new(self.front.clone(), self.authorizer.clone()))
                 .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
         )
+    }
+
+    fn login_verifier(&self) -> Arc<dyn LoginVerifier> {
+        self.host.login_verifier()
     }
 
     fn stop(self) -> impl Future<Output = ()> + Send {

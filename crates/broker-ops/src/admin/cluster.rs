@@ -1,5 +1,6 @@
 //! Changes of the cluster itself: its brokers, features and controllers. Forwarded to the controller.
 
+use semel_acl::{CLUSTER, Operation};
 use std::time::Duration;
 
 use semel_broker_replicas::Failure;
@@ -24,12 +25,14 @@ impl Admin {
         broker: BrokerId,
         within: Duration,
     ) -> Result<(), Failure> {
+        self.access.require_on_cluster(context, Operation::Alter)?;
         let request = internal::UnregisterBrokerRequest { broker_id: broker.get() };
         let response = self
             .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
                 client.unregister_broker(request).await
             })
             .await?;
+        context.audit("unregister_broker", format_args!("broker {broker}"));
         self.applied(response.metadata_index).await;
         Ok(())
     }
@@ -43,6 +46,7 @@ impl Admin {
         request: internal::UpdateFeaturesRequest,
         within: Duration,
     ) -> Result<(), Failure> {
+        self.access.require_on_cluster(context, Operation::Alter)?;
         let response = self
             .forward(context, within, Repeat::Safe, &request, |mut client, request| async move {
                 client.update_features(request).await
@@ -51,7 +55,15 @@ impl Admin {
         self.applied(response.metadata_index).await;
         match response.results.into_iter().find_map(|result| result.error) {
             Some(error) => Err(error.into()),
-            None => Ok(()),
+            None => {
+                for feature in request.features.iter().filter(|_| !request.validate_only) {
+                    context.audit(
+                        "update_feature",
+                        format_args!("{:?} to level {}", feature.name, feature.level),
+                    );
+                }
+                Ok(())
+            }
         }
     }
 
@@ -66,7 +78,9 @@ impl Admin {
     ) -> Result<(), Failure> {
         /// The controllers give a new voter 30 s to catch up, and then say so.
         const SHORTEST: Duration = Duration::from_secs(40);
-        let request = internal::ChangeVotersRequest { change: Some(change) };
+        // A voter is sent the metadata, with users' keys, and the nodes' proof.
+        self.access.of(context).require_always(Operation::Alter, CLUSTER)?;
+        let request = internal::ChangeVotersRequest { change: Some(change.clone()) };
         self.forward(
             context,
             within.max(SHORTEST),
@@ -75,14 +89,16 @@ impl Admin {
             |mut client, request| async move { client.change_voters(request).await },
         )
         .await?;
+        context.audit("change_voters", format_args!("{change:?}"));
         Ok(())
     }
 
     /// The quorum as any controller knows it.
     pub async fn describe_quorum(
         &self,
-        _context: &RequestContext,
+        context: &RequestContext,
     ) -> Result<internal::DescribeQuorumResponse, Failure> {
+        self.access.require_on_cluster(context, Operation::Describe)?;
         let response = self
             .membership
             .controller

@@ -1,9 +1,11 @@
 //! The settings of topics, brokers and groups, and of users and quotas, which are kept as settings.
 
+use semel_acl::{CLUSTER, Operation as Right, Resource as Guarded};
 use std::time::Duration;
 
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::config::broker::SEMEL_ACL_MODE;
 use semel_metadata::{
     Configs,
     config::{
@@ -47,6 +49,38 @@ impl Entry {
     }
 }
 
+/// The resource whose ACLs guard these settings.
+const fn guarded(kind: ResourceType, name: &str) -> Guarded<'_> {
+    match kind {
+        ResourceType::Topic => Guarded::topic(name),
+        ResourceType::Group => Guarded::group(name),
+        ResourceType::Broker | ResourceType::User | ResourceType::Quota | ResourceType::Unspecified => {
+            CLUSTER
+        }
+    }
+}
+
+fn audit(context: &RequestContext, resource: &Resource) {
+    let (action, shows_values) = match resource.r#type() {
+        ResourceType::Topic => ("alter_topic_configs", true),
+        ResourceType::Group => ("alter_group_configs", true),
+        ResourceType::Quota => ("alter_quota", true),
+        // Credentials, and Kafka's settings for passwords.
+        ResourceType::User => ("alter_user", false),
+        ResourceType::Broker | ResourceType::Unspecified => ("alter_broker_configs", false),
+    };
+    let changes = resource.changes.iter().map(|change| {
+        let is_shown = shows_values || change.name.starts_with("semel.") || change.name.starts_with("log.");
+        match change.operation() {
+            operation if is_shown && operation != Operation::Delete => {
+                format!("{operation:?} {:?} {:?}", change.name, change.value)
+            }
+            operation => format!("{operation:?} {:?}", change.name),
+        }
+    });
+    context.audit(action, format_args!("{:?}: {}", resource.name, changes.collect::<Vec<_>>().join(", ")));
+}
+
 impl Admin {
     /// The entries of a topic with these settings of its own, whether it exists or is about to.
     pub fn entries_with(&self, _context: &RequestContext, own: &Configs) -> Vec<Entry> {
@@ -61,6 +95,7 @@ impl Admin {
         kind: ResourceType,
         name: &str,
     ) -> Result<Vec<Entry>, Failure> {
+        self.access.of(context).require(Right::DescribeConfigs, guarded(kind, name))?;
         match kind {
             ResourceType::Topic => self.topic_config_entries(context, name),
             ResourceType::Broker => self.broker_config_entries(name),
@@ -84,8 +119,27 @@ impl Admin {
         validate_only: bool,
         within: Duration,
     ) -> Vec<Result<(), Failure>> {
-        let mut results: Vec<_> =
-            resources.iter().map(|one| self.check_changes(one.r#type(), &one.changes)).collect();
+        let rights = self.access.of(context);
+        let is_mode_set =
+            self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
+        let check = |one: &Resource| {
+            match one.r#type() {
+                ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
+                // Whoever turns enforcement off has every right.
+                ResourceType::Broker
+                    if one.changes.iter().any(|change| change.name == SEMEL_ACL_MODE.name())
+                        || (one.replace && is_mode_set) =>
+                {
+                    rights
+                        .require_always(Right::AlterConfigs, CLUSTER)
+                        .and_then(|()| rights.require_always(Right::Alter, CLUSTER))
+                }
+                ResourceType::Broker => rights.require_always(Right::AlterConfigs, CLUSTER),
+                kind => rights.require(Right::AlterConfigs, guarded(kind, &one.name)),
+            }?;
+            self.check_changes(one.r#type(), &one.changes)
+        };
+        let mut results: Vec<_> = resources.iter().map(check).collect();
         let mut checked = results.iter();
         resources.retain(|_| checked.next().is_some_and(Result::is_ok));
         if resources.is_empty() {
@@ -101,6 +155,12 @@ impl Admin {
         match response.await {
             Ok(response) => {
                 self.applied(response.metadata_index).await;
+                let done = request
+                    .resources
+                    .iter()
+                    .zip(&response.results)
+                    .filter(|(_, result)| result.error.is_none() && !validate_only);
+                done.for_each(|(resource, _)| audit(context, resource));
                 let mut answers = response.results.into_iter();
                 for result in forwarded {
                     *result = match answers.next() {

@@ -1,5 +1,6 @@
 //! Administrative changes: forwarded to the active controller, and awaited here.
 
+mod acls;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod replicas;
@@ -17,7 +18,7 @@ use semel_service::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::context::RequestContext;
+use crate::{access::Access, context::RequestContext, quotas::Quotas};
 
 /// After a change is committed, how long to wait for it to be in force on this broker too.
 const APPLY_WAIT: Duration = Duration::from_secs(5);
@@ -25,11 +26,13 @@ const APPLY_WAIT: Duration = Duration::from_secs(5);
 /// Changes topics, settings and the cluster.
 pub struct Admin {
     membership: Arc<Membership>,
+    access: Arc<Access>,
+    quotas: Arc<Quotas>,
 }
 
 impl Admin {
-    pub(crate) const fn new(membership: Arc<Membership>) -> Self {
-        Self { membership }
+    pub(crate) const fn new(membership: Arc<Membership>, access: Arc<Access>, quotas: Arc<Quotas>) -> Self {
+        Self { membership, access, quotas }
     }
 
     /// Calls the active controller in the client's name.

@@ -1,5 +1,6 @@
 //! Who leads and who holds partitions, as operators change it: forwarded to the controller, with the topics' names as ids.
 
+use semel_acl::Operation;
 use std::{collections::BTreeMap, time::Duration};
 
 use semel_broker_replicas::Failure;
@@ -25,6 +26,24 @@ pub struct Named {
     pub topic: String,
     /// Its index.
     pub partition: i32,
+}
+
+impl Named {
+    /// Before one is made for each partition of a request, which names a topic once for any number of them.
+    ///
+    /// Errors: INVALID_REQUEST if they would take more memory than those of any cluster.
+    pub fn check_sizes<'a>(topics: impl Iterator<Item = (&'a str, usize)>) -> Result<(), Failure> {
+        const BYTES_MAX: usize = 128 << 20;
+        let each =
+            topics.map(|(name, partitions)| (size_of::<Self>() + name.len()).saturating_mul(partitions));
+        if each.fold(0, usize::saturating_add) > BYTES_MAX {
+            return Err(Failure::new(
+                semel_kafka_wire::ErrorCode::InvalidRequest,
+                "the request names too many partitions: split it",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// What became of one partition.
@@ -53,6 +72,17 @@ fn outcome(error: Option<v1::Error>) -> Result<(), Failure> {
     error.map_or(Ok(()), |error| Err(Failure::from(error)))
 }
 
+/// A line for each topic.
+fn audit(context: &RequestContext, action: &str, outcomes: &[Outcome]) {
+    let mut topics = BTreeMap::<&str, Vec<i32>>::new();
+    for (named, _) in outcomes.iter().filter(|(_, result)| result.is_ok()) {
+        topics.entry(&named.topic).or_default().push(named.partition);
+    }
+    for (topic, partitions) in topics {
+        context.audit(action, format_args!("topic {topic:?}, partitions {partitions:?}"));
+    }
+}
+
 impl Admin {
     /// The partitions that exist, and the others as outcomes.
     ///
@@ -60,12 +90,11 @@ impl Admin {
     /// what the controllers have committed by now.
     async fn resolve<T>(
         &self,
-        context: &RequestContext,
         mut asked: Vec<(Named, T)>,
     ) -> (BTreeMap<TopicPartition, (Named, T)>, Vec<Outcome>) {
         let image = self.membership.metadata.image();
         if asked.iter().any(|(named, _)| resolve(&image, named).is_none())
-            && let Ok(quorum) = self.describe_quorum_by_leader(context).await
+            && let Ok(quorum) = self.describe_quorum_by_leader(RequestContext::broker()).await
         {
             self.membership.metadata.wait_for(MetadataIndex(quorum.committed_index), NEWS_WAIT).await;
         }
@@ -97,11 +126,11 @@ impl Admin {
         unclean: bool,
         within: Duration,
     ) -> Result<Vec<Outcome>, Failure> {
+        self.access.require_on_cluster(context, Operation::Alter)?;
         let (known, mut outcomes) = match partitions {
             None => (BTreeMap::new(), Vec::new()),
             Some(named) => {
-                let (known, unknown) =
-                    self.resolve(context, named.into_iter().map(|one| (one, ())).collect()).await;
+                let (known, unknown) = self.resolve(named.into_iter().map(|one| (one, ())).collect()).await;
                 // An empty list would mean all.
                 if known.is_empty() {
                     return Ok(unknown);
@@ -126,6 +155,7 @@ impl Admin {
             let named = name(&image, partition_of(&result.topic_id, result.partition)?)?;
             Some((named, outcome(result.error)))
         }));
+        audit(context, if unclean { "elect_unclean_leaders" } else { "elect_leaders" }, &outcomes);
         Ok(outcomes)
     }
 
@@ -141,7 +171,8 @@ impl Admin {
         allow_factor_change: bool,
         within: Duration,
     ) -> Result<Vec<Outcome>, Failure> {
-        let (known, mut outcomes) = self.resolve(context, targets).await;
+        self.access.require_on_cluster(context, Operation::Alter)?;
+        let (known, mut outcomes) = self.resolve(targets).await;
         if known.is_empty() {
             return Ok(outcomes);
         }
@@ -169,6 +200,7 @@ impl Admin {
             let (named, _) = known.get(&partition_of(&result.topic_id, result.partition)?)?;
             Some((named.clone(), outcome(result.error)))
         }));
+        audit(context, "reassign_partitions", &outcomes);
         Ok(outcomes)
     }
 }

@@ -1,27 +1,53 @@
 //! Creating, growing and deleting topics.
 
+use semel_acl::{CLUSTER, Operation, Resource};
 use std::time::Duration;
 
 use semel_broker_replicas::Failure;
-use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::{ClusterImage, CoordinatorKind, Topic, config::broker::NUM_PARTITIONS};
 use semel_model::TopicName;
-use semel_proto::{internal::v1 as internal, metadata::topic_id, v1};
-use semel_service::controllers::Repeat;
+use semel_proto::{
+    internal::v1::{self as internal, delete_topics_request::topic::By},
+    metadata::topic_id,
+    v1,
+};
+use semel_service::{
+    access::{Denied, Rights},
+    controllers::Repeat,
+};
 
 use super::Admin;
 use crate::context::RequestContext;
 
-/// The topic, if coordinators keep their state in it.
-fn internal_topic<'a>(
-    image: &'a ClusterImage,
-    topic: &internal::delete_topics_request::Topic,
-) -> Option<&'a Topic> {
-    use internal::delete_topics_request::topic::By;
-    let topic = match topic.by.as_ref()? {
+/// The topic that a deletion names, if it is known here.
+fn named<'a>(image: &'a ClusterImage, by: Option<&By>) -> Option<&'a Topic> {
+    match by? {
         By::Name(name) => image.topic_by_name(name),
         By::TopicId(id) => image.topic(topic_id(id).ok()?),
-    };
-    topic.filter(|topic| CoordinatorKind::of_topic(topic.name.as_str()).is_some())
+    }
+}
+
+/// As Kafka: who may not describe a topic learns neither whether it exists nor the name of its id.
+fn check_deletion(rights: &Rights, by: Option<&By>, known: Option<&Topic>) -> Result<(), Failure> {
+    let unknown = |code| Err(Failure::new(code, "there is no such topic"));
+    let delete = |name| rights.require_unless(Operation::Delete, Operation::Delete, Resource::topic(name));
+    match (by, known) {
+        (Some(By::Name(name)), known) => {
+            rights.require_unless(Operation::Delete, Operation::Describe, Resource::topic(name))?;
+            if known.is_none()
+                && !rights.permits(Operation::Delete, Resource::topic(name))
+                && !rights.permits(Operation::Delete, CLUSTER)
+            {
+                return unknown(ErrorCode::UnknownTopicOrPartition);
+            }
+            Ok(delete(name)?)
+        }
+        (_, Some(topic)) => Ok(delete(topic.name.as_str()).map_err(Denied::unnamed)?),
+        // The controller may know it already.
+        (_, None) if rights.permits(Operation::Delete, CLUSTER) => Ok(()),
+        (_, None) => unknown(ErrorCode::UnknownTopicId),
+    }
 }
 
 fn not_by_clients(name: &str) -> v1::Error {
@@ -30,6 +56,12 @@ fn not_by_clients(name: &str) -> v1::Error {
 }
 
 impl Admin {
+    /// For how long a client's creations and deletions of partitions are refused (`controller_mutation_rate`).
+    #[must_use]
+    pub fn mutation_throttle(&self, context: &RequestContext) -> Duration {
+        self.quotas.mutation_throttle(context)
+    }
+
     /// Of the topics that a client has asked about, those that don't exist and are created for it (`auto.create.topics.enable`).
     pub fn topics_to_create<'a>(
         &self,
@@ -48,15 +80,46 @@ impl Admin {
     pub async fn create_topics(
         &self,
         context: &RequestContext,
-        request: internal::CreateTopicsRequest,
+        mut request: internal::CreateTopicsRequest,
         within: Duration,
     ) -> Result<internal::CreateTopicsResponse, Failure> {
-        let response = self
+        let (image, rights, is_real) =
+            (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
+        let admit = |topic: &v1::NewTopic| {
+            rights.require_unless(Operation::Create, Operation::Create, Resource::topic(&topic.name))?;
+            if !is_real || image.topic_by_name(&topic.name).is_some() {
+                return Ok(());
+            }
+            let partitions = match (topic.partitions, topic.assignments.len()) {
+                (0, 0) => self.membership.settings.value(NUM_PARTITIONS),
+                (0, assigned) => i32::try_from(assigned).unwrap_or(i32::MAX),
+                (partitions, _) => partitions,
+            };
+            self.quotas.admit_mutations(context, partitions)
+        };
+        let mut refused = Vec::new();
+        request.topics.retain(|topic| {
+            let Err(failure) = admit(topic) else { return true };
+            let (name, error) = (topic.name.clone(), Some(Failure::to_grpc(&failure)));
+            refused.push(v1::create_topics_response::Result { name, error, ..Default::default() });
+            false
+        });
+        if request.topics.is_empty() && !refused.is_empty() {
+            return Ok(internal::CreateTopicsResponse { results: refused, metadata_index: 0 });
+        }
+        let mut response = self
             .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
                 client.create_topics(request).await
             })
             .await?;
+        for created in response.results.iter().filter(|result| is_real && result.error.is_none()) {
+            context.audit(
+                "create_topic",
+                format_args!("{:?} with {} partitions", created.name, created.partitions),
+            );
+        }
         self.applied(response.metadata_index).await;
+        response.results.extend(refused);
         Ok(response)
     }
 
@@ -71,13 +134,27 @@ impl Admin {
         let mut request =
             internal::DeleteTopicsRequest { topics, restore_window_ms: self.restore_window_ms() };
         let mut refused = Vec::new();
-        let image = self.membership.metadata.image();
+        let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
         request.topics.retain(|topic| {
-            let Some(internal) = internal_topic(&image, topic) else { return true };
+            let (by, known) = (topic.by.as_ref(), named(&image, topic.by.as_ref()));
+            let admitted = check_deletion(&rights, by, known).and_then(|()| match known {
+                Some(known) if CoordinatorKind::of_topic(known.name.as_str()).is_some() => {
+                    Err(not_by_clients(known.name.as_str()).into())
+                }
+                Some(known) => self.quotas.admit_mutations(context, known.partition_count()),
+                None => Ok(()),
+            });
+            let Err(failure) = admitted else { return true };
+            let (name, topic_id) = match (known.filter(|known| rights.sees(known.name.as_str())), by) {
+                (_, Some(By::Name(name))) => (name.clone(), Default::default()),
+                (Some(known), _) => (known.name.to_string(), known.id.to_bytes().to_vec().into()),
+                (None, Some(By::TopicId(id))) => (String::new(), id.clone()),
+                (None, None) => Default::default(),
+            };
             refused.push(internal::delete_topics_response::Result {
-                name: internal.name.to_string(),
-                topic_id: internal.id.to_bytes().to_vec().into(),
-                error: Some(not_by_clients(internal.name.as_str())),
+                name,
+                topic_id,
+                error: Some(failure.to_grpc()),
             });
             false
         });
@@ -96,6 +173,7 @@ impl Admin {
         })?;
         for deleted in response.results.iter().filter(|result| result.error.is_none()) {
             tracing::info!(topic = deleted.name, asked_by = %context, "topic deleted");
+            context.audit("delete_topic", format_args!("{:?}", deleted.name));
         }
         self.applied(response.metadata_index).await;
         response.results.extend(refused);
@@ -109,16 +187,27 @@ impl Admin {
         mut request: internal::CreatePartitionsRequest,
         within: Duration,
     ) -> Result<internal::CreatePartitionsResponse, Failure> {
-        // Which shard holds a key follows from their number.
+        let (image, rights, is_real) =
+            (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
+        let admit = |topic: &internal::create_partitions_request::Topic| {
+            rights.require(Operation::Alter, Resource::topic(&topic.name))?;
+            // Which shard holds a key follows from their number.
+            if CoordinatorKind::of_topic(&topic.name).is_some() {
+                return Err(not_by_clients(&topic.name).into());
+            }
+            let added = image
+                .topic_by_name(&topic.name)
+                .map(|known| topic.count.saturating_sub(known.partition_count()));
+            added.filter(|_| is_real).map_or(Ok(()), |added| self.quotas.admit_mutations(context, added))
+        };
         let mut refused = Vec::new();
         request.topics.retain(|topic| {
-            let is_internal = CoordinatorKind::of_topic(&topic.name).is_some();
-            if is_internal {
-                let error = Some(not_by_clients(&topic.name));
-                refused
-                    .push(internal::create_partitions_response::Result { name: topic.name.clone(), error });
-            }
-            !is_internal
+            let Err(failure) = admit(topic) else { return true };
+            refused.push(internal::create_partitions_response::Result {
+                name: topic.name.clone(),
+                error: Some(Failure::to_grpc(&failure)),
+            });
+            false
         });
         if request.topics.is_empty() {
             return Ok(internal::CreatePartitionsResponse { results: refused, metadata_index: 0 });
@@ -128,6 +217,9 @@ impl Admin {
                 client.create_partitions(request).await
             })
             .await?;
+        for grown in response.results.iter().filter(|result| is_real && result.error.is_none()) {
+            context.audit("create_partitions", format_args!("topic {:?}", grown.name));
+        }
         self.applied(response.metadata_index).await;
         response.results.extend(refused);
         Ok(response)

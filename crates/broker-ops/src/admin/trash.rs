@@ -1,5 +1,6 @@
 //! Deleted topics that can be restored. Forwarded to the controller.
 
+use semel_acl::{CLUSTER, Operation, Resource};
 use std::{cmp::Reverse, time::Duration};
 
 use semel_broker_replicas::Failure;
@@ -7,7 +8,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS};
 use semel_model::TopicId;
 use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
-use semel_service::controllers::Repeat;
+use semel_service::{access::Denied, controllers::Repeat};
 
 use super::Admin;
 use crate::context::RequestContext;
@@ -29,15 +30,18 @@ impl Admin {
     }
 
     /// The last one to be deleted first.
-    pub fn deleted_topics(&self, _context: &RequestContext) -> Vec<v1::list_deleted_topics_response::Topic> {
-        let image = self.membership.metadata.image();
-        let topics = image.trash().map(|trashed| v1::list_deleted_topics_response::Topic {
-            name: trashed.topic.name.to_string(),
-            topic_id: trashed.topic.id.to_string(),
-            partitions: trashed.topic.partition_count(),
-            deleted_at_ms: trashed.deleted_at.get(),
-            restorable_until_ms: trashed.until.get(),
-        });
+    pub fn deleted_topics(&self, context: &RequestContext) -> Vec<v1::list_deleted_topics_response::Topic> {
+        let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
+        let topics =
+            image.trash().filter(|trashed| rights.sees(trashed.topic.name.as_str())).map(|trashed| {
+                v1::list_deleted_topics_response::Topic {
+                    name: trashed.topic.name.to_string(),
+                    topic_id: trashed.topic.id.to_string(),
+                    partitions: trashed.topic.partition_count(),
+                    deleted_at_ms: trashed.deleted_at.get(),
+                    restorable_until_ms: trashed.until.get(),
+                }
+            });
         let mut topics: Vec<_> = topics.collect();
         topics.sort_by_key(|topic| Reverse(topic.deleted_at_ms));
         topics
@@ -50,10 +54,12 @@ impl Admin {
         asked: &v1::RestoreTopicRequest,
         within: Duration,
     ) -> Result<(), Failure> {
+        let needs: &[_] =
+            if asked.replace { &[Operation::Create, Operation::Delete] } else { &[Operation::Create] };
+        let (id, topic) = self.trashed(context, &asked.topic_id, needs)?;
         if asked.replace {
             self.check_may_delete()?;
         }
-        let (id, topic) = self.parse_id(&asked.topic_id)?;
         let request = internal::RestoreTopicRequest {
             topic_id: topic_id_bytes(id),
             replace: asked.replace,
@@ -65,6 +71,7 @@ impl Admin {
             })
             .await?;
         tracing::info!(topic, asked.replace, asked_by = %context, "topic restored");
+        context.audit("restore_topic", format_args!("{topic:?}"));
         self.applied(response.metadata_index).await;
         Ok(())
     }
@@ -76,8 +83,8 @@ impl Admin {
         id: &str,
         within: Duration,
     ) -> Result<(), Failure> {
+        let (id, topic) = self.trashed(context, id, &[Operation::Delete])?;
         self.check_may_delete()?;
-        let (id, topic) = self.parse_id(id)?;
         let request = internal::PurgeTopicRequest { topic_id: topic_id_bytes(id) };
         let response = self
             .forward(context, within, Repeat::OnlyIfNotSent, &request, |mut client, request| async move {
@@ -85,21 +92,39 @@ impl Admin {
             })
             .await?;
         tracing::info!(topic, asked_by = %context, "topic purged");
+        context.audit("purge_topic", format_args!("{topic:?}"));
         self.applied(response.metadata_index).await;
         Ok(())
     }
 
-    /// The id in a request, and what the log calls its topic. Whether it is in the trash is for the controller to say.
-    fn parse_id(&self, id: &str) -> Result<(TopicId, String), Failure> {
+    /// The id in a request, and what the log calls its topic, if the client may do all of `needs` to it. Whether it is in the trash is
+    /// for the controller to say.
+    fn trashed(
+        &self,
+        context: &RequestContext,
+        id: &str,
+        needs: &[Operation],
+    ) -> Result<(TopicId, String), Failure> {
         let wrong =
             || Failure::new(ErrorCode::InvalidRequest, "a topic's id is 22 characters of URL-safe base64");
         let id = TopicId::parse(id).ok_or_else(wrong)?;
-        let name = self
-            .membership
-            .metadata
-            .image()
-            .trashed(id)
-            .map_or_else(|| id.to_string(), |known| known.topic.name.to_string());
-        Ok((id, name))
+        let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
+        let name = image.trashed(id).map(|known| known.topic.name.as_str());
+        for &operation in needs {
+            match name {
+                Some(name) => rights
+                    .require_unless(operation, operation, Resource::topic(name))
+                    .map_err(Denied::unnamed)?,
+                // The controller may know it already.
+                None if rights.permits(operation, CLUSTER) => {}
+                None => {
+                    return Err(Failure::new(
+                        ErrorCode::UnknownTopicId,
+                        format!("no deleted topic has id {id}"),
+                    ));
+                }
+            }
+        }
+        Ok((id, name.map_or_else(|| id.to_string(), str::to_owned)))
     }
 }

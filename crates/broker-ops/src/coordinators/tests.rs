@@ -152,11 +152,12 @@ fn coordinators(image: ClusterImage) -> Arc<Coordinators> {
 /// Of a Kafka client's connection 7.
 fn context(request: u64) -> RequestContext {
     RequestContext {
+        is_node: false,
         principal: "alice".into(),
         host: "192.0.2.1:5000".parse().ok(),
         listener: "EXTERNAL".into(),
         client_id: "app".into(),
-        origin: crate::Origin::Kafka { connection: 7, request },
+        origin: crate::Origin::Kafka { connection: 7, request, has_waited: false },
     }
 }
 

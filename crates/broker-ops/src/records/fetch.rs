@@ -1,5 +1,7 @@
 //! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. The records stay in their files.
 
+use semel_acl::Operation;
+use semel_service::access::Denied;
 use std::{cmp::Reverse, sync::Arc};
 
 use semel_broker_replicas::{Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Watermarks};
@@ -7,7 +9,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::{sync::Notify, time::Instant};
 
-use super::{Records, TopicRef};
+use super::{Records, TopicRef, TopicRights};
 use crate::context::RequestContext;
 
 /// The bounds of a fetch.
@@ -47,6 +49,9 @@ pub struct Fetched {
 /// A fetch of some partitions. Results are in the order in which they were added.
 pub struct Fetch {
     records: Arc<Records>,
+    context: RequestContext,
+    /// Those by which the partitions were added.
+    rights: TopicRights,
     options: FetchOptions,
     targets: Vec<(Result<Arc<Partition>, Failure>, FetchPosition)>,
 }
@@ -71,7 +76,8 @@ impl Records {
         options.min_bytes = options.min_bytes.min(options.max_bytes);
         options.max_bytes = options.max_bytes.min(settings.fetch_bytes_max);
         options.rack.take_if(|_| !settings.rack_aware_reads);
-        Fetch { records: self.clone(), options, targets: Vec::new() }
+        let rights = TopicRights::new(self.access.of(context), Operation::Read);
+        Fetch { records: self.clone(), context: context.clone(), rights, options, targets: Vec::new() }
     }
 
     /// The replica in a reader's rack that it had better ask: in sync, with everything up to the offset, and of those the one
@@ -90,14 +96,8 @@ impl Records {
 
 impl Fetch {
     /// Adds a partition. One that is not here has its error as its result.
-    pub fn add(
-        &mut self,
-        context: &RequestContext,
-        topic: TopicRef<'_>,
-        index: i32,
-        position: FetchPosition,
-    ) {
-        self.targets.push((self.records.partition(context, topic, index), position));
+    pub fn add(&mut self, topic: TopicRef<'_>, index: i32, position: FetchPosition) {
+        self.targets.push((self.records.checked(&mut self.rights, topic, index), position));
     }
 
     /// Errors: of the first partition that is not here.
@@ -161,6 +161,11 @@ impl Fetch {
     fn attempt(&self, is_proven: bool) -> Attempt {
         let FetchOptions { isolation, served_by, max_bytes, min_bytes, .. } = self.options;
         let (mut bytes, mut at_once, mut needs_read_index) = (0_u32, self.targets.is_empty(), false);
+        // A long poll or a stream may outlast a right.
+        let rights = self.records.access.of(&self.context);
+        let mut changed =
+            (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
+        let _timed = self.records.quotas.time(&self.context);
         let results = self.targets.iter().map(|(partition, position)| {
             let spec = ReadSpec {
                 offset: position.offset,
@@ -171,10 +176,13 @@ impl Fetch {
                 served_by,
                 is_proven,
             };
-            let result = partition
-                .as_ref()
-                .map_err(Failure::clone)
-                .and_then(|partition| self.read_one(partition, &spec));
+            let result = partition.as_ref().map_err(Failure::clone).and_then(|partition| {
+                changed
+                    .as_mut()
+                    .map_or(Ok(()), |rights| rights.require(partition))
+                    .map_err(Denied::unnamed)?;
+                self.read_one(partition, &spec)
+            });
             match &result {
                 Ok(Fetched { read, preferred_replica }) => {
                     bytes = bytes.saturating_add(read.slice.as_ref().map_or(0, |slice| slice.len));

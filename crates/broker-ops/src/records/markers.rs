@@ -1,5 +1,6 @@
 //! What coordinators and operators write: markers that end transactions, and the logs of coordinators' shards.
 
+use semel_acl::{CLUSTER, Operation};
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -22,17 +23,17 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Unreplicated(Written);
 
 impl Records {
-    /// Ends a transaction in a partition that this broker leads, unless its marker stands there.
+    /// Ends a transaction in a partition that this broker leads, unless its marker stands there. For nodes: it asks for no right.
     ///
     /// Errors: INVALID_PRODUCER_EPOCH, TRANSACTION_COORDINATOR_FENCED; INVALID_TOPIC_EXCEPTION for a coordinator's shard.
     pub fn write_marker(
         &self,
-        context: &RequestContext,
+        _context: &RequestContext,
         topic: TopicRef<'_>,
         index: i32,
         ending: &Ending,
     ) -> Result<Unreplicated, Failure> {
-        self.unleased(context, topic, index)?.end_transaction(ending, self.clock.now()).map(Unreplicated)
+        self.unleased(topic, index)?.end_transaction(ending, self.clock.now()).map(Unreplicated)
     }
 
     /// Ends a transaction that its coordinator has forgotten (KIP-664): in a partition that this broker leads, or in groups' offsets,
@@ -43,6 +44,8 @@ impl Records {
         (topic, index): (&str, i32),
         ending: &Ending,
     ) -> Result<(), Failure> {
+        self.access.of(context).require_unless(Operation::Alter, Operation::ClusterAction, CLUSTER)?;
+
         match CoordinatorKind::of_topic(topic) {
             Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending).await,
             // No user's transaction is in there.
@@ -53,7 +56,15 @@ impl Records {
             None => {
                 self.write_marker(context, TopicRef::Name(topic), index, ending)?.replicated().await.map(drop)
             }
-        }
+        }?;
+        context.audit(
+            "write_marker",
+            format_args!(
+                "{:?} for producer {} in {topic:?}, partition {index}",
+                ending.marker.outcome, ending.producer_id
+            ),
+        );
+        Ok(())
     }
 
     /// Aborts the transaction of a producer that began at `open_from`. Errors: INVALID_TXN_STATE if that is not what it has open.
@@ -64,8 +75,11 @@ impl Records {
         producer_id: ProducerId,
         open_from: Offset,
     ) -> Result<Unreplicated, Failure> {
-        let partition = self.unleased(context, TopicRef::Name(topic), index)?;
-        partition.abort_hanging(producer_id, open_from, self.clock.now()).map(Unreplicated)
+        self.access.require_on_cluster(context, Operation::Alter)?;
+        let partition = self.unleased(TopicRef::Name(topic), index)?;
+        let written = partition.abort_hanging(producer_id, open_from, self.clock.now())?;
+        context.audit("abort_transaction", format_args!("producer {producer_id} in {}", partition.name()));
+        Ok(Unreplicated(written))
     }
 
     /// Appends batches of a shard's owner at `expected_offset`. Without one they begin its lease, and where that begins is returned too.
@@ -73,13 +87,13 @@ impl Records {
     /// Errors: INVALID_PRODUCER_EPOCH if the lease is not the current one; OFFSET_OUT_OF_RANGE; CORRUPT_MESSAGE.
     pub fn append_to_shard(
         &self,
-        context: &RequestContext,
+        _context: &RequestContext,
         (kind, shard): (CoordinatorKind, i32),
         lease: &Lease,
         expected_offset: Option<Offset>,
         batches: Bytes,
     ) -> Result<(Unreplicated, Option<Offset>), Failure> {
-        let partition = self.partition(context, TopicRef::Name(kind.topic()), shard)?;
+        let partition = self.hosted(TopicRef::Name(kind.topic()), shard)?;
         let mut bytes = Batches::new(batches);
         let batches =
             bytes.by_ref().map(|batch| Ok(Coordinated::new(batch?)?)).collect::<Result<Vec<_>, Failure>>()?;
@@ -100,13 +114,8 @@ impl Records {
     }
 
     /// A partition that is no shard: the owner of one would no longer know where its log ends.
-    fn unleased(
-        &self,
-        context: &RequestContext,
-        topic: TopicRef<'_>,
-        index: i32,
-    ) -> Result<Arc<Partition>, Failure> {
-        let partition = self.partition(context, topic, index)?;
+    fn unleased(&self, topic: TopicRef<'_>, index: i32) -> Result<Arc<Partition>, Failure> {
+        let partition = self.hosted(topic, index)?;
         if CoordinatorKind::of_topic(partition.topic.as_str()).is_some() {
             let why = format!("only the owner of {} writes markers to it", partition.name());
             return Err(Failure::new(ErrorCode::InvalidTopicException, why));

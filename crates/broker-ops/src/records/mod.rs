@@ -7,6 +7,9 @@ pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod visible;
 
+use semel_acl::{Operation, Resource};
+use semel_kafka_wire::ErrorCode;
+use semel_service::access::{Denied, Rights};
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
@@ -14,7 +17,10 @@ use semel_broker_replicas::{Failure, Partition, Partitions};
 use semel_env::Clock;
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 
-use crate::{context::RequestContext, coordinators::Coordinators, producer_ids::ProducerIds, quotas::Quotas};
+use crate::{
+    access::Access, context::RequestContext, coordinators::Coordinators, producer_ids::ProducerIds,
+    quotas::Quotas,
+};
 
 /// A topic as a request names it.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +37,7 @@ pub struct Records {
     partitions: Arc<Partitions>,
     coordinators: Arc<Coordinators>,
     quotas: Arc<Quotas>,
+    access: Arc<Access>,
     producer_ids: ProducerIds,
     clock: Arc<dyn Clock>,
 }
@@ -41,27 +48,86 @@ impl Records {
         partitions: Arc<Partitions>,
         coordinators: Arc<Coordinators>,
         quotas: Arc<Quotas>,
+        access: Arc<Access>,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let producer_ids =
             ProducerIds::new(membership.id, membership.controller.clone(), membership.registration.clone());
-        Self { membership, partitions, coordinators, quotas, producer_ids, clock }
+        Self { membership, partitions, coordinators, quotas, access, producer_ids, clock }
     }
 
-    /// The partition that a request names: every operation on one begins here.
-    ///
-    /// Errors: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
+    /// The partition that a client names, if it may do `operation` to the topic.
     fn partition(
         &self,
-        _context: &RequestContext,
+        context: &RequestContext,
+        operation: Operation,
         topic: TopicRef<'_>,
         index: i32,
     ) -> Result<Arc<Partition>, Failure> {
+        self.checked(&mut TopicRights::new(self.access.of(context), operation), topic, index)
+    }
+
+    /// The same for one of many: every operation of a client on a partition begins here.
+    ///
+    /// Errors: TOPIC_AUTHORIZATION_FAILED, whether the topic exists or not; those of [`hosted`](Self::hosted).
+    fn checked(
+        &self,
+        rights: &mut TopicRights,
+        topic: TopicRef<'_>,
+        index: i32,
+    ) -> Result<Arc<Partition>, Failure> {
+        let found = self.hosted(topic, index);
+        if rights.rights.is_limited() {
+            match (&found, topic) {
+                (Ok(partition), TopicRef::Name(_)) => rights.require(partition)?,
+                (Ok(partition), TopicRef::Id(_)) => rights.require(partition).map_err(Denied::unnamed)?,
+                (Err(_), TopicRef::Name(name)) => rights.require_name(name)?,
+                (Err(_), TopicRef::Id(id)) => match self.membership.metadata.image().topic(id) {
+                    Some(known) => rights.require_name(known.name.as_str()).map_err(Denied::unnamed)?,
+                    None => {
+                        return Err(Failure::new(ErrorCode::UnknownTopicId, format!("no topic with id {id}")));
+                    }
+                },
+            }
+        }
+        found
+    }
+
+    /// The partition that a node names.
+    ///
+    /// Errors: UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC_ID, NOT_LEADER_OR_FOLLOWER, KAFKA_STORAGE_ERROR.
+    fn hosted(&self, topic: TopicRef<'_>, index: i32) -> Result<Arc<Partition>, Failure> {
         match topic {
             TopicRef::Name(name) => self.partitions.by_name(name, index),
             TopicRef::Id(topic) => {
                 self.partitions.by_id(TopicPartition { topic, partition: PartitionIndex(index) })
             }
         }
+    }
+}
+
+/// A client's right to one operation, decided once for the partitions of a topic that follow each other.
+struct TopicRights {
+    rights: Rights,
+    operation: Operation,
+    last: Option<(TopicId, Result<(), Denied>)>,
+}
+
+impl TopicRights {
+    const fn new(rights: Rights, operation: Operation) -> Self {
+        Self { rights, operation, last: None }
+    }
+
+    fn require(&mut self, partition: &Partition) -> Result<(), Denied> {
+        match &self.last {
+            Some((topic, result)) if *topic == partition.id.topic => result.clone(),
+            _ => {
+                self.last.insert((partition.id.topic, self.require_name(partition.topic.as_str()))).1.clone()
+            }
+        }
+    }
+
+    fn require_name(&self, topic: &str) -> Result<(), Denied> {
+        self.rights.require(self.operation, Resource::topic(topic))
     }
 }

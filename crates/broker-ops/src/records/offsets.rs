@@ -1,5 +1,6 @@
 //! Looking offsets up, and moving a log's start.
 
+use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use semel_broker_replicas::{Failure, Found, Isolation, Partition, Position};
@@ -25,7 +26,11 @@ impl Records {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<Found>, Failure> {
-        self.partition(context, TopicRef::Name(topic), index)?.find_offset(position, isolation, leader_epoch)
+        self.partition(context, Operation::Describe, TopicRef::Name(topic), index)?.find_offset(
+            position,
+            isolation,
+            leader_epoch,
+        )
     }
 
     /// Where the epoch `wanted` ended in the leader's log (KIP-101).
@@ -36,7 +41,12 @@ impl Records {
         wanted: LeaderEpoch,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<EpochEnd>, Failure> {
-        self.partition(context, TopicRef::Name(topic), index)?.end_of_epoch(wanted, leader_epoch)
+        self.access.of(context).require_unless(
+            Operation::ClusterAction,
+            Operation::Describe,
+            Resource::topic(topic),
+        )?;
+        self.hosted(TopicRef::Name(topic), index)?.end_of_epoch(wanted, leader_epoch)
     }
 
     /// Deletes the records below `before`; -1 is the high watermark. Errors: POLICY_VIOLATION, OFFSET_OUT_OF_RANGE.
@@ -46,8 +56,11 @@ impl Records {
         (topic, index): (&str, i32),
         before: Offset,
     ) -> Result<Deletion, Failure> {
-        let partition = self.partition(context, TopicRef::Name(topic), index)?;
-        Ok(Deletion { log_start_offset: partition.delete_records(before)?, partition })
+        let partition = self.partition(context, Operation::Delete, TopicRef::Name(topic), index)?;
+        let log_start_offset = partition.delete_records(before)?;
+        context
+            .audit("delete_records", format_args!("{} before offset {log_start_offset}", partition.name()));
+        Ok(Deletion { log_start_offset, partition })
     }
 }
 

@@ -2,6 +2,7 @@
 //! acknowledgement is waited for. The first batch of a transaction waits for its coordinator too, in its partition, with what its
 //! producer sends behind it.
 
+use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,16 +12,20 @@ use semel_broker_replicas::{
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{Offset, ProducerId, Timestamp};
-use semel_record::ProducerSnapshotEntry;
+use semel_record::{BatchHeader, ProducerSnapshotEntry};
+use semel_service::access::Rights;
 use tokio::time::Instant;
 
-use super::{Records, TopicRef, confirm::confirm};
+use super::{Records, TopicRef, TopicRights, confirm::confirm};
 use crate::context::RequestContext;
 
 /// One produce request. When it is dropped, the transaction's coordinator is asked about all its new partitions in one call.
 pub struct Produce<'a> {
     records: &'a Records,
     context: &'a RequestContext,
+    rights: TopicRights,
+    /// Whether a batch's header has a say in its admission.
+    is_watched: bool,
     acks: Acks,
     transaction: Option<Arc<Claim>>,
     now: Timestamp,
@@ -53,7 +58,10 @@ impl Records {
         acks: Acks,
         transaction: Option<Claim>,
     ) -> Produce<'a> {
+        let rights = self.access.of(context);
         Produce {
+            is_watched: rights.is_limited() || self.quotas.has_any(),
+            rights: TopicRights::new(rights, Operation::Write),
             records: self,
             context,
             acks,
@@ -73,8 +81,12 @@ impl Records {
     }
 
     /// A new id for an idempotent producer without a transactional id.
-    pub async fn init_producer_id(&self, _context: &RequestContext) -> Result<ProducerId, Failure> {
-        Ok(self.producer_ids.next().await?)
+    pub async fn init_producer_id(&self, context: &RequestContext) -> Result<ProducerId, Failure> {
+        self.access.of(context).require_producer_id()?;
+        self.quotas.check_producer_ids(context)?;
+        let id = self.producer_ids.next().await?;
+        self.quotas.admit_producer(context, id, true)?;
+        Ok(id)
     }
 
     /// The producers that a partition's leader remembers, and its offsets.
@@ -84,7 +96,7 @@ impl Records {
         topic: &str,
         index: i32,
     ) -> Result<(Vec<ProducerSnapshotEntry>, Watermarks), Failure> {
-        let partition = self.partition(context, TopicRef::Name(topic), index)?;
+        let partition = self.partition(context, Operation::Read, TopicRef::Name(topic), index)?;
         Ok((partition.active_producers()?, partition.watermarks()))
     }
 }
@@ -97,17 +109,45 @@ impl Produce<'_> {
         index: i32,
         batch: impl FnOnce(Timestamp) -> Result<Bytes, Failure>,
     ) -> Result<PendingAppend, Failure> {
-        let partition = self.records.partition(self.context, topic, index)?;
+        let partition = self.records.checked(&mut self.rights, topic, index)?;
         if partition.topic.is_internal() {
             let why = format!("clients can't write to the internal topic {}", partition.topic);
             return Err(Failure::new(ErrorCode::InvalidTopicException, why));
         }
-        let mut append =
-            partition.append(batch(self.now)?, self.acks, self.transaction.as_ref(), self.now)?;
+        let batch = batch(self.now)?;
+        // One that does not parse is refused with its reason below.
+        if self.is_watched
+            && let Ok(header) = BatchHeader::parse(&batch)
+        {
+            if header.attributes.is_transactional() {
+                require_transaction(
+                    &self.rights.rights,
+                    self.transaction.as_ref().map(|claim| &*claim.transactional_id),
+                )?;
+            }
+            let (quotas, id) = (&self.records.quotas, header.producer_id);
+            if header.is_idempotent() && quotas.is_new_producer(self.context, id) {
+                // After a restart or a change of leaders, producers that have run for long are new to this broker.
+                quotas.admit_producer(self.context, id, !partition.knows_producer(id))?;
+            }
+        }
+        let mut append = partition.append(batch, self.acks, self.transaction.as_ref(), self.now)?;
         if let Append::Waiting { asked, .. } = &mut append {
             self.unverified.extend(asked.take());
         }
         Ok(PendingAppend(append))
+    }
+}
+
+/// For a request with a transactional batch. Errors: TRANSACTIONAL_ID_AUTHORIZATION_FAILED, also if it names no id.
+pub fn require_transaction(rights: &Rights, transactional_id: Option<&str>) -> Result<(), Failure> {
+    match transactional_id {
+        Some(id) => Ok(rights.require(Operation::Write, Resource::transactional_id(id))?),
+        None if rights.is_limited() => Err(Failure::new(
+            ErrorCode::TransactionalIdAuthorizationFailed,
+            "a transactional batch needs a transactional id",
+        )),
+        None => Ok(()),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Acknowledgements take effect at once, so that there is room for the next records, and are answered when they are stored.
 
+use semel_acl::{Operation, Resource};
+use semel_service::access::{Denied, Rights};
 use std::{collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::Failure;
@@ -79,6 +81,8 @@ impl Shares {
         if !self.coordinators.speaks(GroupProtocol::Share) {
             return Err(Failure::new(ErrorCode::UnsupportedVersion, "the cluster's share.version is 0"));
         }
+        let rights = self.access.of(context);
+        rights.require(Operation::Read, Resource::group(&member.group))?;
         request.validate().map_err(|why| Failure::new(ErrorCode::InvalidRequest, why))?;
         let connection = context.connection().map_or(0, |(connection, _)| connection);
         let reads = reads.as_ref().map(|(added, forgotten)| (&added[..], &forgotten[..]));
@@ -86,7 +90,7 @@ impl Shares {
             self.sessions.lock().enter(member, connection, *session_epoch, reads).map_err(refused)?;
         let (now, settings) = (self.clock.monotonic(), self.settings(&member.group));
         let acknowledge = |of, said: &Result<Vec<Acknowledgement>, Failure>| {
-            let queue = self.queue(&member.group, of)?;
+            let queue = self.readable(&rights, &member.group, of)?;
             let said = said.as_ref().map_err(Failure::clone)?;
             if !settings.renews && said.iter().any(|one| one.verdict == Verdict::Renew) {
                 let why = "the group's share.renew.acknowledge.enable is false";
@@ -99,7 +103,11 @@ impl Shares {
         if *session_epoch == Sessions::CLOSE {
             self.release(member);
         }
-        ticket.added.iter().flat_map(|of| self.queue(&member.group, *of)).for_each(|queue| queue.doubt());
+        ticket
+            .added
+            .iter()
+            .flat_map(|of| self.readable(&rights, &member.group, *of))
+            .for_each(|queue| queue.doubt());
         // The response that opens a session names all its partitions.
         let opened = ticket.partitions.iter().filter(|_| *session_epoch == Sessions::OPEN && reads.is_some());
         let results = opened.map(|of| (*of, ShareResult::default())).collect();
@@ -111,6 +119,23 @@ impl Shares {
             acknowledged,
             results,
         })
+    }
+
+    /// The queue of a partition, if the client may read its topic.
+    fn readable(
+        self: &Arc<Self>,
+        rights: &Rights,
+        group: &Arc<str>,
+        of: TopicPartition,
+    ) -> Result<Arc<Shared>, Failure> {
+        if rights.is_limited() {
+            let image = self.membership.metadata.image();
+            let unknown =
+                || Failure::new(ErrorCode::UnknownTopicId, format!("no topic with id {}", of.topic));
+            let topic = Resource::topic(image.topic(of.topic).ok_or_else(unknown)?.name.as_str());
+            rights.require(Operation::Read, topic).map_err(Denied::unnamed)?;
+        }
+        self.queue(group, of)
     }
 
     /// After SHARE_SESSION_LIMIT_REACHED: takes the place of a session that ends before `deadline`. Clients that are refused ask again
@@ -166,9 +191,17 @@ impl ShareFetch {
         while !self.ticket.partitions.is_empty()
             && self.shares.sessions.lock().lasts(&self.member, &self.ticket)
         {
+            let rights = self.shares.access.of(context);
+            // Its next request is told.
+            if !rights.permits(Operation::Read, Resource::group(&self.member.group)) {
+                return;
+            }
             let changed = Arc::new(Notify::new());
-            let queues =
-                self.ticket.partitions.iter().map(|of| (*of, self.shares.queue(&self.member.group, *of)));
+            let queues = self
+                .ticket
+                .partitions
+                .iter()
+                .map(|of| (*of, self.shares.readable(&rights, &self.member.group, *of)));
             let queues: Vec<_> = queues.collect();
             queues.iter().flat_map(|(_, queue)| queue).for_each(|queue| queue.on_change(&changed));
             let ahead = || {

@@ -37,6 +37,7 @@ pub struct Shares {
     partitions: Arc<Partitions>,
     coordinators: Arc<Coordinators>,
     quotas: Arc<Quotas>,
+    access: Arc<crate::access::Access>,
     clock: Arc<dyn Clock>,
     sessions: Mutex<Sessions>,
     /// Tells those that wait for a session that one has ended.
@@ -79,6 +80,7 @@ impl Shares {
         partitions: Arc<Partitions>,
         coordinators: Arc<Coordinators>,
         quotas: Arc<Quotas>,
+        access: Arc<crate::access::Access>,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let sessions =
@@ -88,6 +90,7 @@ impl Shares {
             partitions,
             coordinators,
             quotas,
+            access,
             clock,
             sessions,
             room: Notify::new(),

@@ -320,7 +320,10 @@ impl ControllerService for Fake {
         unused()
     }
 
-    async fn alter_acls(&self, _: Request<pb::AlterAclsRequest>) -> Result<Response<pb::AlterAclsResponse>, Status> {
+    async fn alter_acls(
+        &self,
+        _: Request<pb::AlterAclsRequest>,
+    ) -> Result<Response<pb::AlterAclsResponse>, Status> {
         unused()
     }
 

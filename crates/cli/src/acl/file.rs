@@ -44,6 +44,9 @@ fn parse(text: &str, only: Option<&str>) -> Result<Change, String> {
         return Err("it is empty; [] stands for no rules".to_owned());
     }
     let RuleLists(lists) = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    if lists.is_empty() && only.is_some() {
+        return Err("it names no principal; [] stands for no rules".to_owned());
+    }
     let mut principals: BTreeSet<String> = only.map(str::to_owned).into_iter().collect();
     let mut create = Vec::new();
     for (key, rules) in lists {

@@ -212,7 +212,7 @@ mod tests {
     #[tokio::test]
     async fn a_member_joins_assigns_and_leaves() {
         let front = Memory::front();
-        let groups = Groups::new(front.clone());
+        let groups = Groups::new(front.clone(), crate::testing::authorizer());
         let told = groups.join_group(join("", Vec::new())).await.unwrap().into_inner();
         assert_eq!((told.generation, told.member_id.is_empty()), (-1, false));
 

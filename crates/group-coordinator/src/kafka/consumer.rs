@@ -16,6 +16,7 @@ use semel_kafka_wire::{
         },
     },
 };
+use semel_metadata::access::Viewer;
 use semel_model::Millis;
 
 use super::{Asked, by_topic, group, instance, member, millis, text, why_not};
@@ -47,6 +48,10 @@ pub(super) async fn heartbeat<S: Shards>(
         owned: request
             .topic_partitions
             .map(|topics| topics.into_iter().map(|topic| (topic.topic_id, topic.partitions)).collect()),
+        viewer: Viewer::User {
+            name: asked.principal.into(),
+            host: asked.client_host.trim_start_matches('/').parse().ok(),
+        },
         client_id: asked.client_id.into(),
         client_host: asked.client_host.into(),
     };

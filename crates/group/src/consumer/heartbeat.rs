@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use semel_metadata::access::Viewer;
 use semel_model::{Millis, TopicId};
 use semel_rsm::{Ctx, Outcome};
 
@@ -50,6 +51,8 @@ pub struct Heartbeat {
     pub client_id: Arc<str>,
     /// The client's address.
     pub client_host: Arc<str>,
+    /// Whose rights decide which topics the group's expressions match, if they are looked at now.
+    pub viewer: Viewer,
 }
 
 /// What a member is to know.
@@ -86,6 +89,7 @@ impl Group {
             }
             Some(_) | None => return Err(Error::GroupIdNotFound(group_id.to_string())),
         };
+        turn.viewer = Some(request.viewer.clone());
         let owned = request.owned.as_ref().map(|owned| set_of(owned));
         let before = turn.admit(&request, &id, owned.as_ref())?;
         let reason = turn.describe_itself(&request, &id)?;
@@ -287,7 +291,9 @@ impl Turn<'_> {
 
     /// Raises the group's epoch for a reason at hand, or because subscribed topics are not what they were.
     pub(super) fn look_at_topics(&mut self, reason: Option<String>) -> Result<(), Error> {
-        let is_outdated = self.group().is_outdated(self.image, self.ctx.now);
+        let can_resolve =
+            self.viewer.is_some() || self.group().regexes.is_empty() || self.image.access_control().is_none();
+        let is_outdated = can_resolve && self.group().is_outdated(self.image, self.ctx.now);
         if reason.is_none() && !is_outdated {
             return Ok(());
         }

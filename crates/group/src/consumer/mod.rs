@@ -47,6 +47,7 @@ pub use stored::{decode, encode};
 
 /// What is asked in this protocol.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are heartbeats")]
 pub enum Request {
     /// ConsumerGroupHeartbeat: join, stay, acknowledge, leave.
     Heartbeat(heartbeat::Heartbeat),

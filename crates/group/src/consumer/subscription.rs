@@ -6,7 +6,7 @@ use std::{
 };
 
 use regex::RegexBuilder;
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, access::Viewer};
 use semel_model::{Millis, Timestamp};
 
 use super::{Change, ConsumerGroup, Resolved, Seen, SeenTopic, turn::Turn};
@@ -19,8 +19,12 @@ const LENGTH_MAX: usize = 16 * 1024;
 /// A group with expressions looks at the cluster's topics this often at the most, since it must look at them all.
 const RESOLVE_INTERVAL: Millis = Millis(1000);
 
-/// The names that an expression matches as a whole, in order. Errors: `INVALID_REGULAR_EXPRESSION`.
-fn resolve(expression: &str, image: &ClusterImage) -> Result<Arc<[Arc<str>]>, Error> {
+/// The names that an expression matches as a whole and the viewer may see, in order. Errors: `INVALID_REGULAR_EXPRESSION`.
+fn resolve(
+    expression: &str,
+    image: &ClusterImage,
+    viewer: Option<&Viewer>,
+) -> Result<Arc<[Arc<str>]>, Error> {
     let invalid = |why: String| Error::InvalidRegularExpression(format!("{expression:.100}: {why}"));
     if expression.len() > LENGTH_MAX {
         return Err(invalid(format!("longer than {LENGTH_MAX} bytes")));
@@ -37,7 +41,7 @@ fn resolve(expression: &str, image: &ClusterImage) -> Result<Arc<[Arc<str>]>, Er
     let mut names: Vec<Arc<str>> = image
         .topics()
         .map(|topic| topic.name.as_str())
-        .filter(|name| compiled.is_match(name))
+        .filter(|name| compiled.is_match(name) && viewer.is_none_or(|viewer| viewer.sees(image, name)))
         .map(Arc::from)
         .collect();
     names.sort_unstable();
@@ -75,7 +79,7 @@ impl Turn<'_> {
             if known.is_some_and(|known| known.version == self.image.index()) {
                 continue;
             }
-            let topics = match resolve(&regex, self.image) {
+            let topics = match resolve(&regex, self.image, self.viewer.as_ref()) {
                 Ok(topics) => topics,
                 // An earlier version took it: its member is not at fault now.
                 Err(_) if known.is_some() => continue,
@@ -125,4 +129,50 @@ fn hash(topics: &BTreeMap<Arc<str>, SeenTopic>) -> i64 {
         .values()
         .flat_map(|topic| topic.id.to_bytes().into_iter().chain(topic.partitions.to_be_bytes()));
     fingerprint(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_acl::{Acl, Entry, Operation, Pattern, PatternType, Permission, ResourceType};
+    use semel_metadata::{
+        Configs, Record,
+        config::{FileOwner, broker::STANDARD_AUTHORIZER},
+    };
+    use semel_model::{MetadataIndex, TopicId, TopicName};
+
+    use super::*;
+
+    #[test]
+    fn an_expression_matches_only_what_its_member_may_describe() {
+        let topic = |name, id| Record::TopicCreated {
+            name: TopicName::new(name).unwrap(),
+            id: TopicId::from_bytes([id; 16]),
+        };
+        let settings = Configs::unit("authorizer.class.name".into(), STANDARD_AUTHORIZER.into());
+        let acl = Acl {
+            pattern: Pattern {
+                kind: ResourceType::Topic,
+                pattern_type: PatternType::Literal,
+                name: "own".into(),
+            },
+            entry: Entry {
+                principal: "User:alice".into(),
+                host: "*".into(),
+                operation: Operation::Read,
+                permission: Permission::Allow,
+            },
+        };
+        let mut image = ClusterImage::new();
+        for record in [
+            topic("own", 1),
+            topic("other", 2),
+            Record::FileSettings { owner: FileOwner::Controller, settings },
+            Record::AclChange { acl, deleted: false },
+        ] {
+            image.apply(MetadataIndex(1), &record);
+        }
+        let matched = |viewer| resolve("o.*", &image, Some(&viewer)).unwrap().join(" ");
+        assert_eq!(matched(Viewer::User { name: "alice".into(), host: None }), "own");
+        assert_eq!(matched(Viewer::Node), "other own");
+    }
 }

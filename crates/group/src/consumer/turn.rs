@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, access::Viewer};
 use semel_model::{Millis, TopicId};
 use semel_rsm::{Answer, Ctx, Outcome, TimerOp};
 
@@ -26,6 +26,8 @@ pub(super) struct Turn<'a> {
     pub(super) config: &'a Config,
     pub(super) image: &'a ClusterImage,
     pub(super) id: GroupId,
+    /// The member that asks; `None` for a classic one.
+    pub(super) viewer: Option<Viewer>,
     group: ConsumerGroup,
     records: Vec<machine::Record>,
     wake: Vec<(Wait, Reply)>,
@@ -36,7 +38,7 @@ impl Group {
     pub(super) fn consumer_turn<'a>(&'a self, ctx: &'a Ctx, id: &GroupId, group: ConsumerGroup) -> Turn<'a> {
         let config = &self.config.consumer;
         let (records, wake, timers) = Default::default();
-        Turn { ctx, config, image: &self.image, id: id.clone(), group, records, wake, timers }
+        Turn { ctx, config, image: &self.image, id: id.clone(), viewer: None, group, records, wake, timers }
     }
 
     /// The group, if it is of this protocol.

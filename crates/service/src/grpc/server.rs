@@ -21,6 +21,11 @@ use super::{
 };
 use crate::{health::Health, metrics::Registry, net::Acceptor};
 
+/// Of a request to health or reflection, which need no login.
+const PUBLIC_MESSAGE_BYTES_MAX: usize = 8 << 10;
+/// Room for a token of 64 KiB.
+const HEADER_BYTES_MAX: u32 = 80 << 10;
+
 /// How a gRPC server behaves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerConfig {
@@ -124,21 +129,32 @@ impl Server {
         crate::runtime::boxed(async move {
             let _guard = guard;
             let (reporter, health_service) = tonic_health::server::health_reporter();
-            routes.add_service(health_service);
+            routes.add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
             routes.add_service(ProcessProbeServiceServer::new(super::probe::ProcessProbe));
             let reflection = || {
                 tonic_reflection::server::Builder::configure()
                     .register_encoded_file_descriptor_set(semel_proto::DESCRIPTORS)
                     .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             };
-            routes.add_service(reflection().build_v1().map_err(GrpcError::Reflection)?);
+            routes.add_service(
+                reflection()
+                    .build_v1()
+                    .map_err(GrpcError::Reflection)?
+                    .max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX),
+            );
             // Tools of before 2023 know only this one.
-            routes.add_service(reflection().build_v1alpha().map_err(GrpcError::Reflection)?);
+            routes.add_service(
+                reflection()
+                    .build_v1alpha()
+                    .map_err(GrpcError::Reflection)?
+                    .max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX),
+            );
 
             let server = tonic::transport::Server::builder()
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .max_frame_size(FRAME_BYTES)
+                .http2_max_header_list_size(HEADER_BYTES_MAX)
                 .max_concurrent_streams(config.streams_per_connection_max)
                 // Calls that are dropped before this server looks at them, as by a coordinator whose shards move. After
                 // h2's twenty the connection would be closed, with everything else that is under way in it.

@@ -132,6 +132,7 @@ fn heartbeat(group: &str, beat: Heartbeat, names: &Names) -> Ask {
         owned: if joins { Some(owned.unwrap_or_default()) } else { owned },
         client_id: "c".into(),
         client_host: "h".into(),
+        viewer: semel_metadata::access::Viewer::Node,
     }))
 }
 

@@ -105,6 +105,7 @@ impl Member {
             assignor: None,
             owned,
             client_id: "c".into(),
+            viewer: semel_metadata::access::Viewer::Node,
             client_host: "h".into(),
         };
         let request = Request::Consumer(consumer::Request::Heartbeat(heartbeat));

@@ -112,6 +112,7 @@ impl Client {
             owned: (self.says_all || self.has_changed).then_some(owned),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
+            viewer: semel_metadata::access::Viewer::Node,
         }
     }
 

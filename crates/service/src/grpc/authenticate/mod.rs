@@ -3,6 +3,7 @@
 //! [`policy`] decides by the path and by what the caller has shown; [`logins`] has a client's credential verified; [`expiring`] ends
 //! a call with its login.
 
+mod counted;
 mod expiring;
 mod logins;
 mod policy;
@@ -24,7 +25,7 @@ use futures::future::{BoxFuture, Either};
 use semel_metadata::listeners::GRPC;
 use semel_model::ANONYMOUS;
 use semel_proto::v1::{Error, ErrorCode};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 use tonic::{
     Status,
     body::Body,
@@ -37,6 +38,7 @@ use tonic::{
 
 pub use self::logins::LoginVerifier;
 use self::{
+    counted::Counted,
     expiring::Expiring,
     logins::{Login, Logins},
     policy::{Audience, Decision, Refusal, Shown},
@@ -45,6 +47,9 @@ use crate::{audit, caller::Caller, node::Identity};
 
 /// How long a caller that is no node waits to hear so.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+
+/// Calls that need no login, at a time on one connection of a closed node. They share the server's bound with the nodes' own.
+const PUBLIC_CALLS_MAX: usize = 32;
 
 /// The other end of a connection. Each of its requests has it as an extension.
 #[derive(Clone, Debug)]
@@ -56,6 +61,7 @@ struct PeerState {
     /// Set by the first byte that arrives, and so before any request.
     handshake: OnceLock<Handshake>,
     logins: Logins,
+    public_calls: Arc<Semaphore>,
     /// What holds for the whole connection is logged once.
     was_reported: AtomicBool,
 }
@@ -71,7 +77,13 @@ pub(crate) struct Handshake {
 impl Peer {
     pub(crate) fn new(address: SocketAddr) -> Self {
         let (handshake, logins, was_reported) = Default::default();
-        Self(Arc::new(PeerState { address, handshake, logins, was_reported }))
+        Self(Arc::new(PeerState {
+            address,
+            handshake,
+            logins,
+            public_calls: Arc::new(Semaphore::new(PUBLIC_CALLS_MAX)),
+            was_reported,
+        }))
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -156,6 +168,18 @@ where
         let caller = match policy::decide(self.identity, Audience::of(path), &shown, self.verifier.is_some())
         {
             Decision::Node => Caller::Node,
+            Decision::Anonymous if self.identity.is_closed() => {
+                let Ok(permit) = peer.0.public_calls.clone().try_acquire_owned() else {
+                    let why = format!(
+                        "a connection may have {PUBLIC_CALLS_MAX} calls at a time that need no login"
+                    );
+                    return Either::Right(Box::pin(async { not_served(Status::resource_exhausted(why)) }));
+                };
+                let response = self.inner.call(called_by(anonymous(), request));
+                return Either::Right(Box::pin(async move {
+                    Ok(response.await?.map(|body| Body::new(Counted { body, _permit: permit })))
+                }));
+            }
             Decision::Anonymous => anonymous(),
             Decision::Tolerate => {
                 peer.report_tolerated(path);

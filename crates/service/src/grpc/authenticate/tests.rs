@@ -227,3 +227,13 @@ async fn both_directions_of_a_stream_end_with_its_login() {
     connection.call(PUBLIC, login("SCRAM-SHA-256 brief")).await;
     assert_eq!(connection.verifications(), 2);
 }
+
+#[tokio::test]
+async fn a_stranger_cannot_fill_a_closed_server_with_calls_that_need_no_login() {
+    const WATCH: &str = "/grpc.health.v1.Health/Watch";
+    let connection = Connection::new(closed(SECRET, Transport::Tls), None);
+    let mut open = join_all((0..PUBLIC_CALLS_MAX).map(|_| connection.call(WATCH, None))).await;
+    assert_eq!(connection.caller(WATCH, None).await, "ResourceExhausted");
+    open.pop();
+    assert_eq!(connection.caller(WATCH, None).await, ANONYMOUS);
+}

@@ -1,0 +1,144 @@
+//! The rights of clients, and the operations on ACLs that need no controller.
+
+use std::{net::IpAddr, sync::Arc};
+
+use semel_acl::{
+    ANY, Acl, CLUSTER, Decision, Entry, Filter, Operation, Pattern, PatternType, Permission, Resource,
+    ResourceType, Subject, USER,
+};
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_metadata::{ClusterImage, access::AccessControl};
+use semel_proto::v1;
+use semel_service::{
+    access::{Authorizer, Rights},
+    metrics::Registry,
+};
+
+use crate::context::RequestContext;
+
+/// Tells what clients may do.
+pub struct Access {
+    membership: Arc<Membership>,
+    authorizer: Authorizer,
+}
+
+impl Access {
+    pub(crate) fn new(membership: Arc<Membership>, registry: &Registry) -> Self {
+        Self {
+            authorizer: Authorizer::new(registry, AccessControl::of_file(membership.settings.statics())),
+            membership,
+        }
+    }
+
+    /// A client's rights at this moment.
+    #[must_use]
+    pub fn of(&self, context: &RequestContext) -> Rights {
+        self.by(&self.membership.metadata.image(), context)
+    }
+
+    /// Its rights by one image.
+    #[must_use]
+    pub fn by(&self, image: &ClusterImage, context: &RequestContext) -> Rights {
+        if context.is_node {
+            Rights::unlimited()
+        } else {
+            self.authorizer.rights(image, &context.principal, context.host)
+        }
+    }
+
+    /// Errors: CLUSTER_AUTHORIZATION_FAILED.
+    pub fn require_on_cluster(&self, context: &RequestContext, operation: Operation) -> Result<(), Failure> {
+        Ok(self.of(context).require(operation, CLUSTER)?)
+    }
+
+    /// Errors: SECURITY_DISABLED.
+    pub(crate) fn in_force(&self, image: &ClusterImage) -> Result<Arc<AccessControl>, Failure> {
+        let none = || Failure::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker");
+        self.authorizer.access_control(image).cloned().ok_or_else(none)
+    }
+
+    /// The ACLs that a filter selects. Errors: CLUSTER_AUTHORIZATION_FAILED, SECURITY_DISABLED, INVALID_REQUEST.
+    pub fn describe_acls(
+        &self,
+        context: &RequestContext,
+        filter: &v1::AclFilter,
+    ) -> Result<Vec<Acl>, Failure> {
+        let image = self.membership.metadata.image();
+        self.by(&image, context).require(Operation::Describe, CLUSTER)?;
+        self.in_force(&image)?;
+        let filter = Filter::try_from(filter).map_err(|why| invalid(&why))?;
+        Ok(image.acls().select(&filter).collect())
+    }
+
+    /// How a request would be decided. Errors: as [`describe_acls`](Self::describe_acls).
+    pub fn explain(
+        &self,
+        context: &RequestContext,
+        asked: &v1::ExplainAccessRequest,
+    ) -> Result<v1::ExplainAccessResponse, Failure> {
+        let image = self.membership.metadata.image();
+        let is_own = !context.is_node
+            && (asked.principal.is_empty() || asked.principal.strip_prefix(USER) == Some(&context.principal));
+        if !is_own {
+            self.by(&image, context).require(Operation::Describe, CLUSTER)?;
+        }
+        let access = self.in_force(&image)?;
+        let user = if is_own { Some(&*context.principal) } else { asked.principal.strip_prefix(USER) };
+        let user = user.ok_or_else(|| invalid(&"name a principal as User:NAME"))?;
+        let host = match &*asked.host {
+            "" => context.host.map(|host| host.ip()),
+            host => Some(host.parse::<IpAddr>().map_err(|_| invalid(&"the host must be an IP address"))?),
+        };
+        let operation = Operation::of(asked.operation).ok_or_else(|| invalid(&"name an operation"))?;
+        let resource =
+            match ResourceType::of(asked.resource_type).ok_or_else(|| invalid(&"name a kind of resource"))? {
+                ResourceType::Cluster => CLUSTER,
+                kind => Resource { kind, name: &asked.name },
+            };
+        let decision = image.acls().decide(&access.policy, Subject { user, host }, operation, resource);
+        let deciding = decision.rule(resource.kind);
+        let missing = (decision == Decision::NoRule).then(|| Acl {
+            pattern: Pattern {
+                kind: resource.kind,
+                pattern_type: PatternType::Literal,
+                name: resource.name.into(),
+            },
+            entry: Entry {
+                principal: format!("{USER}{user}").into(),
+                host: ANY.into(),
+                operation,
+                permission: Permission::Allow,
+            },
+        });
+        let reason = match (&decision, &deciding) {
+            (_, Some(acl)) if decision.allows() => format!("by the rule {acl}"),
+            (_, Some(acl)) => format!("by the rule {acl}, which wins over every ALLOW"),
+            (Decision::SuperUser, None) => "as it is in super.users".to_owned(),
+            (Decision::Unnamed, None) => {
+                "as no ACL is about it, and allow.everyone.if.no.acl.found is true".to_owned()
+            }
+            (Decision::NoRule | Decision::Rule(..), None) => "as no ACL allows it".to_owned(),
+        };
+        let (verdict, from) = (
+            if decision.allows() { "is allowed" } else { "is denied" },
+            host.map(|host| format!(" from {host}")),
+        );
+        Ok(v1::ExplainAccessResponse {
+            allowed: decision.allows(),
+            enforced: access.is_enforced,
+            explanation: format!(
+                "{USER}{}{} {verdict} {operation} on {resource}, {reason}",
+                user.escape_debug(),
+                from.unwrap_or_default()
+            ),
+            deciding: deciding.as_ref().map(Into::into),
+            missing: missing.as_ref().map(Into::into),
+        })
+    }
+}
+
+fn invalid(why: &dyn std::fmt::Display) -> Failure {
+    Failure::new(ErrorCode::InvalidRequest, why.to_string())
+}
