@@ -33,7 +33,7 @@ def measure(work: Path, count: int) -> dict[str, float]:
     try:
         server.start(fresh=True)
         empty = run.idle_memory(server)
-        subprocess.run([str(run.CLUSTER_LOAD), "create", server.address, "scale", "--topics", str(count), "--partitions", "1",
+        subprocess.run([str(run.CLUSTER_LOAD), "create", str(server.address), "scale", "--topics", str(count), "--partitions", "1",
                         "--on", "0"], check=True, capture_output=True, timeout=LIMIT_S)
         row = {"topics": count, "kib_each": (run.idle_memory(server) - empty) / 1024 / count}
         row["idle_cpu_percent"] = idle_cpu_percent(server)
