@@ -85,6 +85,22 @@ pub(crate) fn fill(site: &Site) -> Result<()> {
     Ok(())
 }
 
+/// ACLs of each kind of resource and pattern, one that was deleted, and the quotas that came with them.
+pub(crate) fn restrict(site: &Site) -> Result<()> {
+    for words in [
+        "acl grant billing --processor --from orders --to payments --group classic --transactional-id open",
+        "acl add billing read --topic audit- --prefixed --host 10.0.0.1 --deny",
+        "acl add operator alter --cluster",
+        "acl add former read --topic orders",
+        "acl remove former --all --yes",
+        "quota set --ip 10.0.0.1 --connections 2.5",
+        "quota set --user operator --request-percentage 50 --controller-mutations 10 --producer-ids 100",
+    ] {
+        site.semel(words)?;
+    }
+    Ok(())
+}
+
 /// Goes on from [`age`] and [`fill`] as their clients would after a restart.
 pub(crate) fn resume(site: &Site) -> Result<()> {
     let kept = site.semel("consume balances --from beginning -e -f %o\\n")?.lines().count();

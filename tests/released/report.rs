@@ -37,6 +37,7 @@ pub(crate) fn of(site: &Site) -> Result<Lines> {
     settings(site, "the first broker", (4, &first_broker(site)?), 2, &mut lines)?;
     settings(site, "group workers", (32, "workers"), 8, &mut lines)?;
     users_and_quotas(site, &mut lines)?;
+    acls(site, &mut lines)?;
     Ok(lines)
 }
 
@@ -189,6 +190,35 @@ fn users_and_quotas(site: &Site, lines: &mut Lines) -> Result<()> {
         lines.extend(
             quota.values.iter().map(|one| format!("quota of {kind} {name:?}: {}={}", one.key, one.value)),
         );
+    }
+    Ok(())
+}
+
+/// None where no authorizer is set.
+fn acls(site: &Site, lines: &mut Lines) -> Result<()> {
+    // 1 is Kafka's number for any.
+    let request = m::DescribeAclsRequest {
+        resource_type_filter: 1,
+        resource_name_filter: None,
+        pattern_type_filter: 1,
+        principal_filter: None,
+        host_filter: None,
+        operation: 1,
+        permission_type: 1,
+    };
+    let resources = site.ask(&Place::Anyone, |client| {
+        let answer = client.ask(3, request.clone())?;
+        let code = if answer.error_code == E::SecurityDisabled { E::None } else { answer.error_code };
+        Ok((code, answer.resources))
+    })?;
+    for of in resources {
+        let resource = format!("{}/{}/{}", of.resource_type, of.pattern_type, of.resource_name);
+        lines.extend(of.acls.iter().map(|one| {
+            format!(
+                "acl {resource}: {} at {} {}/{}",
+                one.principal, one.host, one.permission_type, one.operation
+            )
+        }));
     }
     Ok(())
 }

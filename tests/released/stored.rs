@@ -21,6 +21,12 @@ const ARCHIVES: [(&str, Shape); 4] = [
     ("cluster-killed", Shape::Cluster),
 ];
 
+/// ACLs are in force where an archive has some. The tests' own clients do not log in.
+const AUTHORIZER: &[(&str, &str)] = &[
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("super.users", "User:ANONYMOUS"),
+];
+
 /// The first line of an archive's report; milliseconds since 1970 follow.
 const WRITTEN: &str = "written at ";
 
@@ -73,8 +79,12 @@ fn long_archives_of_today_open_too() -> Result<()> {
 }
 
 fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
-    let mut site = Site::planned(shape, Programs::default(), &[])?;
+    let has_acls = name == "node-killed";
+    let mut site = Site::planned(shape, Programs::default(), if has_acls { AUTHORIZER } else { &[] })?;
     site.start()?;
+    if has_acls {
+        contents::restrict(&site)?;
+    }
     contents::age(&site)?;
     let tables = Tables::open(shape, &site.dir())?;
     tables.fill(&site)?;
@@ -86,7 +96,13 @@ fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]);
     // The harness' own logs and configuration files are those at the top.
-    tar.args(["--no-wildcards-match-slash", "--anchored", "--exclude=./*.log", "--exclude=./*.toml"]);
+    tar.args([
+        "--no-wildcards-match-slash",
+        "--anchored",
+        "--exclude=./*.log",
+        "--exclude=./*.toml",
+        "--exclude=./*/node.secret",
+    ]);
     tar.arg("--file").arg(folder.join(format!("{name}.tar.gz"))).arg("--directory").arg(site.dir()).arg(".");
     tools::run(tar, None, LIMIT)?.ok().map(drop)
 }
@@ -97,9 +113,12 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
         text.strip_prefix(WRITTEN).and_then(|rest| rest.split_once('\n')).context("a report")?;
     // Transactions, producers and offsets expire: on whatever day this runs, the nodes were down for ten seconds.
     let programs = Programs::default().with_clock_at(written.parse::<i64>()? + 10_000)?;
+    let authorizer = if report.lines().any(|line| line.starts_with("acl ")) { AUTHORIZER } else { &[] };
     let unpacked = |settings: &[(&str, &str)]| {
         // This process writes by the real clock, which is far ahead of theirs.
-        let settings = &[settings, &[("log.message.timestamp.after.max.ms", "9223372036854775807")]].concat();
+        let settings =
+            &[settings, authorizer, &[("log.message.timestamp.after.max.ms", "9223372036854775807")]]
+                .concat();
         let mut site = Site::planned(shape, programs.clone(), settings)?;
         let mut tar = Command::new("tar");
         tar.args(["--extract", "--no-same-owner", "--file"]).arg(folder.join(format!("{name}.tar.gz")));
