@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
-use semel_acl::{Acl, Acls, CLUSTER, Decision, Operation, Resource, ResourceType, Subject};
+use semel_acl::{Acl, Acls, CLUSTER, Operation, Resource, ResourceType, Subject};
 use semel_metadata::{ClusterImage, access::AccessControl};
 use semel_proto::v1::{self, ErrorCode};
 use tokio::time::Instant;
@@ -15,6 +15,7 @@ use crate::{
     caller::Caller,
     denials::Logged,
     metrics::{IntCounterVec, Registry},
+    permissions,
 };
 
 /// Gives clients their [`Rights`].
@@ -112,7 +113,7 @@ impl Rights {
     /// Whether the client gets to see or do something that it has not asked for by name. Leaves no trace.
     #[must_use]
     pub fn permits(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.0.as_ref().is_none_or(|own| !own.access.is_enforced || own.decide(operation, resource).allows())
+        self.0.as_ref().is_none_or(|own| !own.access.is_enforced || own.allows(operation, resource))
     }
 
     /// Whether it may learn of a topic.
@@ -139,7 +140,7 @@ impl Rights {
         resource: Resource<'_>,
     ) -> Result<(), Denied> {
         match &self.0 {
-            Some(own) if !own.decide(on_cluster, CLUSTER).allows() => self.require(operation, resource),
+            Some(own) if !own.allows(on_cluster, CLUSTER) => self.require(operation, resource),
             _ => Ok(()),
         }
     }
@@ -175,17 +176,17 @@ impl Checked {
         Subject { user: &self.user, host: self.host.map(|host| host.ip()) }
     }
 
-    fn decide<'a>(&'a self, operation: Operation, resource: Resource<'a>) -> Decision<'a> {
-        self.acls.decide(&self.access.policy, self.subject(), operation, resource)
+    fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
     }
 
     fn require(&self, operation: Operation, resource: Resource<'_>, is_enforced: bool) -> Result<(), Denied> {
         /// Of a name in the log, in bytes: a client may send any.
         const NAME_BYTES_MAX: usize = 512;
-        let decision = self.decide(operation, resource);
-        if decision.allows() {
+        if self.allows(operation, resource) {
             return Ok(());
         }
+        let decision = self.acls.decide(&self.access.policy, self.subject(), operation, resource);
         let resource = Resource {
             name: &resource.name[..resource.name.floor_char_boundary(NAME_BYTES_MAX)],
             ..resource

@@ -31,6 +31,7 @@ mod log_limit;
 pub mod metrics;
 pub mod net;
 pub mod node;
+mod permissions;
 pub mod runtime;
 pub mod shutdown;
 pub mod telemetry;

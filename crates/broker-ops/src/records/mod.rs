@@ -85,7 +85,10 @@ impl Records {
                 (Err(_), TopicRef::Id(id)) => match self.membership.metadata.image().topic(id) {
                     Some(known) => rights.require_name(known.name.as_str()).map_err(Denied::unnamed)?,
                     None => {
-                        return Err(Failure::new(ErrorCode::UnknownTopicId, format!("no topic with id {id}")));
+                        return Err(Failure::new(
+                            ErrorCode::UnknownTopicId,
+                            format!("no topic with id {id}"),
+                        ));
                     }
                 },
             }
