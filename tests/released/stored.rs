@@ -66,6 +66,12 @@ fn a_killed_node_of_format_version_3() -> Result<()> {
     open(&released("../format-3"), ARCHIVES[1])
 }
 
+/// It has ACLs, and the user logs in under them.
+#[test]
+fn a_killed_node_of_format_version_4() -> Result<()> {
+    open(&released("../format-4"), ARCHIVES[1])
+}
+
 /// With `RECORD_RELEASE=FOLDER` the archives are kept there.
 #[test]
 fn long_archives_of_today_open_too() -> Result<()> {
