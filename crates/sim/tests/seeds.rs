@@ -102,19 +102,19 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::SecondRoundSkipped => (22, HEALS),
             Regression::HeartbeatRepeated => (16, HEALS),
             Regression::ClaimForgotten => (1, HEALS),
-            Regression::RollNotSynced => (108, NOT_LOST),
+            Regression::RollNotSynced => (168, NOT_LOST),
             Regression::LeaderEpochKept => (8, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
-            Regression::EmptyLogVotes => (5, METADATA),
+            Regression::EmptyLogVotes => (12, METADATA),
             Regression::TombstoneMissed => (1, SAME_TABLE),
             Regression::CopiedFromTwo => (3, SAME_TABLE),
-            Regression::EpochStartRemoved => (24, SAME_TABLE),
-            Regression::StartInsideBatch => (2, HEALS),
+            Regression::EpochStartRemoved => (39, SAME_TABLE),
+            Regression::StartInsideBatch => (3, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
-            Regression::StaleTaskCommitAccepted => (8, "11: only a task's latest owner commits for it"),
+            Regression::StaleTaskCommitAccepted => (12, "11: only a task's latest owner commits for it"),
             Regression::LateOffsetsTaken => {
-                (20, "7: no late request of an ended transaction joins the next one")
+                (27, "7: no late request of an ended transaction joins the next one")
             }
         };
         let reached = (pinned..pinned + FURTHER_SEEDS)
