@@ -66,9 +66,9 @@ installed() {
   expect 'semel' bash -c ". $1/share/bash-completion/completions/semel && complete -p semel"
   expect 'Apache License' cat "$1/share/doc/semel/LICENSE"
   expect 'Mozilla Public License' cat "$1/share/doc/semel/THIRD-PARTY-LICENSES"
-  # A coordinator has an allocator that a broker lacks, and only a controller has Raft.
-  expect 'pkg:cargo/mimalloc@' cat "$1/share/sbom/semel-group-coordinator.cdx.json"
-  ! grep -E 'pkg:cargo/(mimalloc|raft|sqlx)@' "$1/share/sbom/semel-broker.cdx.json" || die "the broker's bill names what it does not link"
+  # Only a controller has Raft, and only the command line speaks SQL.
+  expect 'pkg:cargo/raft@' cat "$1/share/sbom/semel-controller.cdx.json"
+  ! grep -E 'pkg:cargo/(raft|sqlx)@' "$1/share/sbom/semel-broker.cdx.json" || die "the broker's bill names what it does not link"
   # It exits with 0 after most complaints.
   [[ -z $(systemd-analyze verify --man=no --recursive-errors=no "$1"/lib/systemd/system/semel-*.service 2>&1 | tee /dev/stderr) ]]
 }
