@@ -423,6 +423,7 @@ fn the_top_level_holds_what_the_design_names() -> Result<()> {
         "Cargo.lock",
         "README.md",
         "CHANGELOG.md",
+        "SECURITY.md",
         "LICENSE",
         "rust-toolchain.toml",
         "rustfmt.toml",

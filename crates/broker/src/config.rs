@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use semel_kafka_gateway::ListenerConfig;
-use semel_metadata::config::{InvalidConfig, Reviewed, Role, StaticConfigs, broker, review, suggestion};
+use semel_metadata::{
+    config::{InvalidConfig, Reviewed, Role, StaticConfigs, broker, review, suggestion},
+    listeners::entries,
+};
 use semel_model::BrokerId;
 use semel_service::telemetry::TelemetryConfig;
 use serde::{Deserialize, Deserializer};
-
-use crate::listeners;
 
 /// Everything a broker needs to run. [`Config::validate`] names what is missing or wrong.
 #[derive(Clone, Debug)]
@@ -179,7 +180,7 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D:
 }
 
 /// Fills in what [`Listener::advertised`] allows; what it doesn't know stays as it is.
-pub(crate) fn addressed(template: &str, id: i32) -> String {
+fn addressed(template: &str, id: i32) -> String {
     let (mut text, mut rest) = (String::new(), template);
     while let Some((before, (inner, after))) =
         rest.split_once('{').and_then(|(before, after)| Some((before, after.split_once('}')?)))
@@ -243,7 +244,7 @@ impl File {
             id: BrokerId(self.node_id),
             log_dirs: self.log_dirs.clone(),
             kafka: ListenerConfig {
-                name: listeners::first_name(&self.settings)
+                name: first_name(&self.settings)
                     .unwrap_or(security_protocol(self.tls.is_some(), &self.settings))
                     .to_owned(),
                 bind: self.kafka.listen.clone(),
@@ -325,5 +326,31 @@ pub(crate) mod tests {
         let file: File = semel_service::config::load_with(Some(&path), "NONE_", []).unwrap();
         assert_eq!(file.broker().validate(), Ok(()));
         assert_eq!(file.node_id, 1);
+    }
+}
+
+/// Whether the settings name the listeners; else there is one, whose protocol follows from `tls.dir` and the mechanisms.
+pub(crate) fn are_named(settings: &StaticConfigs) -> bool {
+    first_name(settings).is_some()
+}
+
+pub(crate) fn first_name(settings: &StaticConfigs) -> Option<&str> {
+    settings.get(broker::LISTENER_SECURITY_PROTOCOL_MAP.name())?;
+    entries(settings.get(broker::LISTENERS.name())?).next().map(|(name, _)| name)
+}
+
+impl Config {
+    /// Where Kafka clients connect and what they are told, for each listener; [`kafka`](Self::kafka) first.
+    #[must_use]
+    pub fn kafka_listeners(&self) -> Vec<ListenerConfig> {
+        let list = |name: &str| {
+            entries(self.settings.get(name).filter(|_| are_named(&self.settings)).map_or("", String::as_str))
+        };
+        let further = list(broker::LISTENERS.name()).skip(1).map(|(name, bind)| {
+            let advertised = list(broker::ADVERTISED_LISTENERS.name()).find(|(other, _)| *other == name);
+            let advertised = advertised.map(|(_, template)| addressed(template, self.id.get()));
+            ListenerConfig { name: name.to_owned(), bind: bind.to_owned(), advertised }
+        });
+        std::iter::once(self.kafka.clone()).chain(further).collect()
     }
 }

@@ -6,14 +6,14 @@ use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     ClusterImage,
     config::{Effective, StaticConfigs, broker::*, resolve_broker},
-    listeners::{GRPC, OAUTHBEARER_SETTINGS, Override, TLS_DIR, entries},
+    listeners::{GRPC, OAUTHBEARER_SETTINGS, Override, TLS_DIR},
 };
 use semel_service::{
     node,
     tls::{self, Speaks, Tls},
 };
 
-use crate::config::{Config, ConfigError, addressed};
+use crate::config::{Config, ConfigError, are_named};
 
 /// The listeners of one broker.
 pub(crate) struct ListenerPlans {
@@ -34,32 +34,6 @@ pub(crate) struct ListenerPlan {
     pub(crate) speaks: Option<Speaks>,
     /// `None`: the node's certificates.
     pub(crate) tls_dir: Option<PathBuf>,
-}
-
-/// Whether the settings name the listeners; else there is one, whose protocol follows from `tls.dir` and the mechanisms.
-pub(crate) fn are_named(settings: &StaticConfigs) -> bool {
-    first_name(settings).is_some()
-}
-
-pub(crate) fn first_name(settings: &StaticConfigs) -> Option<&str> {
-    settings.get(LISTENER_SECURITY_PROTOCOL_MAP.name())?;
-    entries(settings.get(LISTENERS.name())?).next().map(|(name, _)| name)
-}
-
-impl Config {
-    /// Where Kafka clients connect and what they are told, for each listener; [`kafka`](Self::kafka) first.
-    #[must_use]
-    pub fn kafka_listeners(&self) -> Vec<ListenerConfig> {
-        let list = |name: &str| {
-            entries(self.settings.get(name).filter(|_| are_named(&self.settings)).map_or("", String::as_str))
-        };
-        let further = list(LISTENERS.name()).skip(1).map(|(name, bind)| {
-            let advertised = list(ADVERTISED_LISTENERS.name()).find(|(other, _)| *other == name);
-            let advertised = advertised.map(|(_, template)| addressed(template, self.id.get()));
-            ListenerConfig { name: name.to_owned(), bind: bind.to_owned(), advertised }
-        });
-        std::iter::once(self.kafka.clone()).chain(further).collect()
-    }
 }
 
 impl ListenerPlans {
@@ -297,7 +271,7 @@ mod tests {
         let mut config = crate::config::tests::config();
         let pairs = settings.split_whitespace().filter_map(|line| line.split_once('='));
         config.settings = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        first_name(&config.settings).unwrap_or("PLAINTEXT").clone_into(&mut config.kafka.name);
+        crate::config::first_name(&config.settings).unwrap_or("PLAINTEXT").clone_into(&mut config.kafka.name);
         ListenerPlans::of(&config, has_tls).map_err(|error| error.to_string())
     }
 

@@ -9,7 +9,11 @@ use semel_metadata::{
 };
 use semel_service::config::without_userinfo;
 
-use crate::{config::Config, error::StartError, kafka_listener::BoundSocket, listeners};
+use crate::{
+    config::{Config, are_named},
+    error::StartError,
+    kafka_listener::BoundSocket,
+};
 
 /// Kafka's number for "no limit".
 const NO_LIMIT: usize = i32::MAX as usize;
@@ -39,7 +43,7 @@ pub(crate) fn static_configs(config: &Config, sockets: &[BoundSocket]) -> Static
         *url = without_userinfo(url.split('?').next().unwrap_or_default());
     }
     // By it the heartbeats know whether the addresses are published.
-    if !listeners::are_named(&settings) {
+    if !are_named(&settings) {
         settings.remove(LISTENER_SECURITY_PROTOCOL_MAP.name());
     }
     settings.extend(own.map(|(name, value)| (name.to_owned(), value)));
