@@ -259,6 +259,32 @@ impl File {
     }
 }
 
+/// Whether the settings name the listeners; else there is one, whose protocol follows from `tls.dir` and the mechanisms.
+pub(crate) fn are_named(settings: &StaticConfigs) -> bool {
+    first_name(settings).is_some()
+}
+
+pub(crate) fn first_name(settings: &StaticConfigs) -> Option<&str> {
+    settings.get(broker::LISTENER_SECURITY_PROTOCOL_MAP.name())?;
+    entries(settings.get(broker::LISTENERS.name())?).next().map(|(name, _)| name)
+}
+
+impl Config {
+    /// Where Kafka clients connect and what they are told, for each listener; [`kafka`](Self::kafka) first.
+    #[must_use]
+    pub fn kafka_listeners(&self) -> Vec<ListenerConfig> {
+        let list = |name: &str| {
+            entries(self.settings.get(name).filter(|_| are_named(&self.settings)).map_or("", String::as_str))
+        };
+        let further = list(broker::LISTENERS.name()).skip(1).map(|(name, bind)| {
+            let advertised = list(broker::ADVERTISED_LISTENERS.name()).find(|(other, _)| *other == name);
+            let advertised = advertised.map(|(_, template)| addressed(template, self.id.get()));
+            ListenerConfig { name: name.to_owned(), bind: bind.to_owned(), advertised }
+        });
+        std::iter::once(self.kafka.clone()).chain(further).collect()
+    }
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
@@ -326,31 +352,5 @@ pub(crate) mod tests {
         let file: File = semel_service::config::load_with(Some(&path), "NONE_", []).unwrap();
         assert_eq!(file.broker().validate(), Ok(()));
         assert_eq!(file.node_id, 1);
-    }
-}
-
-/// Whether the settings name the listeners; else there is one, whose protocol follows from `tls.dir` and the mechanisms.
-pub(crate) fn are_named(settings: &StaticConfigs) -> bool {
-    first_name(settings).is_some()
-}
-
-pub(crate) fn first_name(settings: &StaticConfigs) -> Option<&str> {
-    settings.get(broker::LISTENER_SECURITY_PROTOCOL_MAP.name())?;
-    entries(settings.get(broker::LISTENERS.name())?).next().map(|(name, _)| name)
-}
-
-impl Config {
-    /// Where Kafka clients connect and what they are told, for each listener; [`kafka`](Self::kafka) first.
-    #[must_use]
-    pub fn kafka_listeners(&self) -> Vec<ListenerConfig> {
-        let list = |name: &str| {
-            entries(self.settings.get(name).filter(|_| are_named(&self.settings)).map_or("", String::as_str))
-        };
-        let further = list(broker::LISTENERS.name()).skip(1).map(|(name, bind)| {
-            let advertised = list(broker::ADVERTISED_LISTENERS.name()).find(|(other, _)| *other == name);
-            let advertised = advertised.map(|(_, template)| addressed(template, self.id.get()));
-            ListenerConfig { name: name.to_owned(), bind: bind.to_owned(), advertised }
-        });
-        std::iter::once(self.kafka.clone()).chain(further).collect()
     }
 }

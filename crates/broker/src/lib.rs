@@ -101,7 +101,8 @@ impl Broker {
         let kafka = sockets.iter().map(|one| (one.plan.config.name.clone(), one.address)).collect();
         let advertised =
             Advertised { kafka: sockets[0].advertised.clone(), grpc: startup::grpc_address(&config, grpc)? };
-        let statics = Arc::new(startup::static_configs(&config, &sockets));
+        let told: Vec<_> = sockets.iter().map(|one| (&one.plan.config, &one.advertised)).collect();
+        let statics = Arc::new(startup::static_configs(&config, &told));
         let membership =
             Arc::new(Membership::new(config.id, statics, ControllerClient::new(config.controllers.clone())));
         // What is read from this is of the node's own scope: no metadata changes it.

@@ -12,26 +12,28 @@ use semel_service::config::without_userinfo;
 use crate::{
     config::{Config, are_named},
     error::StartError,
-    kafka_listener::BoundSocket,
 };
 
 /// Kafka's number for "no limit".
 const NO_LIMIT: usize = i32::MAX as usize;
 
+/// A listener, with the host and port that its clients are told.
+type Told<'a> = (&'a ListenerConfig, &'a (String, u16));
+
 /// The file's settings, and by Kafka's names what it says of this broker in its own words: what clients are told of both.
-pub(crate) fn static_configs(config: &Config, sockets: &[BoundSocket]) -> StaticConfigs {
+pub(crate) fn static_configs(config: &Config, listeners: &[Told<'_>]) -> StaticConfigs {
     let id = config.id;
-    let list = |address: fn(&BoundSocket) -> String| {
+    let list = |address: fn(&Told<'_>) -> String| {
         let entries: Vec<_> =
-            sockets.iter().map(|one| format!("{}://{}", one.plan.config.name, address(one))).collect();
+            listeners.iter().map(|one| format!("{}://{}", one.0.name, address(one))).collect();
         entries.join(",")
     };
     let log_dirs: Vec<_> = config.log_dirs.iter().map(|dir| dir.display().to_string()).collect();
     let own = [
-        (ADVERTISED_LISTENERS.name(), list(|one| joined(&one.advertised.0, one.advertised.1))),
+        (ADVERTISED_LISTENERS.name(), list(|(_, (host, port))| joined(host, *port))),
         (BROKER_ID.name(), id.to_string()),
         (BROKER_RACK.name(), config.rack.clone().unwrap_or_default()),
-        (LISTENERS.name(), list(|one| one.plan.config.bind.clone())),
+        (LISTENERS.name(), list(|(listener, _)| listener.bind.clone())),
         (LOG_DIRS.name(), log_dirs.join(",")),
         (NODE_ID.name(), id.to_string()),
     ];
