@@ -4,6 +4,7 @@ import fcntl
 import os
 import socket
 import struct
+import secrets
 import subprocess
 import sys
 
@@ -128,8 +129,17 @@ class SemelCluster(Stoppable, cluster.Cluster):
 
     def __init__(self, work, brokers, settings, of_broker=None):
         super().__init__()
+        identity = []
+        if any(setting.startswith("authorizer.class.name=") for setting in settings):
+            # No node starts with an authorizer and an open gRPC port.
+            work.mkdir(parents=True, exist_ok=True)
+            (work / "node.secret").write_text(secrets.token_hex(32))
+            identity = [f"semel.node.secret.file={work / 'node.secret'}"]
+        settings = [*settings, *identity]
         voters = {1: f"127.0.0.1:{servers.free_port()}"}
         self.controller = Controller(work, voters, brokers, settings)
+        if identity:
+            self.controller.variables["SEMEL_SETTINGS__SEMEL_NODE_SECRET_FILE"] = str(work / "node.secret")
         self.others = [Coordinator(work, kind, voters.values(), settings) for kind in ("group", "transaction")]
         of_broker = of_broker or {}
         self.brokers = {number: Broker(work, voters, number, [*settings, *of_broker.get(number, [])]) for number in range(brokers)}
