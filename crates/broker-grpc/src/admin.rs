@@ -329,6 +329,7 @@ impl AdminService for AdminApi {
                         size_bytes: i64::try_from(replica.size_bytes).unwrap_or(i64::MAX),
                         log_start_offset: replica.watermarks.log_start_offset.get(),
                         log_end_offset: replica.watermarks.log_end_offset.get(),
+                        ..Default::default()
                     })
                     .collect(),
             })

@@ -126,6 +126,7 @@ impl Pending {
             base_offset: receipt.base_offset.get(),
             append_time_ms: receipt.append_time.get(),
             log_start_offset: receipt.log_start_offset.get(),
+            duplicates: Vec::new(),
         })
     }
 }

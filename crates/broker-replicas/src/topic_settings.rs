@@ -25,6 +25,8 @@ pub struct TopicSettings {
     pub(crate) compressed: Compressed,
     /// `message.timestamp.type=LogAppendTime`.
     pub append_time: bool,
+    /// `semel.idempotency.window.ms`, if the topic checks idempotency keys.
+    pub idempotency_window: Option<Millis>,
     timestamp_before_max: Millis,
     timestamp_after_max: Millis,
     pub(crate) flush_messages: i64,
@@ -94,6 +96,9 @@ impl TopicSettings {
                 size(MAX_DECOMPRESSED_MESSAGE_BYTES) as usize,
             ),
             append_time: effective.value(MESSAGE_TIMESTAMP_TYPE) == "LogAppendTime",
+            idempotency_window: effective
+                .value(SEMEL_IDEMPOTENCY_KEYS)
+                .then(|| effective.millis(SEMEL_IDEMPOTENCY_WINDOW_MS)),
             timestamp_before_max: effective.millis(MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
             timestamp_after_max: effective.millis(MESSAGE_TIMESTAMP_AFTER_MAX_MS),
             flush_messages: effective.value(FLUSH_MESSAGES).max(1),

@@ -17,8 +17,10 @@ pub const TRASH: i16 = 26;
 pub const JOURNAL: i16 = 27;
 /// ACLs, and quotas of addresses. Kafka's tools call it 4.2-IV0.
 pub const ACLS: i16 = 28;
+/// Topics can check idempotency keys, whose index an earlier build would not keep. Kafka's tools call it 4.2-IV1.
+pub const IDEMPOTENCY_KEYS: i16 = 29;
 /// The newest level that this build supports.
-pub const LATEST: i16 = ACLS;
+pub const LATEST: i16 = IDEMPOTENCY_KEYS;
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

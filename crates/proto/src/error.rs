@@ -10,6 +10,22 @@ use tonic::{Code, Status};
 
 use crate::v1::{self, ErrorCode};
 
+/// The values of [`v1::Error::reason`].
+pub mod reason {
+    /// The idempotency key is stored with another record key or value.
+    pub const IDEMPOTENCY_KEY_REUSED: &str = "IDEMPOTENCY_KEY_REUSED";
+    /// The idempotency key is null, empty, too long, or twice in one record.
+    pub const IDEMPOTENCY_KEY_INVALID: &str = "IDEMPOTENCY_KEY_INVALID";
+    /// The idempotency key is in another producer's open transaction. Retriable.
+    pub const IDEMPOTENCY_KEY_PENDING: &str = "IDEMPOTENCY_KEY_PENDING";
+    /// The broker holds as many idempotency keys as it may. Retriable.
+    pub const IDEMPOTENCY_KEYS_FULL: &str = "IDEMPOTENCY_KEYS_FULL";
+    /// The request requires idempotency keys, and its topic does not check them.
+    pub const IDEMPOTENCY_KEYS_OFF: &str = "IDEMPOTENCY_KEYS_OFF";
+    /// A conditional append would not land at the offset that it names.
+    pub const UNEXPECTED_OFFSET: &str = "UNEXPECTED_OFFSET";
+}
+
 /// `google.rpc.Status`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Details {
@@ -33,13 +49,25 @@ impl v1::Error {
             name: kafka_name(code).to_owned(),
             message: message.into(),
             retriable: is_retriable(code),
+            ..Self::default()
         }
     }
 
     /// The status that carries this error.
     #[must_use]
     pub fn into_status(self) -> Status {
-        let code = grpc_code(self.error_code());
+        let code = match self.reason.as_str() {
+            reason::IDEMPOTENCY_KEY_REUSED => Code::AlreadyExists,
+            reason::IDEMPOTENCY_KEYS_FULL => Code::ResourceExhausted,
+            reason::IDEMPOTENCY_KEYS_OFF | reason::UNEXPECTED_OFFSET => Code::FailedPrecondition,
+            _ => grpc_code(self.error_code()),
+        };
+        self.into_status_with(code)
+    }
+
+    /// The same with a code of the caller's choice, for a call that knows better whether it may be repeated.
+    #[must_use]
+    pub fn into_status_with(self, code: Code) -> Status {
         let message = format!("{}: {}", self.name, self.message);
         let ours = Any { type_url: TYPE_URL.to_owned(), value: self.encode_to_vec() };
         let details = Details { code: code.into(), message: message.clone(), details: vec![ours] };

@@ -1,6 +1,9 @@
 //! Applying a change of the metadata: partitions are dropped, hosted, reconfigured and given their roles.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
+};
 
 use semel_log::{Known, PartitionName};
 use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, version};
@@ -20,8 +23,14 @@ impl Partitions {
     pub fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
         let mut obeyed = self.obeyed.lock();
         self.registration.saw_metadata(after.index());
-        if before.metadata_version() < version::JOURNAL && after.metadata_version() >= version::JOURNAL {
+        let reaches = |level| before.metadata_version() < level && after.metadata_version() >= level;
+        if reaches(version::JOURNAL) {
             self.enable_journals();
+        }
+        if reaches(version::IDEMPOTENCY_KEYS) {
+            // A node's file may have turned keys on before the cluster could keep them.
+            let topics: BTreeSet<TopicId> = self.all().iter().map(|partition| partition.id.topic).collect();
+            topics.into_iter().for_each(|topic| self.reconfigure(topic, after));
         }
         let changes = changes_between(before, after);
         let steps = {

@@ -26,8 +26,12 @@ const RECOVERY_THREADS: usize = 4;
 
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
-        let settings =
+        let mut settings =
             TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs));
+        // A default reaches also the coordinators' topics, and from a file a cluster whose upgrade is not finished.
+        if topic.name.is_internal() || image.metadata_version() < semel_metadata::version::IDEMPOTENCY_KEYS {
+            settings.idempotency_window = None;
+        }
         self.batch_bytes_max.fetch_max(settings.log.max_message_bytes as usize, Ordering::Relaxed);
         self.syncs_by_time.fetch_or(settings.durability == Durability::Interval, Ordering::Relaxed);
         Arc::new(settings)

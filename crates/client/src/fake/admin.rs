@@ -285,6 +285,7 @@ impl AdminService for Node {
                         size_bytes: 100 * partition.records.len() as i64,
                         log_start_offset: partition.log_start,
                         log_end_offset: partition.end(),
+                        ..Default::default()
                     });
                 }
             }

@@ -74,6 +74,7 @@ impl Node {
                 base_offset,
                 append_time_ms: -1,
                 log_start_offset,
+                duplicates: Vec::new(),
             })),
         }
     }

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use semel_metadata::{
-    ConfigResource, Configs, Record,
+    ClusterImage, ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, Support, broker_def, broker_setting, quota, split_list, topic_def,
+        ConfigDef, Kind, Support, broker_def, broker_setting, quota, split_list,
+        topic::SEMEL_IDEMPOTENCY_KEYS,
+        topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
         validate_topic_together,
     },
+    version,
 };
 use semel_model::{BrokerId, MetadataIndex, TopicName};
 use semel_rsm::{Ctx, Outcome};
@@ -120,6 +123,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         match value(&resource, name, operation, now.get(name.as_str()))? {
             Some(value) => {
                 let value = canonical(&resource, name, value)?;
+                require_level_for(changes.image(), name, &value)?;
                 next.insert(name.as_str().into(), value.into());
             }
             None => drop(next.remove(name.as_str())),
@@ -152,6 +156,18 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         | ConfigResource::User(_)
         | ConfigResource::Quota(_)
         | ConfigResource::AddressQuota(_) => {}
+    }
+    Ok(())
+}
+
+/// Errors: [`Error::InvalidConfig`] for a setting that a node of an earlier build would not act on.
+pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -> Result<(), Error> {
+    let level = image.metadata_version();
+    if level < version::IDEMPOTENCY_KEYS && name == SEMEL_IDEMPOTENCY_KEYS.name() && value == "true" {
+        return Err(Error::InvalidConfig(format!(
+            "{name} needs metadata.version {}, and the cluster is at {level}: finish its upgrade first",
+            version::IDEMPOTENCY_KEYS
+        )));
     }
     Ok(())
 }

@@ -113,6 +113,9 @@ impl Control {
         let name = TopicName::new(&topic.name)?;
         check_name_is_free(changes, &name)?;
         let configs = canonical_configs(&topic.configs)?;
+        for (name, value) in &configs {
+            super::alter_configs::require_level_for(&self.image, name, value)?;
+        }
         let placed = if topic.assignments.is_empty() {
             let count = topic
                 .partitions

@@ -4,6 +4,8 @@ use semel_control::{
     Reply, Request,
     machine::Entry,
     ops::{
+        alter_configs::{ConfigOperation, ResourceRef},
+        create_topics::NewTopic,
         update_features::{FeatureUpdate, UpdateFeatures},
         versions::NoteVersion,
     },
@@ -11,13 +13,13 @@ use semel_control::{
 use semel_metadata::{
     NodeId, NodeVersion, Record,
     feature::METADATA_VERSION,
-    version::{FIRST, LATEST},
+    version::{FIRST, IDEMPOTENCY_KEYS, LATEST},
 };
 use semel_model::{BrokerId, ControllerEpoch, MetadataIndex};
 use semel_rsm::StateMachine as _;
 
 use crate::{
-    bench::{Bench, say},
+    bench::{Bench, named, say},
     trash::delete,
 };
 
@@ -66,4 +68,28 @@ fn the_level_waits_for_every_node_and_never_falls() {
     delete(&mut bench, "t");
     assert_eq!(bench.image().trash().count(), 1);
     assert!(set_level(&mut bench, FIRST).contains("never falls"));
+}
+
+#[test]
+fn idempotency_keys_wait_for_their_level() {
+    const KEYS: &str = "semel.idempotency.keys";
+    let mut bench = Bench::with_brokers(1);
+    bench.topic_on("t", &[1]);
+    for (level, expected) in [(IDEMPOTENCY_KEYS - 1, "finish its upgrade"), (IDEMPOTENCY_KEYS, "ok")] {
+        bench.control.apply(&Entry {
+            index: MetadataIndex(bench.index),
+            controller_epoch: ControllerEpoch(1),
+            record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level }),
+        });
+        bench.set("t", KEYS, "false");
+        let on = [(KEYS, ConfigOperation::Set("TRUE".to_owned()))];
+        let keyed = NewTopic { configs: vec![(KEYS.to_owned(), "true".to_owned())], ..named("keyed") };
+        for answer in [
+            bench.create(vec![keyed]),
+            bench.alter(ResourceRef::Topic("t".to_owned()), false, &on),
+            bench.alter(ResourceRef::Broker(String::new()), false, &on),
+        ] {
+            assert!(answer.contains(expected), "at level {level}: {answer}");
+        }
+    }
 }

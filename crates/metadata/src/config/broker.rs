@@ -293,7 +293,7 @@ settings! {
     /// How many replicas a broker may have. New topics and partitions that would give one more are refused; moves and restores are not.
     SEMEL_BROKER_MAX_REPLICAS: i32 = plain("semel.broker.max.replicas", "32000").at_least(1).live().decided_by(Controller);
     /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
-    /// stops every reader.
+    /// stops every reader, and the header `semel-expected-offset` is not seen in them unless the topic checks idempotency keys.
     SEMEL_COMPRESSED_VALIDATION: bool = plain("semel.compressed.validation", "true").live();
     /// How long a sync may take before the replicas of its log directory step aside for others that are in sync; -1: for ever.
     SEMEL_DISK_STALL_TIMEOUT_MS: i64 = millis("semel.disk.stall.timeout.ms", "5000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
@@ -306,6 +306,16 @@ settings! {
     /// Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.
     SEMEL_GROUP_HELD_HEARTBEAT_CLIENTS: Vec<String> =
         plain("semel.group.held.heartbeat.clients", "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet");
+    /// Disk space of a broker for idempotency keys, of which each takes 50 bytes. Beyond it records with new keys are refused until
+    /// others expire.
+    SEMEL_IDEMPOTENCY_DISK_BYTES: i64 = bytes("semel.idempotency.disk.bytes", "68719476736").at_least(65536).live();
+    /// Whether idempotency keys are checked, for topics that do not say.
+    SEMEL_IDEMPOTENCY_KEYS: bool = plain("semel.idempotency.keys", "false").live().decided_by(Controller);
+    /// Memory of a broker for idempotency keys: a quarter for the latest keys, the rest for filters of 2 bytes for each key on disk.
+    /// Beyond it the filters are read from disk too, and appends get slower.
+    SEMEL_IDEMPOTENCY_MEMORY_BYTES: i64 = bytes("semel.idempotency.memory.bytes", "150994944").at_least(65536).live();
+    /// How long an idempotency key is remembered at least, for topics that do not say.
+    SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000").at_least(1).live().decided_by(Controller);
     /// Memory of a broker for the indexes of active segments. Beyond it the segments with the largest indexes are closed early.
     SEMEL_INDEX_MEMORY_BYTES: i64 = bytes("semel.index.memory.bytes", "268435456").at_least(1024).live();
     /// The size to which the journal of each log directory may grow, and at most a sixteenth of its file system; 0: no journal, and

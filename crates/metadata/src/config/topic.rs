@@ -118,13 +118,23 @@ settings! {
     /// After how long a new segment is begun, full or not.
     SEGMENT_MS: i64 = millis("segment.ms", "604800000").at_least(1).live().or_broker(&[("log.roll.ms", 1), ("log.roll.hours", HOUR)]);
     /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
-    /// stops every reader.
+    /// stops every reader, and the header `semel-expected-offset` is not seen in them unless the topic checks idempotency keys.
     SEMEL_COMPRESSED_VALIDATION: bool =
         plain("semel.compressed.validation", "true").live().or_broker(&[("semel.compressed.validation", 1)]);
     /// When a record counts as stored: `fsync` on stable storage, `interval` after flush.messages or flush.ms, `os` in the page cache
     /// (Kafka's way).
     SEMEL_DURABILITY: String =
         plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live().or_broker(&[("semel.durability", 1)]);
+    /// Whether a record with the header `idempotency-key` is stored only once in its partition. Records from before it was turned on
+    /// do not count, and turning it off forgets all keys.
+    SEMEL_IDEMPOTENCY_KEYS: bool =
+        plain("semel.idempotency.keys", "false").live().or_broker(&[("semel.idempotency.keys", 1)]).decided_by(Controller);
+    /// How long an idempotency key is remembered at least, by the broker's clock, from the append of its record.
+    SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000")
+        .at_least(1)
+        .live()
+        .or_broker(&[("semel.idempotency.window.ms", 1)])
+        .decided_by(Controller);
     /// Whether a replica that is not in sync may lead when no other can: records may be lost.
     UNCLEAN_LEADER_ELECTION_ENABLE: bool = plain("unclean.leader.election.enable", "false")
         .live()
