@@ -33,6 +33,7 @@ mod failed;
 pub mod feed;
 pub mod fetcher;
 pub mod flow;
+pub mod idempotency;
 pub mod invariants;
 pub mod leader;
 pub mod lease;

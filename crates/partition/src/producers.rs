@@ -304,6 +304,11 @@ impl ProducerTable {
         self.producers.get(&producer_id).map(|producer| producer.epoch)
     }
 
+    /// Where a producer's open transaction begins.
+    pub(crate) fn open_transaction_of(&self, producer_id: ProducerId) -> Option<Offset> {
+        self.producers.get(&producer_id)?.current_txn_first_offset
+    }
+
     /// For how long nothing was heard of a producer; `None` if it isn't known.
     pub(crate) fn idle(&self, producer_id: ProducerId, now: Timestamp) -> Option<Millis> {
         self.producers.get(&producer_id).map(|producer| now.since(producer.last_used))

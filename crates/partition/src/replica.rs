@@ -289,6 +289,12 @@ impl Replica {
         self.producers.contains(producer_id)
     }
 
+    /// The first offset of a producer's transaction that has no marker here yet.
+    #[must_use]
+    pub fn open_transaction_of(&self, producer_id: semel_model::ProducerId) -> Option<Offset> {
+        self.producers.open_transaction_of(producer_id)
+    }
+
     /// The producer table as a snapshot has it, valid at the log's end; by producer id.
     #[must_use]
     pub fn snapshot_producers(&self) -> Vec<ProducerSnapshotEntry> {

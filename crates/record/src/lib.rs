@@ -15,7 +15,7 @@
 //!
 //! Start with [`header`] (the layout), then [`batch`], [`produced`] (what a leader checks), [`walk`] (the layout
 //! of one record) and [`retain`] (what compaction does to a batch). [`control`] has transaction markers,
-//! [`producer_state`] the row of a producer snapshot.
+//! [`producer_state`] the row of a producer snapshot, [`idempotency`] the record headers that a leader acts on.
 
 pub mod batch;
 pub mod batches;
@@ -25,6 +25,7 @@ pub mod control;
 mod crc;
 pub mod error;
 pub mod header;
+pub mod idempotency;
 pub mod produced;
 pub mod producer_state;
 pub mod retain;

@@ -8,6 +8,9 @@ use crate::{
     header::Attributes,
 };
 
+/// How many records of a refused batch are named.
+pub(crate) const NAMED_MAX: usize = 1_000;
+
 /// What a topic takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
@@ -68,6 +71,16 @@ pub fn validate_produced_with(
     limits: &Limits,
     compressed: Compressed,
 ) -> Result<Batch, BatchError> {
+    validate_visiting(records, limits, compressed, |_| {})
+}
+
+/// [`validate_produced_with`], which shows `visit` each record that it looks at.
+pub(crate) fn validate_visiting(
+    records: Bytes,
+    limits: &Limits,
+    compressed: Compressed,
+    visit: impl FnMut(&RecordView<'_>),
+) -> Result<Batch, BatchError> {
     if records.is_empty() {
         return Err(BatchError::NotOneBatch { extra_bytes: 0 });
     }
@@ -85,11 +98,11 @@ pub fn validate_produced_with(
     // Sarama leaves it to the broker; a batch without it could not be found by time.
     let lacks_max = header.max_timestamp == Timestamp::NONE && header.base_timestamp != Timestamp::NONE;
     let max_timestamp = if codec == Codec::None {
-        walk(RecordViews::new(&header, &batch.bytes[BatchHeader::SIZE..]), limits, usize::MAX)?
+        walk(RecordViews::new(&header, &batch.bytes[BatchHeader::SIZE..]), limits, usize::MAX, visit)?
     } else if let Compressed::Checked { record_bytes_max } = compressed {
-        walk(batch.payload(&limits.decode)?.views(), limits, record_bytes_max)?
+        walk(batch.payload(&limits.decode)?.views(), limits, record_bytes_max, visit)?
     } else if limits.keys_required || lacks_max {
-        walk(batch.payload(&limits.decode)?.views(), limits, usize::MAX)?
+        walk(batch.payload(&limits.decode)?.views(), limits, usize::MAX, visit)?
     } else {
         header.max_timestamp
     };
@@ -103,7 +116,6 @@ pub fn validate_produced_with(
 /// the batch as a whole is to blame.
 #[must_use]
 pub fn refused_records(records: Bytes, limits: &Limits, refusal: &BatchError) -> Vec<(i32, BatchError)> {
-    const NAMED_MAX: usize = 1_000;
     if !matches!(refusal, BatchError::MissingKey { .. } | BatchError::TimestampOutOfRange { .. }) {
         return Vec::new();
     }
@@ -189,7 +201,12 @@ fn check_timestamp(timestamp: Timestamp, limits: &Limits) -> Result<(), BatchErr
 }
 
 /// Checks each record, and gives the largest timestamp.
-fn walk(views: RecordViews<'_>, limits: &Limits, record_bytes_max: usize) -> Result<Timestamp, BatchError> {
+fn walk(
+    views: RecordViews<'_>,
+    limits: &Limits,
+    record_bytes_max: usize,
+    mut visit: impl FnMut(&RecordView<'_>),
+) -> Result<Timestamp, BatchError> {
     let mut largest = Timestamp::NONE;
     for (index, view) in (0..).zip(views) {
         let view = view?;
@@ -197,6 +214,7 @@ fn walk(views: RecordViews<'_>, limits: &Limits, record_bytes_max: usize) -> Res
             return Err(BatchError::RecordTooLarge { index, size: view.raw.len(), max: record_bytes_max });
         }
         check_record(index, &view, limits)?;
+        visit(&view);
         largest = largest.max(view.timestamp);
     }
     Ok(largest)
