@@ -84,10 +84,13 @@ impl LogService for LogApi {
         let (gate, (context, request)) = (self.gate.clone(), split(request));
         let needs_records =
             request.queries.iter().any(|query| position(query).is_ok_and(Position::needs_records));
-        let quotas = gate.get()?.quotas.clone();
-        quotas.throttle(&context, semel_broker_ops::QuotaKind::RequestTime).await;
+        // Each query says why there is no broker.
+        let quotas = gate.get().ok().map(|ops| ops.quotas.clone());
+        if let Some(quotas) = &quotas {
+            quotas.throttle(&context, semel_broker_ops::QuotaKind::RequestTime).await;
+        }
         let list = move || {
-            let _timed = quotas.time(&context);
+            let _timed = quotas.as_ref().map(|quotas| quotas.time(&context));
             let isolation = isolation(request.isolation());
             request.queries.into_iter().map(|query| list_offset(&gate, &context, query, isolation)).collect()
         };
