@@ -329,7 +329,8 @@ impl AdminService for AdminApi {
                         size_bytes: i64::try_from(replica.size_bytes).unwrap_or(i64::MAX),
                         log_start_offset: replica.watermarks.log_start_offset.get(),
                         log_end_offset: replica.watermarks.log_end_offset.get(),
-                        ..Default::default()
+                        duplicates_dropped: i64::try_from(replica.duplicates_dropped).unwrap_or(i64::MAX),
+                        idempotency_keys: i64::try_from(replica.idempotency_keys).unwrap_or(i64::MAX),
                     })
                     .collect(),
             })

@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use semel_broker_ops::{
-    Acks, Claim, Failure, Operations, PendingAppend, Protocol, QuotaKind, RequestContext, TopicRef,
+    Acks, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol, QuotaKind, RequestContext,
+    TopicRef,
 };
 use semel_kafka_wire::ErrorCode;
-use semel_model::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_proto::v1::{self, produce_stream_response::Outcome};
 use semel_record::{BatchBuilder, Codec, Compression, RecordHeader};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
@@ -101,10 +102,17 @@ fn append(
         .map_or(PRODUCE_TIMEOUT, Duration::from_millis);
     let transaction = (!request.transactional_id.is_empty())
         .then(|| Claim { transactional_id: request.transactional_id.clone(), protocol: Protocol::Add });
+    if let Some(offset) = request.expected_offset.filter(|offset| *offset < 0) {
+        return Err(Failure::new(ErrorCode::InvalidRequest, format!("expected_offset {offset} is negative")));
+    }
+    let demands = Demands {
+        expected_offset: request.expected_offset.map(Offset),
+        requires_keys: request.require_idempotency_keys,
+    };
     let topic = std::mem::take(&mut request.topic);
     let (append, _in_flight) = gate.write(|ops| {
         let _timed = ops.quotas.time(context);
-        ops.records.produce(context, acks, transaction).append(
+        ops.records.produce(context, acks, transaction).demanding(demands).append(
             TopicRef::Name(&topic),
             request.partition,
             |now| {
@@ -126,9 +134,13 @@ impl Pending {
             base_offset: receipt.base_offset.get(),
             append_time_ms: receipt.append_time.get(),
             log_start_offset: receipt.log_start_offset.get(),
-            duplicates: Vec::new(),
+            duplicates: receipt.duplicates.iter().map(duplicate).collect(),
         })
     }
+}
+
+const fn duplicate(duplicate: &Duplicate) -> v1::Duplicate {
+    v1::Duplicate { index: duplicate.index, first_offset: duplicate.first_offset.get() }
 }
 
 /// The batch to append: as it came, or made of the records.

@@ -65,7 +65,7 @@ pub(crate) fn produce(
             let batch = |_| records.ok_or_else(|| Failure::new(ErrorCode::InvalidRecord, "no records"));
             let answer = match produce.append(named, index, batch) {
                 Ok(pending) => match pending.acknowledged() {
-                    Some(receipt) => acknowledged(index, receipt),
+                    Some(receipt) => acknowledged(index, &receipt),
                     None => {
                         waiting.push((response.responses.len(), answers.len(), pending));
                         PartitionProduceResponse { index, ..Default::default() }
@@ -122,14 +122,14 @@ async fn acknowledge(
     for (topic, partition, appended) in acks {
         let answer = &mut response.responses[topic].partition_responses[partition];
         *answer = match async { appended?.acknowledged(deadline).await }.await {
-            Ok(receipt) => acknowledged(answer.index, receipt),
+            Ok(receipt) => acknowledged(answer.index, &receipt),
             Err(failure) => failed(answer.index, &failure),
         };
     }
     Reply::now(response)
 }
 
-fn acknowledged(index: i32, receipt: Receipt) -> PartitionProduceResponse {
+fn acknowledged(index: i32, receipt: &Receipt) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         base_offset: receipt.base_offset.get(),

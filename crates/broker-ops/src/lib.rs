@@ -44,7 +44,7 @@ pub use records::{
     visible::{Visible, VisibleRecords},
 };
 pub use semel_broker_replicas::{
-    Acks, Claim, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice, appended,
+    Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice, appended,
     storage_failure,
 };
 pub use shares::{

@@ -3,9 +3,10 @@
 //! The cores choose the code, so that the Kafka listener, gRPC and the simulator never disagree about it.
 
 use semel_kafka_wire::ErrorCode;
-use semel_model::causes::one_line;
-use semel_proto::v1;
-use semel_record::BatchError;
+use semel_model::{Offset, causes::one_line};
+use semel_partition::idempotency::Rejection;
+use semel_proto::{error::reason::IDEMPOTENCY_KEY_INVALID, v1};
+use semel_record::{BatchError, idempotency::HeaderError};
 
 /// A request, or one item of it, that failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,12 +18,16 @@ pub struct Failure {
     pub message: String,
     /// Of a refused batch: the records that are to blame, by their place in it, and why.
     pub records: Box<[(i32, String)]>,
+    /// Semel's name of a refusal that Kafka has no code for, with which `message` begins.
+    pub reason: Option<&'static str>,
+    /// Of a refused conditional append: where the log ends.
+    pub end_offset: Option<Offset>,
 }
 
 impl Failure {
     /// `message` says what was being done, to what.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), records: Box::default() }
+        Self { code, message: message.into(), records: Box::default(), reason: None, end_offset: None }
     }
 
     /// UNKNOWN_TOPIC_OR_PARTITION, of a topic.
@@ -39,7 +44,27 @@ impl Failure {
     pub fn to_grpc(&self) -> v1::Error {
         let code =
             v1::ErrorCode::try_from(i32::from(self.code.code())).unwrap_or(v1::ErrorCode::UnknownServerError);
-        v1::Error::new(code, self.message.clone())
+        v1::Error {
+            reason: self.reason.unwrap_or_default().to_owned(),
+            end_offset: self.end_offset.map(Offset::get),
+            record_indexes: self.records.iter().map(|(index, _)| *index).collect(),
+            ..v1::Error::new(code, self.message.clone())
+        }
+    }
+
+    /// INVALID_RECORD, if any record has a header that is refused. The first gives the reason.
+    pub(crate) fn of_headers(invalid: &[(i32, HeaderError)]) -> Option<Self> {
+        let reason = |error| (error != HeaderError::BadOffset).then_some(IDEMPOTENCY_KEY_INVALID);
+        let why = |(index, error): &(i32, HeaderError)| match reason(*error) {
+            Some(name) => format!("{name}: in record {index} {error}"),
+            None => format!("in record {index} {error}"),
+        };
+        let first = invalid.first()?;
+        Some(Self {
+            records: invalid.iter().map(|one| (one.0, why(one))).collect(),
+            reason: reason(first.1),
+            ..Self::new(ErrorCode::InvalidRecord, why(first))
+        })
     }
 }
 
@@ -73,10 +98,28 @@ impl From<BatchError> for Failure {
     }
 }
 
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Self {
+        let failure =
+            Self { reason: Some(rejection.name()), ..Self::new(rejection.code(), rejection.to_string()) };
+        match rejection {
+            Rejection::KeyReused { records } => {
+                let alone = |one: (i32, _)| (one.0, Rejection::KeyReused { records: vec![one] }.to_string());
+                Self { records: records.into_iter().map(alone).collect(), ..failure }
+            }
+            Rejection::UnexpectedOffset { log_end_offset, .. } => {
+                Self { end_offset: Some(log_end_offset), ..failure }
+            }
+            Rejection::KeyPending { .. } | Rejection::KeysFull(_) | Rejection::KeysOff => failure,
+        }
+    }
+}
+
 impl From<semel_store::Refusal> for Failure {
     fn from(refusal: semel_store::Refusal) -> Self {
         match refusal {
             semel_store::Refusal::Batch(error) => error.into(),
+            semel_store::Refusal::Rejected(rejection) => rejection.into(),
             refusal => Self::new(refusal.code(), one_line(&refusal)),
         }
     }

@@ -20,6 +20,7 @@ mod flusher;
 mod gauges;
 mod given_up;
 mod housekeeping;
+mod key_upkeep;
 mod metrics;
 mod news;
 mod partition;
@@ -43,8 +44,8 @@ pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription, Update};
 pub use partition::{
-    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, Partition,
-    Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Written, appended, storage_failure,
+    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Demands, Duplicate, Ending, Fed, Found, Isolation, KeyExport, KeyImport, Partition,
+    Position, Protocol, Read, ReadSpec, ServedBy, Slice, Stored, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;

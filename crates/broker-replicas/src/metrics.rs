@@ -7,6 +7,7 @@ use crate::producer_budget::ProducerBudget;
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {
     pub(crate) duplicates: IntCounter,
+    pub(crate) duplicates_dropped: IntCounter,
     bytes_in: IntCounter,
     records_in: IntCounter,
     batches_in: IntCounter,
@@ -40,6 +41,10 @@ impl PartitionMetrics {
             duplicates: registry.counter(
                 "duplicate_batches_total",
                 "Retries of acknowledged batches, answered with their first offset",
+            ),
+            duplicates_dropped: registry.counter(
+                "duplicates_dropped_total",
+                "Records that were not stored because one with their idempotency key is",
             ),
             bytes_in: registry.counter("log_append_bytes_total", "Bytes of batches appended"),
             records_in: registry.counter("log_append_records_total", "Records appended"),

@@ -53,9 +53,9 @@ pub enum Rejection {
         /// The owner of the transaction.
         producer_id: ProducerId,
     },
-    /// The key index takes no more keys until some expire.
-    #[error("{}: the broker remembers as many idempotency keys as it may, and forgets none before its window ends", self.name())]
-    KeysFull,
+    /// The key index takes no more keys until some expire; the text names the limit.
+    #[error("{name}: {0}", name = self.name())]
+    KeysFull(String),
     /// The producer relies on keys that nobody checks.
     #[error("{}: the topic does not check idempotency keys; set semel.idempotency.keys=true", self.name())]
     KeysOff,
@@ -76,7 +76,7 @@ impl Rejection {
         match self {
             Self::KeyReused { .. } => "IDEMPOTENCY_KEY_REUSED",
             Self::KeyPending { .. } => "IDEMPOTENCY_KEY_PENDING",
-            Self::KeysFull => "IDEMPOTENCY_KEYS_FULL",
+            Self::KeysFull(_) => "IDEMPOTENCY_KEYS_FULL",
             Self::KeysOff => "IDEMPOTENCY_KEYS_OFF",
             Self::UnexpectedOffset { .. } => "UNEXPECTED_OFFSET",
         }
@@ -87,7 +87,7 @@ impl Rejection {
     pub const fn code(&self) -> ErrorCode {
         match self {
             // Every Kafka client retries this one, and knows by it that nothing was stored.
-            Self::KeyPending { .. } | Self::KeysFull => ErrorCode::NotEnoughReplicas,
+            Self::KeyPending { .. } | Self::KeysFull(_) => ErrorCode::NotEnoughReplicas,
             Self::KeyReused { .. } | Self::KeysOff | Self::UnexpectedOffset { .. } => {
                 ErrorCode::InvalidRecord
             }
@@ -103,7 +103,7 @@ impl Rejection {
                 records.iter().filter_map(|(_, original)| *original).max().map_or(Offset::ZERO, Offset::next)
             }
             Self::UnexpectedOffset { log_end_offset, .. } => *log_end_offset,
-            Self::KeyPending { .. } | Self::KeysFull | Self::KeysOff => Offset::ZERO,
+            Self::KeyPending { .. } | Self::KeysFull(_) | Self::KeysOff => Offset::ZERO,
         }
     }
 }

@@ -161,7 +161,7 @@ impl<W> Verifications<W> {
         }
     }
 
-    /// A batch was refused because of what the coordinator said, or because it could not be asked.
+    /// A batch was refused because of what the coordinator said, because that could not be asked, or for its conditions.
     pub fn refused(&mut self, header: &BatchHeader) {
         let refused = (header.producer_epoch, header.base_sequence);
         match self.refused.get_mut(&header.producer_id) {

@@ -4,25 +4,28 @@ use semel_env::{Disk, DiskFile as _};
 use semel_log::ReadError;
 use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use semel_partition::{
-    Error, Lease, LeaseVerdict, MarkerContext, MarkerVerdict, TransactionVersion, Verifications, is_retry,
+    Error, Lease, LeaseVerdict, MarkerContext, MarkerVerdict, TransactionVersion, Verifications,
+    idempotency::Rejection, is_retry,
 };
 use semel_record::{
     Batch, BatchError, BatchHeader, ControlRecord, DecodeLimits, EndTransactionMarker, Outcome,
-    control::end_txn_marker,
+    control::end_txn_marker, idempotency::KeyedRecord,
 };
 
-use crate::Store;
+use crate::{Store, WriteError, Written};
 
 /// A control batch has one record of a few bytes.
 const CONTROL: DecodeLimits = DecodeLimits { decompressed_bytes_max: 64 << 10 };
 
-/// A batch that was checked and is to be written there now, by [`Store::write`] and whatever its shell does with each.
+/// A batch that was checked and is to be written there now, by [`Store::write_checked`] and whatever its shell does with each.
 #[derive(Clone, Copy, Debug)]
 pub struct ToWrite<'a> {
     /// As it came.
     pub batch: &'a Batch,
     /// What the batch holds if it ends a transaction.
     pub marker: Option<&'a EndTransactionMarker>,
+    /// Its records with idempotency keys, if they are hashed already.
+    pub keys: Option<&'a [KeyedRecord]>,
     /// Of its first record.
     pub base_offset: Offset,
     /// The leadership it is written under.
@@ -40,6 +43,9 @@ pub enum Refusal {
     /// The replica does not take it.
     #[error(transparent)]
     Partition(#[from] Error),
+    /// Its idempotency keys or its expected offset do not allow it.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
     /// The log can't be read where the batch may stand already.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -105,6 +111,15 @@ pub struct Ending {
 }
 
 impl<D: Disk> Store<D> {
+    /// [`Store::write`] for a shell's [`Put`].
+    pub fn write_checked(&mut self, to: ToWrite<'_>) -> Result<Written, WriteError> {
+        let ToWrite { batch, marker, keys, base_offset, leader_epoch, now } = to;
+        match keys {
+            Some(keys) => self.write_keyed(batch, keys, base_offset, leader_epoch, now),
+            None => self.write(batch, marker, base_offset, leader_epoch, now),
+        }
+    }
+
     /// Begins a lease of this partition: appends its markers, unless they stand in the log. Gives where it begins: whatever
     /// earlier owners wrote lies before.
     ///
@@ -129,7 +144,10 @@ impl<D: Disk> Store<D> {
             match self.replica.check_lease_begin(&batch.header, &marker).map_err(Refusal::Partition)? {
                 MarkerVerdict::AlreadyEnded => {}
                 MarkerVerdict::Append { base_offset, leader_epoch } => {
-                    put(self, ToWrite { batch, marker: Some(&marker), base_offset, leader_epoch, now })?;
+                    put(
+                        self,
+                        ToWrite { batch, marker: Some(&marker), keys: None, base_offset, leader_epoch, now },
+                    )?;
                 }
             }
         }
@@ -153,7 +171,17 @@ impl<D: Disk> Store<D> {
             match verdict.map_err(Refusal::Partition)? {
                 LeaseVerdict::Append { base_offset, leader_epoch } => {
                     self.replica.lease_used(lease, now);
-                    put(self, ToWrite { batch, marker: marker.as_ref(), base_offset, leader_epoch, now })?;
+                    put(
+                        self,
+                        ToWrite {
+                            batch,
+                            marker: marker.as_ref(),
+                            keys: None,
+                            base_offset,
+                            leader_epoch,
+                            now,
+                        },
+                    )?;
                 }
                 LeaseVerdict::Taken if is_retry(&batch.header, place, &self.header_at(place)?) => {}
                 LeaseVerdict::Taken => return Err(Refusal::PlaceTaken(place).into()),
@@ -185,7 +213,7 @@ impl<D: Disk> Store<D> {
             MarkerVerdict::AlreadyEnded => {}
             MarkerVerdict::Append { base_offset, leader_epoch } => {
                 let marker = Some(&ending.marker);
-                put(self, ToWrite { batch: &batch, marker, base_offset, leader_epoch, now })?;
+                put(self, ToWrite { batch: &batch, marker, keys: None, base_offset, leader_epoch, now })?;
             }
         }
         verifications.transaction_ended(&batch.header);

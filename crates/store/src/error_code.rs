@@ -34,6 +34,7 @@ impl Refusal {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Partition(error) => error.code(),
+            Self::Rejected(rejection) => rejection.code(),
             Self::Read(error) => read_error_code(error),
             Self::Batch(error) => batch_error_code(error),
             Self::Unreadable(_) => ErrorCode::KafkaStorageError,
@@ -62,10 +63,13 @@ impl FollowError {
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Refused(error) => error.code(),
-            Self::Batch(_) => ErrorCode::CorruptMessage,
-            Self::Write(_) | Self::Cut(_) | Self::Read(_) | Self::StartOver(_) | Self::Delete(_) => {
-                ErrorCode::KafkaStorageError
-            }
+            Self::Batch(_) | Self::KeysIncomplete => ErrorCode::CorruptMessage,
+            Self::Write(_)
+            | Self::Keys(_)
+            | Self::Cut(_)
+            | Self::Read(_)
+            | Self::StartOver(_)
+            | Self::Delete(_) => ErrorCode::KafkaStorageError,
         }
     }
 }

@@ -4,16 +4,20 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use semel_env::Disk;
-use semel_model::{Offset, Timestamp};
+use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::{
     Acks, AppendContext, Error, Held, Question, Settled, TransactionVerification, Verdict, Verifications,
+    idempotency::Duplicate,
 };
-use semel_record::Batch;
+use semel_record::{Batch, idempotency::Placement};
 
 use crate::{
     Store,
     coordinated::{Put, Refusal, ToWrite},
+    once::{Deduplicated, are_all},
 };
+
+pub use crate::once::Conditions;
 
 /// How a producer takes partitions into its transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,10 +58,7 @@ pub struct Claim {
 /// A batch that waits. `W` is whom to tell.
 #[derive(Clone, Debug)]
 pub struct Work<W> {
-    batch: Batch,
-    acks: Acks,
-    claim: Option<Arc<Claim>>,
-    now: Timestamp,
+    produced: Produced,
     waiter: W,
 }
 
@@ -73,19 +74,51 @@ pub struct Produced {
     pub claim: Option<Arc<Claim>>,
     /// When it came.
     pub now: Timestamp,
+    /// Its idempotency keys, and where it may land.
+    pub conditions: Conditions,
 }
 
 /// Where a batch stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
-    /// Of its first record.
+    /// Of its first record; if it took no offsets, of that record's original.
     pub base_offset: Offset,
     /// Exclusive. With acks=all its producer waits until the high watermark is there.
     pub end_offset: Offset,
     /// Of its append, for topics that stamp records.
     pub append_time: Timestamp,
-    /// It was there already: this is a retry.
+    /// It was there already: its producer's sequence shows that this is a retry.
     pub is_duplicate: bool,
+    /// Its records that were dropped for their idempotency keys, in order.
+    pub duplicates: Vec<Duplicate>,
+}
+
+impl Appended {
+    /// The high watermark at which its producer is answered. A duplicate waits for its original whatever `acks` is: only that
+    /// record is there to be lost.
+    #[must_use]
+    pub fn acknowledged_at(&self, acks: Acks) -> Offset {
+        match acks {
+            Acks::All => self.end_offset,
+            Acks::Leader => end_of_originals(&self.duplicates),
+            Acks::None => Offset::ZERO,
+        }
+    }
+
+    /// Of a batch that takes no offsets, as all its records are `duplicates`.
+    fn of_originals(stored_at: Option<Offset>, duplicates: Vec<Duplicate>) -> Self {
+        Self {
+            base_offset: stored_at.or(duplicates.first().map(|one| one.first_offset)).unwrap_or(Offset::ZERO),
+            end_offset: end_of_originals(&duplicates),
+            append_time: Timestamp::NONE,
+            is_duplicate: false,
+            duplicates,
+        }
+    }
+}
+
+fn end_of_originals(duplicates: &[Duplicate]) -> Offset {
+    duplicates.iter().map(|one| one.first_offset.next()).max().unwrap_or(Offset::ZERO)
 }
 
 /// A question to a transaction's coordinator. Its answer must come to [`Store::verified`], whatever happens.
@@ -119,7 +152,7 @@ impl<D: Disk> Store<D> {
     /// Checks a producer's batch and appends it, or keeps it in `verifications` for the one whom `waiter` makes. The order of
     /// calls is the order in the log, per producer also while a transaction's coordinator is asked.
     ///
-    /// Errors: [`Refusal::Partition`], [`Refusal::TooManyWait`].
+    /// Errors: [`Refusal::Partition`], [`Refusal::Rejected`], [`Refusal::TooManyWait`].
     pub fn produce<W, E: From<Refusal>>(
         &mut self,
         verifications: &mut Verifications<Work<W>>,
@@ -127,9 +160,9 @@ impl<D: Disk> Store<D> {
         waiter: impl FnOnce() -> W,
         put: Put<'_, D, E>,
     ) -> Result<Taken, E> {
-        let held = |Produced { batch, acks, claim, now }, waiter| Held {
-            header: batch.header,
-            work: Work { batch, acks, claim, now, waiter },
+        let held = |produced: Produced, waiter| Held {
+            header: produced.batch.header,
+            work: Work { produced, waiter },
         };
         if verifications.must_wait(&produced.batch.header) {
             return match verifications.hold(held(produced, waiter())) {
@@ -138,7 +171,7 @@ impl<D: Disk> Store<D> {
             };
         }
         let verification = not_verified(produced.claim.as_deref());
-        match self.put(verifications, &produced.batch, produced.acks, verification, produced.now, put) {
+        match self.put(verifications, &produced, verification, put) {
             Ok(appended) => Ok(Taken::Done(appended)),
             Err(NotPut::Unverified(error)) => {
                 let Some(claim) = produced.claim.clone() else {
@@ -176,13 +209,13 @@ impl<D: Disk> Store<D> {
                     let verification = if concerned {
                         asked.claim.protocol.verified()
                     } else {
-                        not_verified(work.claim.as_deref())
+                        not_verified(work.produced.claim.as_deref())
                     };
-                    match self.put(verifications, &work.batch, work.acks, verification, work.now, put) {
+                    match self.put(verifications, &work.produced, verification, put) {
                         Ok(appended) => Ok(appended),
                         Err(NotPut::Failed(error)) => Err(error),
                         Err(NotPut::Unverified(error)) => {
-                            if let Some(claim) = work.claim.clone() {
+                            if let Some(claim) = work.produced.claim.clone() {
                                 // Of another epoch: the coordinator must be asked again, and the rest waits on.
                                 let first = Held { header, work };
                                 verified.next = Some(ask(verifications, first, waiting, claim));
@@ -196,7 +229,7 @@ impl<D: Disk> Store<D> {
             if outcome.is_err() {
                 verifications.refused(&header);
             }
-            verified.ended.push((work.waiter, work.acks, outcome));
+            verified.ended.push((work.waiter, work.produced.acks, outcome));
         }
         verified
     }
@@ -204,33 +237,81 @@ impl<D: Disk> Store<D> {
     fn put<W, E: From<Refusal>>(
         &mut self,
         verifications: &mut Verifications<Work<W>>,
-        batch: &Batch,
-        acks: Acks,
+        produced: &Produced,
         verification: TransactionVerification,
-        now: Timestamp,
         put: Put<'_, D, E>,
     ) -> Result<Appended, NotPut<E>> {
-        let first_sequence = verifications.first_sequence(&batch.header);
-        let context = AppendContext { verification, first_sequence, ..AppendContext::client(acks) };
-        let verdict = self.replica.check_append(&batch.header, &context).map_err(|error| match error {
-            Error::TransactionNotVerified { .. } => NotPut::Unverified(error),
-            error => NotPut::Failed(Refusal::Partition(error).into()),
-        })?;
-        Ok(match verdict {
-            Verdict::Duplicate { base_offset, last_offset, append_time } => {
-                Appended { base_offset, end_offset: last_offset.next(), append_time, is_duplicate: true }
+        let header = &produced.batch.header;
+        let first_sequence = verifications.first_sequence(header);
+        let context = AppendContext { verification, first_sequence, ..AppendContext::client(produced.acks) };
+        match self.replica.check_append(header, &context) {
+            Ok(Verdict::Append { base_offset, leader_epoch }) => {
+                let deduplicated = self.deduplicate(produced).inspect_err(|_| {
+                    // What its producer has sent behind it must not overtake its retry.
+                    if header.is_idempotent() {
+                        verifications.refused(header);
+                    }
+                })?;
+                let appended = self.put_new(produced, deduplicated, (base_offset, leader_epoch), put)?;
+                verifications.appended(header.producer_id);
+                Ok(appended)
             }
-            Verdict::Append { base_offset, leader_epoch } => {
-                put(self, ToWrite { batch, marker: None, base_offset, leader_epoch, now })
-                    .map_err(NotPut::Failed)?;
-                verifications.appended(batch.header.producer_id);
-                Appended {
+            Ok(Verdict::Duplicate { base_offset, last_offset, append_time }) => {
+                let (base_offset, duplicates) = self.first_answer(produced, base_offset)?;
+                Ok(Appended {
                     base_offset,
-                    end_offset: self.replica.log_end_offset(),
-                    append_time: batch.header.max_timestamp,
-                    is_duplicate: false,
-                }
+                    end_offset: last_offset.next(),
+                    append_time,
+                    is_duplicate: true,
+                    duplicates,
+                })
             }
+            // A recognised retry that stored nothing is not among its producer's last batches.
+            Err(Error::OutOfOrderSequenceNumber { sequence, expected, .. })
+                if sequence < expected
+                    && produced.conditions.placement != Placement::Anywhere
+                    && let Ok(Deduplicated { stored_at: stored_at @ Some(_), duplicates, .. }) =
+                        self.deduplicate(produced) =>
+            {
+                Ok(Appended::of_originals(stored_at, duplicates))
+            }
+            Err(error @ Error::TransactionNotVerified { .. }) => Err(NotPut::Unverified(error)),
+            Err(error) => Err(Refusal::Partition(error).into()),
+        }
+    }
+
+    /// Writes what is new in a batch.
+    fn put_new<E: From<Refusal>>(
+        &mut self,
+        produced: &Produced,
+        Deduplicated { duplicates, stored_at, new_keys }: Deduplicated<'_>,
+        (base_offset, leader_epoch): (Offset, LeaderEpoch),
+        put: Put<'_, D, E>,
+    ) -> Result<Appended, NotPut<E>> {
+        let header = &produced.batch.header;
+        // A producer's sequences must be in the log, if need be in a batch without records. One that is not known here may begin
+        // with any, so a conditional writer that restarted and sends again leaves the log's end where it expects it.
+        let may_begin_later = || {
+            stored_at.is_some()
+                && !header.attributes.is_transactional()
+                && !self.replica.knows_producer(header.producer_id)
+        };
+        if are_all(&duplicates, header) && (!header.is_idempotent() || may_begin_later()) {
+            return Ok(Appended::of_originals(stored_at, duplicates));
+        }
+        let batch = self.without(&produced.batch, &duplicates).map_err(Refusal::Batch)?;
+        let keys = new_keys.as_deref();
+        put(
+            self,
+            ToWrite { batch: &batch, marker: None, keys, base_offset, leader_epoch, now: produced.now },
+        )
+        .map_err(NotPut::Failed)?;
+        Ok(Appended {
+            base_offset: stored_at.unwrap_or(base_offset),
+            end_offset: self.replica.log_end_offset(),
+            append_time: batch.header.max_timestamp,
+            is_duplicate: false,
+            duplicates,
         })
     }
 }
@@ -239,6 +320,12 @@ enum NotPut<E> {
     /// The transaction's coordinator has to be asked; what the client is told if that can't be.
     Unverified(Error),
     Failed(E),
+}
+
+impl<E: From<Refusal>> From<Refusal> for NotPut<E> {
+    fn from(refusal: Refusal) -> Self {
+        Self::Failed(refusal.into())
+    }
 }
 
 fn not_verified(claim: Option<&Claim>) -> TransactionVerification {

@@ -7,17 +7,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use semel_broker_replicas::{
-    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Failure, Watermarks, appended,
+    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Demands, Failure, Watermarks, appended,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
-use semel_model::{Offset, ProducerId, Timestamp};
+use semel_model::{ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 use semel_service::access::Rights;
 use tokio::time::Instant;
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
 use crate::context::RequestContext;
+
+pub use semel_broker_replicas::Stored as Receipt;
 
 /// One produce request. When it is dropped, the transaction's coordinator is asked about all its new partitions in one call.
 pub struct Produce<'a> {
@@ -28,26 +30,16 @@ pub struct Produce<'a> {
     is_watched: bool,
     acks: Acks,
     transaction: Option<Arc<Claim>>,
+    demands: Demands,
     now: Timestamp,
     unverified: Vec<Asked>,
     _wakeups: DeferredWakeups,
 }
 
-/// Where a batch stands in the log.
-#[derive(Clone, Copy, Debug)]
-pub struct Receipt {
-    /// Of its first record.
-    pub base_offset: Offset,
-    /// [`Timestamp::NONE`] unless the topic stamps records.
-    pub append_time: Timestamp,
-    /// Of its partition.
-    pub log_start_offset: Offset,
-}
-
 /// A batch that was accepted.
 pub struct PendingAppend(Append);
 
-/// A batch that is in the leader's log.
+/// A batch on which the leader has decided.
 pub struct PendingAck(Appended);
 
 impl Records {
@@ -66,6 +58,7 @@ impl Records {
             context,
             acks,
             transaction: transaction.map(Arc::new),
+            demands: Demands::default(),
             now: self.clock.now(),
             unverified: Vec::new(),
             _wakeups: DeferredWakeups::begin(),
@@ -102,6 +95,13 @@ impl Records {
 }
 
 impl Produce<'_> {
+    /// The same request, with `demands` for each batch.
+    #[must_use]
+    pub const fn demanding(mut self, demands: Demands) -> Self {
+        self.demands = demands;
+        self
+    }
+
     /// Checks a batch and appends it. `batch` gets the broker's time, and is called only for a partition that clients may write.
     pub fn append(
         &mut self,
@@ -131,7 +131,8 @@ impl Produce<'_> {
                 quotas.admit_producer(self.context, id, !partition.knows_producer(id))?;
             }
         }
-        let mut append = partition.append(batch, self.acks, self.transaction.as_ref(), self.now)?;
+        let mut append =
+            partition.append(batch, self.acks, self.transaction.as_ref(), self.demands, self.now)?;
         if let Append::Waiting { asked, .. } = &mut append {
             self.unverified.extend(asked.take());
         }
@@ -162,7 +163,7 @@ impl PendingAppend {
     #[must_use]
     pub fn acknowledged(&self) -> Option<Receipt> {
         match &self.0 {
-            Append::Done(appended) if appended.ack.is_none() => Some(receipt(appended)),
+            Append::Done(Appended { answer: Ok(receipt), ack: None }) => Some(receipt.clone()),
             Append::Done(_) | Append::Waiting { .. } => None,
         }
     }
@@ -183,20 +184,23 @@ impl PendingAppend {
 }
 
 impl PendingAck {
-    /// Waits until it is replicated as its acks demand. Errors: REQUEST_TIMED_OUT at `deadline`, and the batch stays in the log.
+    /// Waits until what the answer rests on is replicated. Errors: REQUEST_TIMED_OUT at `deadline`, and what was appended stays in
+    /// the log; a refusal for the batch's conditions.
     pub async fn acknowledged(self, deadline: Instant) -> Result<Receipt, Failure> {
-        let receipt = receipt(&self.0);
-        if let Some(ack) = self.0.ack
+        let Appended { answer, ack } = self.0;
+        if let Some(ack) = ack
             && !ack.acknowledged_by(deadline).await?
         {
-            let why = format!("appended at offset {}, but not acknowledged in time", receipt.base_offset);
+            let why = match answer {
+                Ok(receipt) => {
+                    format!("appended at offset {}, but not acknowledged in time", receipt.base_offset)
+                }
+                Err(_) => {
+                    "not appended; the records that stand in its way were not replicated in time".to_owned()
+                }
+            };
             return Err(Failure::new(ErrorCode::RequestTimedOut, why));
         }
-        Ok(receipt)
+        answer
     }
-}
-
-const fn receipt(appended: &Appended) -> Receipt {
-    let Appended { base_offset, append_time, log_start_offset, .. } = *appended;
-    Receipt { base_offset, append_time, log_start_offset }
 }

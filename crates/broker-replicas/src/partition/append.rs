@@ -10,12 +10,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::MutexGuard;
 use semel_kafka_wire::ErrorCode;
+use semel_log::ReadError;
 use semel_model::{Offset, Timestamp};
 use semel_partition::Acks;
-use semel_record::{Batch, refused_records, validate_produced_with};
+use semel_record::{
+    Batch,
+    idempotency::{Inspected, inspect_produced},
+    refused_records,
+};
 use semel_store::{
-    ToWrite,
-    produced::{self, Produced, Taken, Verified},
+    Refusal, ToWrite,
+    produced::{self, Conditions, Produced, Taken, Verified},
 };
 use tokio::sync::oneshot;
 
@@ -26,23 +31,42 @@ use crate::{
     waiters::AckWait,
 };
 
+pub use semel_partition::idempotency::Duplicate;
 pub use semel_store::{Claim, Protocol};
 
-/// Where an append went, and what is left to wait for.
-pub struct Appended {
-    /// Of its first record.
+/// What a request demands of its batch's append, beside what the records' headers do.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Demands {
+    /// The offset that its first record must get.
+    pub expected_offset: Option<Offset>,
+    /// Refuse it if its topic does not check idempotency keys.
+    pub requires_keys: bool,
+}
+
+/// Where a batch stands in the log.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// Of its first record; if it took no offsets, of that record's original.
     pub base_offset: Offset,
     /// [`Timestamp::NONE`] unless the topic stamps records.
     pub append_time: Timestamp,
     /// Of its partition.
     pub log_start_offset: Offset,
-    /// With acks=all, until the high watermark has passed the batch; `None` if it has, or nobody waits.
+    /// Its records that were dropped for their idempotency keys, in order.
+    pub duplicates: Vec<Duplicate>,
+}
+
+/// The answer to a batch's producer, and what is left to wait for.
+pub struct Appended {
+    /// A refusal is here if it rests on records that are not committed yet.
+    pub answer: Result<Stored, Failure>,
+    /// Until the high watermark has passed what the answer rests on; `None` if it has, or nobody waits.
     pub ack: Option<AckWait>,
 }
 
 /// What became of a batch.
 pub enum Append {
-    /// It is in the log.
+    /// It is decided.
     Done(Appended),
     /// It waits for its transaction's coordinator.
     Waiting {
@@ -51,6 +75,37 @@ pub enum Append {
         /// Set if it is the caller who has to ask.
         asked: Option<Asked>,
     },
+}
+
+/// Why a batch is not in the log, with what the partition does about that.
+#[derive(Clone)]
+struct NotAppended {
+    failure: Failure,
+    /// The high watermark from which on the refusal is final.
+    final_at: Offset,
+    /// Set if the key index or the log could not be read.
+    unread: Option<Arc<ReadError>>,
+}
+
+impl From<Failure> for NotAppended {
+    fn from(failure: Failure) -> Self {
+        Self { failure, final_at: Offset::ZERO, unread: None }
+    }
+}
+
+impl From<Refusal> for NotAppended {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Rejected(rejection) => {
+                Self { final_at: rejection.final_at(), ..Failure::from(rejection).into() }
+            }
+            Refusal::Read(error) => {
+                let failure = Failure::new(ErrorCode::KafkaStorageError, one_line(&error));
+                Self { unread: Some(Arc::new(error)), ..failure.into() }
+            }
+            refusal => Failure::from(refusal).into(),
+        }
+    }
 }
 
 /// The end of [`Append::Waiting`].
@@ -106,18 +161,13 @@ impl Partition {
         records: Bytes,
         acks: Acks,
         claim: Option<&Arc<Claim>>,
+        demands: Demands,
         now: Timestamp,
     ) -> Result<Append, Failure> {
         let settings = self.settings.load();
-        let limits = settings.limits(now);
-        let batch =
-            validate_produced_with(records.clone(), &limits, settings.compressed).map_err(|refusal| {
-                let culprits = refused_records(records, &limits, &refusal).into_iter();
-                Failure {
-                    records: culprits.map(|(index, why)| (index, why.to_string())).collect(),
-                    ..refusal.into()
-                }
-            })?;
+        let Inspected { batch, keys, placement, .. } = inspected(records, &settings, now)?;
+        let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
+        let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
         let batch = prepared(batch, &settings, now)?;
         let mut state = self.lock();
         let State { store, verifications, .. } = &mut *state;
@@ -129,26 +179,31 @@ impl Partition {
         let mut waits = None;
         let taken = store.produce(
             verifications,
-            Produced { batch, acks, claim: claim.cloned(), now },
+            Produced { batch, acks, claim: claim.cloned(), now, conditions },
             || {
                 let (waiter, outcome) = oneshot::channel();
                 waits = Some(outcome);
                 waiter
             },
-            &mut |store, to| self.write(store, to),
-        )?;
-        match taken {
-            Taken::Done(appended) => {
-                let appended = self.appended(&state, appended, acks, &settings);
-                self.unlock(state, &settings);
-                Ok(Append::Done(appended))
-            }
-            Taken::Waits(asked) => {
+            &mut |store, to| Ok(self.write(store, to)?),
+        );
+        let outcome = match taken {
+            Ok(Taken::Done(appended)) => Ok(appended),
+            Ok(Taken::Waits(asked)) => {
                 // There is one: it was made for this batch.
                 let outcome = waits.unwrap_or_else(|| oneshot::channel().1);
-                Ok(Append::Waiting { outcome, asked: asked.map(|asked| self.asked(asked)) })
+                return Ok(Append::Waiting { outcome, asked: asked.map(|asked| self.asked(asked)) });
             }
-        }
+            Err(refused) => Err(refused),
+        };
+        let appended = self.answer(&mut state, outcome, acks, &settings)?;
+        self.unlock(state, &settings);
+        Ok(Append::Done(appended))
+    }
+
+    /// The records that it dropped for their idempotency keys since it was opened.
+    pub fn duplicates_dropped(&self) -> u64 {
+        self.lock_untimed().duplicates_dropped
     }
 
     fn asked(self: &Arc<Self>, asked: produced::Asked) -> Asked {
@@ -160,10 +215,11 @@ impl Partition {
         let settings = self.settings.load();
         let mut state = self.lock();
         let State { store, verifications, .. } = &mut *state;
-        let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| self.write(store, to);
-        let Verified { ended, next } = store.verified(verifications, &asked.asked, answer, put);
+        let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| Ok(self.write(store, to)?);
+        let Verified { ended, next } =
+            store.verified(verifications, &asked.asked, answer.map_err(NotAppended::from), put);
         for (waiter, acks, outcome) in ended {
-            let outcome = outcome.map(|appended| self.appended(&state, appended, acks, &settings));
+            let outcome = self.answer(&mut state, outcome, acks, &settings);
             // Whoever waited may have gone; the batch is in the log all the same.
             let _ = waiter.send(outcome);
         }
@@ -172,31 +228,47 @@ impl Partition {
     }
 
     /// What the producer is told, and what it waits for; under the lock.
-    fn appended(
+    fn answer(
         &self,
-        state: &State,
-        appended: produced::Appended,
+        state: &mut State,
+        outcome: Result<produced::Appended, NotAppended>,
         acks: Acks,
         settings: &TopicSettings,
-    ) -> Appended {
-        let produced::Appended { base_offset, end_offset, append_time, is_duplicate } = appended;
+    ) -> Result<Appended, Failure> {
+        let high_watermark = state.store.replica.high_watermark();
+        let wait_for = |offset| (high_watermark < offset).then(|| self.waiters.until_high_watermark(offset));
+        let appended = match outcome {
+            Ok(appended) => appended,
+            Err(NotAppended { failure, final_at, .. }) if acks == Acks::All && high_watermark < final_at => {
+                return Ok(Appended { answer: Err(failure), ack: wait_for(final_at) });
+            }
+            Err(NotAppended { failure, unread, .. }) => {
+                if let Some(error) = unread {
+                    self.read_failed(&error);
+                }
+                return Err(failure);
+            }
+        };
+        let ack = wait_for(appended.acknowledged_at(acks));
+        let produced::Appended { base_offset, append_time, is_duplicate, duplicates, .. } = appended;
         if is_duplicate {
             self.metrics.duplicates.inc();
+        } else if !duplicates.is_empty() {
+            self.metrics.duplicates_dropped.inc_by(duplicates.len() as u64);
+            state.duplicates_dropped += duplicates.len() as u64;
         }
-        let high_watermark = state.store.replica.high_watermark();
-        Appended {
+        let stored = Stored {
             base_offset,
             append_time: if settings.append_time { append_time } else { Timestamp::NONE },
             log_start_offset: state.store.replica.log_start_offset(),
-            ack: (acks == Acks::All && high_watermark < end_offset)
-                .then(|| self.waiters.until_high_watermark(end_offset)),
-        }
+            duplicates,
+        };
+        Ok(Appended { answer: Ok(stored), ack })
     }
 
     /// One write to the log and the replica's note of it; under the lock.
     pub(super) fn write(&self, store: &mut DiskStore, to: ToWrite<'_>) -> Result<(), Failure> {
-        let ToWrite { batch, marker, base_offset, leader_epoch, now } = to;
-        let written = self.directory().writing(|| store.write(batch, marker, base_offset, leader_epoch, now));
+        let written = self.directory().writing(|| store.write_checked(to));
         let written = written.map_err(|error| {
             if let Some(error) = error.pending_acks() {
                 self.waiters.fail(error);
@@ -208,7 +280,7 @@ impl Partition {
             Failure::new(error.code(), one_line(&error))
         })?;
         self.directory().fine();
-        self.metrics.appended(batch.bytes.len(), batch.header.record_count);
+        self.metrics.appended(to.batch.bytes.len(), to.batch.header.record_count);
         if let Some(high_watermark) = written.high_watermark {
             self.waiters.moved(high_watermark);
         }
@@ -233,6 +305,20 @@ impl Partition {
             Durability::Interval | Durability::Os => {}
         }
     }
+}
+
+/// Checks a batch and hashes its idempotency keys, which needs no lock.
+fn inspected(records: Bytes, settings: &TopicSettings, now: Timestamp) -> Result<Inspected, Failure> {
+    let (limits, with_keys) = (settings.limits(now), settings.idempotency_window.is_some());
+    let inspected =
+        inspect_produced(records.clone(), &limits, settings.compressed, with_keys).map_err(|refusal| {
+            let culprits = refused_records(records, &limits, &refusal).into_iter();
+            Failure {
+                records: culprits.map(|(index, why)| (index, why.to_string())).collect(),
+                ..refusal.into()
+            }
+        })?;
+    Failure::of_headers(&inspected.invalid).map_or(Ok(inspected), Err)
 }
 
 /// What the topic does to a batch before it is stored: another codec, the broker's time.

@@ -35,6 +35,10 @@ pub struct ReplicaInfo {
     pub size_bytes: u64,
     /// Its offsets.
     pub watermarks: Watermarks,
+    /// The records that it dropped as leader for their idempotency keys, since it was opened.
+    pub duplicates_dropped: u64,
+    /// The idempotency keys that it remembers.
+    pub idempotency_keys: u64,
 }
 
 impl ReplicaInfo {
@@ -46,6 +50,8 @@ impl ReplicaInfo {
             partition: partition.id.partition,
             size_bytes: partition.size_in_bytes(),
             watermarks: partition.watermarks(),
+            duplicates_dropped: partition.duplicates_dropped(),
+            idempotency_keys: partition.idempotency_keys(),
         }
     }
 }

@@ -106,7 +106,7 @@ fn partitions(path: &std::path::Path) -> Partitions {
 fn append(partition: &Arc<Partition>) -> Result<Append, Failure> {
     let mut batch = BatchBuilder::new();
     batch.push(Timestamp(1), None, Some(b"v"), &[]);
-    partition.append(batch.build().unwrap().bytes, Acks::All, None, Timestamp(1))
+    partition.append(batch.build().unwrap().bytes, Acks::All, None, crate::Demands::default(), Timestamp(1))
 }
 
 fn read(partition: &Partition) -> Option<ErrorCode> {
