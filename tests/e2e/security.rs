@@ -15,10 +15,10 @@ const LIMIT: Duration = Duration::from_secs(180);
 const SCRAM: &str = "--set=sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// A folder with a certificate for 127.0.0.1, of an authority of its own.
-struct Certificates(TempDir);
+pub(crate) struct Certificates(TempDir);
 
 impl Certificates {
-    fn new() -> Result<Self> {
+    pub(crate) fn new() -> Result<Self> {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.distinguished_name.push(DnType::CommonName, "authority");
@@ -34,11 +34,11 @@ impl Certificates {
         Ok(made)
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.0.path().join(name).display().to_string()
     }
 
-    fn option(&self) -> String {
+    pub(crate) fn option(&self) -> String {
         format!("--tls-dir={}", self.path(""))
     }
 

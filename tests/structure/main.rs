@@ -124,12 +124,18 @@ const ARROWS: &[(&str, &[&str])] = &[
         "broker-grpc",
         &["acl", "broker-authn", "broker-ops", "kafka-wire", "partition", "metadata", "service", "proto"],
     ),
+    // A client of the other brokers and of the coordinators, on its callers' behalf.
+    (
+        "broker-messaging",
+        &["acl", "broker-grpc", "broker-ops", "client-core", "env", "metadata", "service", "proto"],
+    ),
     // Roles
     (
         "broker",
         &[
             "broker-authn",
             "broker-kafka",
+            "broker-messaging",
             "broker-grpc",
             "broker-ops",
             "broker-health",

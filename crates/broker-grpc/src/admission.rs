@@ -82,17 +82,26 @@ impl Service<http::Request<Body>> for Admission {
         Service::<http::Request<Body>>::poll_ready(&mut self.inner, cx)
     }
 
-    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if !COUNTED.contains(&request.uri().path()) {
             return self.inner.call(request);
         }
-        let (tickets, bytes_max) = (Tickets::default(), self.produce_bytes_max());
-        request.extensions_mut().insert(tickets.clone());
-        // A longer message takes no room: the service refuses it by its length.
-        let request =
-            request.map(|body| Body::new(Admitted::new(body, self.room.clone(), bytes_max, tickets)));
-        self.inner.clone().max_decoding_message_size(bytes_max).call(request)
+        let bytes_max = self.produce_bytes_max();
+        self.inner.clone().max_decoding_message_size(bytes_max).call(admit(request, &self.room, bytes_max))
     }
+}
+
+/// Lets each message of a call in when `room` has a permit for each of its bytes; the call's [`Tickets`] have the permits.
+///
+/// A message of more than `bytes_max` takes no room: the service is to refuse it by its length.
+pub fn admit(
+    mut request: http::Request<Body>,
+    room: &Arc<Semaphore>,
+    bytes_max: usize,
+) -> http::Request<Body> {
+    let tickets = Tickets::default();
+    request.extensions_mut().insert(tickets.clone());
+    request.map(|body| Body::new(Admitted::new(body, room.clone(), bytes_max, tickets)))
 }
 
 /// What a body passes on besides bytes; `None` is its end.

@@ -3,14 +3,14 @@
 use std::sync::{Arc, LazyLock};
 
 use semel_broker_ops::{Origin, RequestContext};
-use semel_service::caller::Caller;
+use semel_service::{caller::Caller, grpc::Delegation};
 use tonic::Request;
 
 /// The header in which a caller may name itself, as a Kafka client does by `client.id`.
-const CLIENT_ID: &str = "client-id";
+pub const CLIENT_ID: &str = "client-id";
 
 /// The context of a call.
-pub(crate) fn context<T>(request: &Request<T>) -> RequestContext {
+pub fn context<T>(request: &Request<T>) -> RequestContext {
     static LISTENER: LazyLock<Arc<str>> = LazyLock::new(|| "GRPC".into());
     let header = |name| {
         request.metadata().get(name).and_then(|value| value.to_str().ok()).map(Arc::from).unwrap_or_default()
@@ -22,6 +22,7 @@ pub(crate) fn context<T>(request: &Request<T>) -> RequestContext {
     RequestContext {
         principal,
         is_node,
+        granted_transactional_id: Delegation::transactional_id_of(request),
         host: request.remote_addr(),
         listener: LISTENER.clone(),
         client_id: header(CLIENT_ID),

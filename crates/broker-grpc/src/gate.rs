@@ -32,7 +32,7 @@ enum State<T> {
 }
 
 /// A request that the closing waits for, until dropped.
-pub(crate) struct InFlight {
+pub struct InFlight {
     _sender: mpsc::Sender<Infallible>,
 }
 
@@ -78,6 +78,12 @@ impl<T> Gate<T> {
         }
     }
 
+    /// As [`get`](Self::get), with a guard that the closing waits for.
+    pub fn enter(&self) -> Result<(Arc<T>, InFlight), Failure> {
+        let ((), in_flight) = self.write(|_| Ok(()))?;
+        Ok((self.get()?, in_flight))
+    }
+
     /// Does something that changes a log, and that must not wait for anything: the gate does not close meanwhile. The guard is to be
     /// kept as long as the closing should wait for what follows.
     pub(crate) fn write<R>(
@@ -109,7 +115,9 @@ fn starting() -> Failure {
     Failure::new(ErrorCode::BrokerNotAvailable, "the broker is starting, try again shortly")
 }
 
-pub(crate) fn stopping() -> Failure {
+/// The refusal of a broker that stops.
+#[must_use]
+pub fn stopping() -> Failure {
     Failure::new(ErrorCode::BrokerNotAvailable, "the broker is stopping")
 }
 

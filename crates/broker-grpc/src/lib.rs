@@ -19,7 +19,9 @@ mod produce;
 mod shard_log;
 mod tickets;
 
-pub use admission::ENVELOPE_BYTES;
+pub use admission::{ENVELOPE_BYTES, admit};
 pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;
-pub use gate::Gate;
+pub use context::{CLIENT_ID, context};
+pub use gate::{Gate, InFlight, stopping};
+pub use tickets::Tickets;

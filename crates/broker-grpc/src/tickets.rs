@@ -8,7 +8,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// The room that messages of one call take, in their order. Whoever takes a message takes its ticket, and drops it
 /// with the message.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tickets(Arc<Mutex<VecDeque<OwnedSemaphorePermit>>>);
+pub struct Tickets(Arc<Mutex<VecDeque<OwnedSemaphorePermit>>>);
 
 impl Tickets {
     /// For the next message.
@@ -17,7 +17,7 @@ impl Tickets {
     }
 
     /// Of the oldest message whose ticket was not taken yet.
-    pub(crate) fn take(&self) -> Option<OwnedSemaphorePermit> {
+    pub fn take(&self) -> Option<OwnedSemaphorePermit> {
         self.0.lock().pop_front()
     }
 }

@@ -26,6 +26,7 @@ impl Call {
         let context = RequestContext {
             principal: header.client.user.clone(),
             is_node: false,
+            granted_transactional_id: None,
             host: Some(header.connection.peer),
             listener: header.connection.listener.clone(),
             client_id: if header.client_id.is_some() { header.client.id.clone() } else { Arc::default() },

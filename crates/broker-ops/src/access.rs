@@ -44,7 +44,9 @@ impl Access {
         if context.is_node {
             Rights::unlimited()
         } else {
-            self.authorizer.rights(image, &context.principal, context.host)
+            self.authorizer
+                .rights(image, &context.principal, context.host)
+                .with_transactional_id(context.granted_transactional_id.clone())
         }
     }
 

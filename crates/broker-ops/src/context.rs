@@ -23,6 +23,8 @@ pub struct RequestContext {
     pub client_id: Arc<str>,
     /// Its protocol.
     pub origin: Origin,
+    /// A transactional id that a broker has made for the client, which needs no ACL for it.
+    pub granted_transactional_id: Option<Arc<str>>,
 }
 
 /// The protocol of a request, and what only that one tells.
@@ -53,6 +55,7 @@ impl RequestContext {
         static BROKER: LazyLock<RequestContext> = LazyLock::new(|| RequestContext {
             principal: Arc::default(),
             is_node: true,
+            granted_transactional_id: None,
             host: None,
             listener: Arc::default(),
             client_id: Arc::default(),

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use semel_broker_authn::Authenticator;
 use semel_broker_grpc::{AuthenticationApi, ENVELOPE_BYTES, Gate, GrpcApi};
+use semel_broker_messaging::MessagingApi;
 use semel_broker_ops::Operations;
 use semel_broker_replication::{Leader, Replication, Uncopied};
 use semel_metadata::{
@@ -56,6 +57,7 @@ impl Limits {
 #[derive(Clone)]
 pub struct FrontDoor {
     api: Arc<GrpcApi>,
+    messaging: MessagingApi,
     leader: Arc<Gate<Leader>>,
     authentication: AuthenticationApi,
 }
@@ -78,6 +80,7 @@ impl FrontDoor {
     pub fn with_limits(limits: Limits) -> Self {
         Self {
             api: Arc::new(GrpcApi::new(limits.message_bytes_max, limits.produce_bytes_max)),
+            messaging: MessagingApi::new(limits.message_bytes_max, limits.produce_bytes_max),
             leader: Arc::default(),
             authentication: AuthenticationApi::default(),
         }
@@ -89,7 +92,7 @@ impl FrontDoor {
         let gate = self.leader.clone();
         let replication = Replication { closed: gate.closed(), leader: Arc::new(move || gate.get()) };
         self.api
-            .add_to(self.authentication.add_to(server))
+            .add_to(self.messaging.add_to(self.authentication.add_to(server)))
             .add_service(Uncopied::new(replication, REPLICATION_BYTES_MAX))
     }
 
@@ -99,11 +102,14 @@ impl FrontDoor {
 
     pub(crate) fn open(&self, operations: Operations, leader: Arc<Leader>) {
         self.leader.open(leader);
-        self.api.gate.open(Arc::new(operations));
+        self.api.gate.open(Arc::new(operations.clone()));
+        self.messaging.open(operations);
     }
 
     /// See [`Gate::close`].
     pub(crate) async fn close(&self) {
+        // First, as its calls end by way of the other services.
+        self.messaging.close().await;
         tokio::join!(self.api.gate.close(), self.leader.close());
     }
 }

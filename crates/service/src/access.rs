@@ -14,6 +14,7 @@ use crate::{
     audit,
     caller::Caller,
     denials::Logged,
+    grpc::Delegation,
     metrics::{IntCounterVec, Registry},
     permissions,
 };
@@ -41,6 +42,8 @@ struct Checked {
     acls: Acls,
     user: Arc<str>,
     host: Option<SocketAddr>,
+    /// Made by a node for this client, which may write it whatever the ACLs say.
+    transactional_id: Option<Arc<str>>,
     denials: Arc<Denials>,
 }
 
@@ -74,6 +77,7 @@ impl Authorizer {
             acls: image.acls().clone(),
             user: user.clone(),
             host,
+            transactional_id: None,
             denials: self.denials.clone(),
         }))
     }
@@ -83,7 +87,9 @@ impl Authorizer {
     pub fn rights_of<T>(&self, image: &ClusterImage, request: &Request<T>) -> Rights {
         match Caller::of(request) {
             Caller::Node => Rights::unlimited(),
-            Caller::User(user) => self.rights(image, &user, request.remote_addr()),
+            Caller::User(user) => self
+                .rights(image, &user, request.remote_addr())
+                .with_transactional_id(Delegation::transactional_id_of(request)),
         }
     }
 }
@@ -93,6 +99,12 @@ impl Rights {
     #[must_use]
     pub const fn unlimited() -> Self {
         Self(None)
+    }
+
+    /// These, and WRITE on a transactional id that a node has made for the client.
+    #[must_use]
+    pub fn with_transactional_id(self, transactional_id: Option<Arc<str>>) -> Self {
+        Self(self.0.map(|own| Checked { transactional_id, ..own }))
     }
 
     /// Whether any ACL has a say.
@@ -177,7 +189,10 @@ impl Checked {
     }
 
     fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
+        let is_granted = resource.kind == ResourceType::TransactionalId
+            && operation == Operation::Write
+            && self.transactional_id.as_deref() == Some(resource.name);
+        is_granted || permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
     }
 
     fn require(&self, operation: Operation, resource: Resource<'_>, is_enforced: bool) -> Result<(), Denied> {

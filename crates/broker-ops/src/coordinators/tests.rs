@@ -153,6 +153,7 @@ fn coordinators(image: ClusterImage) -> Arc<Coordinators> {
 fn context(request: u64) -> RequestContext {
     RequestContext {
         is_node: false,
+        granted_transactional_id: None,
         principal: "alice".into(),
         host: "192.0.2.1:5000".parse().ok(),
         listener: "EXTERNAL".into(),

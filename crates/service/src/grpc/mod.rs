@@ -3,6 +3,7 @@
 mod authenticate;
 mod calls;
 mod client;
+mod delegation;
 pub mod forwarded;
 mod observe;
 mod probe;
@@ -12,6 +13,7 @@ pub(crate) use authenticate::Handshake;
 pub use authenticate::{LoginVerifier, Peer};
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
 pub use client::{Channel, ChannelConfig, ChannelError, NodeHeaders, channel, connect_locally, was_not_sent};
+pub use delegation::Delegation;
 pub use probe::probe_process;
 pub use server::{GrpcError, Server, ServerConfig};
 

@@ -43,6 +43,7 @@ use self::{
     logins::{Login, Logins},
     policy::{Audience, Decision, Refusal, Shown},
 };
+use super::Delegation;
 use crate::{audit, caller::Caller, node::Identity};
 
 /// How long a caller that is no node waits to hear so.
@@ -196,6 +197,14 @@ where
                 }
             }
         };
+        // An open node takes everybody for a node.
+        if caller == Caller::Node || !self.identity.is_closed() {
+            match Delegation::claimed(request.uri().path(), request.headers()) {
+                Ok(None) => {}
+                Ok(Some(delegation)) => return Either::Left(self.inner.call(delegated(delegation, request))),
+                Err(status) => return Either::Right(Box::pin(async { not_served(status) })),
+            }
+        }
         Either::Left(self.inner.call(called_by(caller, request)))
     }
 }
@@ -257,6 +266,14 @@ fn called_by(caller: Caller, mut request: Request<Body>) -> Request<Body> {
     request.headers_mut().remove(semel_sasl::node::HEADER);
     request.extensions_mut().insert(caller);
     request
+}
+
+/// Services see the client that a node calls for, at the client's address.
+fn delegated(delegation: Delegation, mut request: Request<Body>) -> Request<Body> {
+    let caller = Caller::User(delegation.user.clone());
+    request.extensions_mut().insert(TcpConnectInfo { local_addr: None, remote_addr: delegation.host });
+    request.extensions_mut().insert(delegation);
+    called_by(caller, request)
 }
 
 fn anonymous() -> Caller {

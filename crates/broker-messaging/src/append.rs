@@ -1,0 +1,182 @@
+//! Sends placed records to their leaders, as batches with a producer id and sequences, so that repeating one is safe.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _};
+use semel_model::{ProducerEpoch, ProducerId, Sequence};
+use semel_proto::v1::{
+    self, Error, ErrorCode, log_service_client::LogServiceClient, produce_request::Payload,
+};
+use semel_record::{BatchBuilder, BatchError};
+use tokio::time::Instant;
+
+use crate::{
+    call::{Call, response, retry_if},
+    error::{had_no_effect, is_key_pending, is_transient},
+    node::Traffic,
+    placement::{BATCH_BYTES, NewRecord, PartitionRecords},
+};
+
+/// Partitions that one call writes at a time.
+const PARTITIONS_AT_ONCE: usize = 64;
+/// How often a transaction meets a key of another open transaction before it yields: the other may be waiting for one of its keys.
+const KEY_PENDING_ATTEMPTS: u32 = 4;
+
+/// Counts the requests that have had an effect, or may have had one.
+#[derive(Default)]
+pub(crate) struct Effects(AtomicUsize);
+
+impl Effects {
+    /// Runs a request. It counts unless it is certainly refused, so also if this future is dropped.
+    pub(crate) async fn count<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let result = request.await;
+        if result.as_ref().is_err_and(had_no_effect) {
+            self.0.fetch_sub(1, Ordering::Relaxed);
+        }
+        result
+    }
+
+    pub(crate) fn are_possible(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// One producer's appends for one call.
+pub(crate) struct Appender<'a> {
+    /// With a granted transactional id, the records join its transaction.
+    pub(crate) call: &'a Call,
+    pub(crate) producer_id: ProducerId,
+    pub(crate) producer_epoch: ProducerEpoch,
+    pub(crate) deadline: Instant,
+    pub(crate) effects: &'a Effects,
+}
+
+impl Appender<'_> {
+    /// Appends the records of each partition from its sequence on. The results are in the order of the caller's request.
+    pub(crate) async fn append(
+        &self,
+        partitions: &[PartitionRecords],
+        sequences: Vec<Sequence>,
+    ) -> Result<Vec<v1::PublishResult>, Error> {
+        let appends: Vec<_> = partitions
+            .iter()
+            .zip(sequences)
+            .map(|(to, sequence)| self.append_partition(to, sequence))
+            .collect();
+        let appends = futures::stream::iter(appends).buffer_unordered(PARTITIONS_AT_ONCE);
+        let mut results: Vec<_> = appends.try_concat().await?;
+        results.sort_unstable_by_key(|(index, _)| *index);
+        Ok(results.into_iter().map(|(_, result)| result).collect())
+    }
+
+    async fn append_partition(
+        &self,
+        to: &PartitionRecords,
+        mut sequence: Sequence,
+    ) -> Result<Vec<(usize, v1::PublishResult)>, Error> {
+        let (mut results, mut batch_bytes) = (Vec::with_capacity(to.records.len()), BATCH_BYTES);
+        while results.len() < to.records.len() {
+            let (batch, size) = next_batch(&to.records[results.len()..], batch_bytes);
+            match self.produce(to, batch, size, sequence).await {
+                Ok(stored) => {
+                    results.extend(
+                        batch.iter().map(|record| record.index).zip(batch_results(to, batch, &stored)),
+                    );
+                    sequence = sequence.plus(batch.len() as i32);
+                }
+                // The topic takes less than most do.
+                Err(error) if error.error_code() == ErrorCode::MessageTooLarge && batch.len() > 1 => {
+                    batch_bytes = size / 2;
+                }
+                Err(error) => return Err(locate(error, to, batch)),
+            }
+        }
+        Ok(results)
+    }
+
+    async fn produce(
+        &self,
+        to: &PartitionRecords,
+        batch: &[NewRecord],
+        size: usize,
+        sequence: Sequence,
+    ) -> Result<v1::ProduceResponse, Error> {
+        let transactional_id = self.call.context.granted_transactional_id.as_deref();
+        let encoded = self.encode(batch, size, sequence);
+        let request = &v1::ProduceRequest {
+            topic: to.topic.to_string(),
+            partition: to.partition.partition.get(),
+            payload: Some(Payload::Batch(
+                encoded.map_err(|error| Error::new(ErrorCode::InvalidRecord, error.to_string()))?,
+            )),
+            transactional_id: transactional_id.unwrap_or_default().to_owned(),
+            require_idempotency_keys: batch.iter().any(|record| record.is_idempotent),
+            ..Default::default()
+        };
+        let is_repeated = |error: &Error, failures| {
+            let yields =
+                transactional_id.is_some() && is_key_pending(error) && failures >= KEY_PENDING_ATTEMPTS;
+            is_transient(error) && !yields
+        };
+        let attempt = || {
+            self.call.at_leader(to.partition, |address| async {
+                let mut leader = LogServiceClient::new(self.call.node.channel(address, Traffic::Appends)?);
+                let produce = async { response(leader.produce(self.call.request(request.clone())).await) };
+                self.effects.count(produce).await
+            })
+        };
+        retry_if(self.deadline, is_repeated, attempt).await
+    }
+
+    fn encode(&self, batch: &[NewRecord], size: usize, sequence: Sequence) -> Result<Bytes, BatchError> {
+        let mut builder =
+            BatchBuilder::with_capacity(size).producer(self.producer_id, self.producer_epoch, sequence);
+        if self.call.context.granted_transactional_id.is_some() {
+            builder = builder.transactional();
+        }
+        for record in batch {
+            builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+        }
+        Ok(builder.build()?.bytes)
+    }
+}
+
+/// The first records that fit `bytes_max`, at least one, and their size.
+fn next_batch(records: &[NewRecord], bytes_max: usize) -> (&[NewRecord], usize) {
+    let mut size = 0;
+    for (count, record) in records.iter().enumerate() {
+        if count > 0 && size + record.size() > bytes_max {
+            return (&records[..count], size);
+        }
+        size += record.size();
+    }
+    (records, size)
+}
+
+fn batch_results(
+    to: &PartitionRecords,
+    batch: &[NewRecord],
+    stored: &v1::ProduceResponse,
+) -> impl Iterator<Item = v1::PublishResult> {
+    let mut duplicates = stored.duplicates.iter().peekable();
+    (0..batch.len() as i32).map(move |index| {
+        let duplicate = duplicates.next_if(|duplicate| duplicate.index == index);
+        v1::PublishResult {
+            topic: to.topic.to_string(),
+            partition: to.partition.partition.get(),
+            offset: duplicate.map_or(stored.base_offset + i64::from(index), |original| original.first_offset),
+            duplicate: duplicate.is_some(),
+        }
+    })
+}
+
+/// Names the partition, and the records by their places in the caller's request.
+fn locate(error: Error, to: &PartitionRecords, batch: &[NewRecord]) -> Error {
+    let in_request = |index: &i32| i32::try_from(batch.get(usize::try_from(*index).ok()?)?.index).ok();
+    let record_indexes: Vec<_> = error.record_indexes.iter().filter_map(in_request).collect();
+    let record = record_indexes.first().map(|index| format!("record {index} for ")).unwrap_or_default();
+    let message = format!("{record}{}-{}: {}", to.topic, to.partition.partition, error.message);
+    Error { message, record_indexes, ..error }
+}

@@ -1,0 +1,32 @@
+//! `semel.v1.MessagingService`: Publish and Subscribe for callers that have only generated stubs and one address.
+//!
+//! The broker that takes a call acts as the caller's client. It routes by its own copy of the metadata, and calls the public services
+//! of leaders and coordinators on the caller's behalf, so they apply the caller's ACLs and quotas.
+//!
+//! This crate must never:
+//! - read or write a record, or commit an offset, with the node's rights;
+//! - answer with a status that invites a retry if that retry could store a record twice.
+//!
+//! Invariants:
+//! - a call stores each of its records at most once, however often the broker repeats a request;
+//! - a stream delivers no record twice, and ends if an acknowledgement cannot be committed;
+//! - a partition is released to the group only when every record delivered from it is committed.
+//!
+//! Start with [`MessagingApi`], then `publish.rs` and `subscribe/mod.rs`.
+
+mod api;
+mod append;
+mod call;
+mod deadline;
+mod error;
+mod incarnation;
+mod node;
+mod orphans;
+mod placement;
+mod pool;
+mod producer;
+mod publish;
+mod subscribe;
+mod transaction;
+
+pub use api::MessagingApi;

@@ -1,0 +1,99 @@
+//! The state that all calls of one broker share.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicU64},
+};
+
+use parking_lot::Mutex;
+use semel_broker_ops::{Operations, RequestContext};
+use semel_env::RealClock;
+use semel_metadata::ClusterImage;
+use semel_model::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
+use semel_proto::v1::{self, Error, ErrorCode};
+use semel_service::grpc::{Channel, ChannelConfig, channel};
+use tokio::sync::{Semaphore, watch};
+
+use crate::{incarnation::Incarnation, pool::Pool};
+
+/// Bytes of records that all streams hold for their callers.
+pub(crate) const READ_AHEAD_BYTES: usize = 128 << 20;
+/// With more channels than this, many are to nodes that have gone, and all are made anew.
+const CHANNELS_MAX: usize = 1024;
+
+/// The connections to one node. A leader that has no room for more appends stalls their connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Traffic {
+    Appends,
+    Other,
+}
+
+/// An idempotent producer between two calls.
+pub(crate) struct IdleProducer {
+    pub(crate) id: ProducerId,
+    pub(crate) epoch: ProducerEpoch,
+    /// The next one of each partition that it has written in this epoch.
+    pub(crate) sequences: BTreeMap<TopicPartition, Sequence>,
+}
+
+/// A transactional id between two transactions.
+pub(crate) struct IdleTransactional {
+    pub(crate) id: Arc<str>,
+    /// `None`: it must be initialised first.
+    pub(crate) producer: Option<v1::Producer>,
+}
+
+/// One broker's share in the service.
+pub(crate) struct Node {
+    pub(crate) ops: Operations,
+    pub(crate) clock: RealClock,
+    pub(crate) producers: Pool<IdleProducer>,
+    pub(crate) transactionals: Pool<IdleTransactional>,
+    pub(crate) transactional_ids_made: AtomicU64,
+    /// A permit for each of [`READ_AHEAD_BYTES`].
+    pub(crate) read_ahead: Arc<Semaphore>,
+    /// Changes when a broker is fenced or replaced.
+    pub(crate) departures: watch::Sender<()>,
+    channels: Mutex<BTreeMap<(Arc<str>, Traffic), Channel>>,
+}
+
+impl Node {
+    pub(crate) fn new(ops: Operations) -> Self {
+        Self {
+            ops,
+            clock: RealClock::new(),
+            producers: Pool::default(),
+            transactionals: Pool::default(),
+            transactional_ids_made: AtomicU64::new(0),
+            read_ahead: Arc::new(Semaphore::new(READ_AHEAD_BYTES)),
+            departures: watch::Sender::new(()),
+            channels: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.ops.cluster.image(RequestContext::broker())
+    }
+
+    /// This broker's. Errors: BROKER_NOT_AVAILABLE while it is fenced, as the others then undo what it begins.
+    pub(crate) fn incarnation(&self) -> Result<Incarnation, Error> {
+        let image = self.image();
+        let own = image.broker(self.ops.cluster.broker_id()).filter(|own| !own.fenced);
+        own.map(Incarnation::of)
+            .ok_or_else(|| Error::new(ErrorCode::BrokerNotAvailable, "the broker is fenced"))
+    }
+
+    pub(crate) fn channel(&self, address: Arc<str>, traffic: Traffic) -> Result<Channel, Error> {
+        let (key, mut channels) = ((address, traffic), self.channels.lock());
+        if let Some(known) = channels.get(&key) {
+            return Ok(known.clone());
+        }
+        if channels.len() >= CHANNELS_MAX {
+            channels.clear();
+        }
+        let new = channel(&key.0, &ChannelConfig::default())
+            .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
+        channels.insert(key, new.clone());
+        Ok(new)
+    }
+}

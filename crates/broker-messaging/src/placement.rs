@@ -1,0 +1,243 @@
+//! Checks a caller's records, and puts each into a partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use semel_acl::{Operation, Resource};
+use semel_client_core::producer::{Sticky, partition_for_key};
+use semel_env::{Clock as _, Entropy as _, RealEntropy};
+use semel_metadata::{ClusterImage, Topic, version};
+use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
+use semel_proto::{
+    error::reason,
+    v1::{self, Error, ErrorCode},
+};
+use semel_record::{
+    RecordHeader,
+    idempotency::{IDEMPOTENCY_KEY, KEY_BYTES_MAX},
+};
+
+use crate::{
+    call::Call,
+    error::{invalid, not_found},
+};
+
+/// Bytes of records in one batch, unless one record has more: well within the default of `max.message.bytes`.
+pub(crate) const BATCH_BYTES: usize = 512 << 10;
+/// Records of one Publish, and outputs of one acknowledgement.
+const RECORDS_MAX: usize = 100_000;
+/// The most that the encoding adds to a record, and to each of its headers.
+const OVERHEAD_BYTES: usize = 32;
+
+/// A caller's record that is well-formed.
+#[derive(Debug)]
+pub(crate) struct NewRecord {
+    /// Its place in the caller's request.
+    pub(crate) index: usize,
+    topic: String,
+    partition: Option<PartitionIndex>,
+    pub(crate) key: Option<Bytes>,
+    pub(crate) value: Option<Bytes>,
+    pub(crate) headers: Vec<RecordHeader>,
+    pub(crate) timestamp: Timestamp,
+    /// Whether it has an idempotency key that its topic must check.
+    pub(crate) is_idempotent: bool,
+}
+
+/// The records for one partition, in order.
+pub(crate) struct PartitionRecords {
+    pub(crate) topic: TopicName,
+    pub(crate) partition: TopicPartition,
+    pub(crate) records: Vec<NewRecord>,
+}
+
+/// Checks the form of a request's records. Errors: INVALID_REQUEST, INVALID_RECORD.
+pub(crate) fn check(call: &Call, records: Vec<v1::PublishRecord>) -> Result<Vec<NewRecord>, Error> {
+    if records.len() > RECORDS_MAX {
+        return Err(invalid(format!("a request may have {RECORDS_MAX} records, not {}", records.len())));
+    }
+    let now = call.node.clock.now();
+    let check = |(index, record)| NewRecord::new(index, record, now).map_err(|error| blame(index, error));
+    records.into_iter().enumerate().map(check).collect()
+}
+
+/// Sorts records by partition. Nothing is written unless the caller may write all of them.
+pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<PartitionRecords>, Error> {
+    let rights = call.rights();
+    let named: BTreeSet<_> = records.iter().map(|record| (&*record.topic, record.partition)).collect();
+    for (topic, _) in &named {
+        rights.require(Operation::Write, Resource::topic(topic))?;
+    }
+    let has_all =
+        |image: &ClusterImage| named.iter().all(|(topic, partition)| find(image, topic, *partition).is_ok());
+    let image = call.image_with(has_all).await;
+
+    let mut sticky = BTreeMap::new();
+    let mut partitions = BTreeMap::new();
+    for record in records {
+        let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
+        let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
+            let (sticky, led) =
+                sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
+            sticky.place(record.size(), BATCH_BYTES, led, topic.partitions.len())
+        });
+        let partition = TopicPartition { topic: topic.id, partition: index };
+        let empty = || PartitionRecords { topic: topic.name.clone(), partition, records: Vec::new() };
+        partitions.entry(partition).or_insert_with(empty).records.push(record);
+    }
+    Ok(partitions.into_values().collect())
+}
+
+impl NewRecord {
+    fn new(index: usize, record: v1::PublishRecord, now: Timestamp) -> Result<Self, Error> {
+        if record.topic.is_empty() {
+            return Err(invalid("it names no topic"));
+        }
+        if record.partition.is_some_and(i32::is_negative) || record.timestamp_ms.is_some_and(i64::is_negative)
+        {
+            return Err(invalid("partition and timestamp_ms cannot be negative"));
+        }
+        if record.idempotency_key.len() > KEY_BYTES_MAX {
+            let why = format!("the idempotency key has more than {KEY_BYTES_MAX} bytes");
+            return Err(refusal(reason::IDEMPOTENCY_KEY_INVALID, &why));
+        }
+        let header = |v1::Header { key, value }| RecordHeader { key: key.into(), value };
+        let mut headers: Vec<_> = record.headers.into_iter().map(header).collect();
+        let is_idempotent = !record.idempotency_key.is_empty();
+        if is_idempotent {
+            // An output often has its input's headers.
+            headers.retain(|header| header.key != IDEMPOTENCY_KEY);
+            headers.push(RecordHeader {
+                key: IDEMPOTENCY_KEY.into(),
+                value: Some(record.idempotency_key.into()),
+            });
+        }
+        Ok(Self {
+            index,
+            topic: record.topic,
+            partition: record.partition.map(PartitionIndex),
+            key: bytes_or_text("key", record.key, record.key_text)?,
+            value: bytes_or_text("value", record.value, record.value_text)?,
+            headers,
+            timestamp: record.timestamp_ms.map_or(now, Timestamp),
+            is_idempotent,
+        })
+    }
+
+    /// No less than its bytes in a batch.
+    pub(crate) fn size(&self) -> usize {
+        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers =
+            self.headers.iter().map(|header| OVERHEAD_BYTES + header.key.len() + len(&header.value));
+        OVERHEAD_BYTES + len(&self.key) + len(&self.value) + headers.sum::<usize>()
+    }
+
+    fn topic_in<'a>(&self, image: &'a ClusterImage) -> Result<&'a Topic, Error> {
+        // A leader of an earlier release would not know that it is asked to check keys.
+        if self.is_idempotent && image.metadata_version() < version::IDEMPOTENCY_KEYS {
+            let why = format!("idempotency keys need metadata.version {}", version::IDEMPOTENCY_KEYS);
+            return Err(refusal(reason::IDEMPOTENCY_KEYS_OFF, &why));
+        }
+        find(image, &self.topic, self.partition)
+    }
+
+    /// The partition that it names, or that of its key, or that of its idempotency key.
+    fn own_partition(&self, partitions: usize) -> Option<PartitionIndex> {
+        let idempotency_key =
+            || self.headers.iter().find(|header| header.key == IDEMPOTENCY_KEY)?.value.as_ref();
+        let by_key = || Some(partition_for_key(self.key.as_ref().or_else(idempotency_key)?, partitions));
+        self.partition.or_else(by_key)
+    }
+}
+
+fn bytes_or_text(field: &str, bytes: Option<Bytes>, text: Option<String>) -> Result<Option<Bytes>, Error> {
+    match (bytes, text) {
+        (Some(_), Some(_)) => Err(invalid(format!("it has both {field} and {field}_text"))),
+        (bytes, text) => Ok(bytes.or(text.map(Bytes::from))),
+    }
+}
+
+fn find<'a>(
+    image: &'a ClusterImage,
+    name: &str,
+    partition: Option<PartitionIndex>,
+) -> Result<&'a Topic, Error> {
+    let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
+    match partition {
+        Some(index) if topic.partition(index).is_none() => {
+            Err(not_found(format!("topic {name} has no partition {index}")))
+        }
+        _ => Ok(topic),
+    }
+}
+
+/// The partitions that have a leader.
+fn led(topic: &Topic) -> Vec<i32> {
+    topic.iter().filter(|(_, state)| state.leader.is_some()).map(|(of, _)| of.partition.get()).collect()
+}
+
+/// A status travels in a header, so a name that no topic can have is not repeated whole.
+pub(crate) fn unknown_topic(name: &str) -> Error {
+    not_found(format!("there is no topic {:?}", &name[..name.floor_char_boundary(255)]))
+}
+
+fn refusal(reason: &str, why: &str) -> Error {
+    Error { reason: reason.to_owned(), ..Error::new(ErrorCode::InvalidRecord, format!("{reason}: {why}")) }
+}
+
+fn blame(index: usize, error: Error) -> Error {
+    let record_indexes = i32::try_from(index).into_iter().collect();
+    Error { message: format!("record {index}: {}", error.message), record_indexes, ..error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn checked(record: v1::PublishRecord) -> Result<NewRecord, Error> {
+        NewRecord::new(0, v1::PublishRecord { topic: "orders".into(), ..record }, Timestamp(1))
+    }
+
+    fn header(value: &'static str) -> Vec<v1::Header> {
+        vec![v1::Header { key: IDEMPOTENCY_KEY.into(), value: Some(value.into()) }]
+    }
+
+    #[test]
+    fn a_named_partition_wins_over_the_key_and_that_over_the_idempotency_key() {
+        let place = |record| checked(record).unwrap().own_partition(1000);
+        let of = |key: &str| Some(partition_for_key(key.as_bytes(), 1000));
+        let mut record = v1::PublishRecord::default();
+        assert_eq!(place(record.clone()), None);
+        record.headers = header("copied");
+        assert_eq!(place(record.clone()), of("copied"));
+        record.idempotency_key = "order-123".into();
+        assert_eq!(place(record.clone()), of("order-123"));
+        record.key_text = Some(String::new());
+        assert_eq!(place(record.clone()), of(""));
+        record.partition = Some(7);
+        assert_eq!(place(record), Some(PartitionIndex(7)));
+    }
+
+    #[test]
+    fn the_field_replaces_a_copied_header() {
+        let record =
+            v1::PublishRecord { headers: header("in"), idempotency_key: "out".into(), ..Default::default() };
+        let values: Vec<_> =
+            checked(record).unwrap().headers.into_iter().map(|header| header.value).collect();
+        assert_eq!(values, [Some("out".into())]);
+    }
+
+    #[test]
+    fn a_malformed_record_is_refused() {
+        let none = v1::PublishRecord::default;
+        assert!(checked(v1::PublishRecord { idempotency_key: "k".repeat(256), ..none() }).is_ok());
+        for record in [
+            v1::PublishRecord { idempotency_key: "k".repeat(257), ..none() },
+            v1::PublishRecord { value: Some("a".into()), value_text: Some("a".into()), ..none() },
+            v1::PublishRecord { partition: Some(-1), ..none() },
+            v1::PublishRecord { timestamp_ms: Some(-1), ..none() },
+        ] {
+            assert!(checked(record.clone()).is_err(), "{record:?}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! One stream's fetches, over one FetchMany call for each leader.
+//!
+//! Responses are always read, so that no caller can stall the connection that all of them share.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use opentelemetry::context::FutureExt as _;
+use parking_lot::Mutex;
+use semel_proto::v1::{
+    self, Error, ErrorCode, fetch_many_response::Outcome, log_service_client::LogServiceClient,
+};
+use semel_service::{grpc::Channel, trace_context};
+use tokio::sync::{mpsc, oneshot};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+use crate::{call::Call, error::of_status, node::Traffic};
+
+/// The largest response. A leader sends more than 2 MiB only for a single record.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+
+pub(super) struct Fetcher {
+    call: Call,
+    /// By the leader's address.
+    links: Mutex<BTreeMap<Arc<str>, Arc<Link>>>,
+}
+
+/// One FetchMany call.
+struct Link {
+    /// A partition has one request at a time, and one more to withdraw it.
+    requests: mpsc::UnboundedSender<v1::FetchManyRequest>,
+    waiting: Arc<Mutex<Waiting>>,
+    _receiving: AbortOnDropHandle<()>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    last_number: u64,
+    fetches: BTreeMap<u64, oneshot::Sender<Option<Outcome>>>,
+    /// Why the call has ended.
+    error: Option<Error>,
+}
+
+/// A request that the leader is told to forget unless it was answered.
+struct Pending<'a> {
+    link: &'a Link,
+    number: u64,
+}
+
+impl Fetcher {
+    pub(super) fn new(call: Call) -> Self {
+        Self { call, links: Mutex::default() }
+    }
+
+    /// One attempt. Without records the leader responds after `wait_ms`.
+    pub(super) async fn fetch(
+        &self,
+        address: Arc<str>,
+        request: v1::FetchRequest,
+        wait_ms: i32,
+    ) -> Result<v1::FetchResponse, Error> {
+        let (link, (sender, outcome)) = (self.link(address)?, oneshot::channel());
+        let pending = link.send(request, wait_ms, sender)?;
+        match outcome.await {
+            Ok(Some(Outcome::Response(response))) => Ok(response),
+            Ok(Some(Outcome::Error(error))) => Err(error),
+            Ok(None) | Err(_) => {
+                let error = pending.link.waiting.lock().error.clone();
+                Err(error.unwrap_or_else(|| Error::new(ErrorCode::NetworkException, "the response is empty")))
+            }
+        }
+    }
+
+    fn link(&self, address: Arc<str>) -> Result<Arc<Link>, Error> {
+        let mut links = self.links.lock();
+        links.retain(|_, link| link.waiting.lock().error.is_none());
+        if let Some(link) = links.get(&address) {
+            return Ok(link.clone());
+        }
+        let link = Arc::new(Link::open(&self.call, self.call.node.channel(address.clone(), Traffic::Other)?));
+        links.insert(address, link.clone());
+        Ok(link)
+    }
+}
+
+impl Link {
+    fn open(call: &Call, channel: Channel) -> Self {
+        let (requests, outgoing) = mpsc::unbounded_channel();
+        let request = call.request(UnboundedReceiverStream::new(outgoing));
+        let waiting = Arc::<Mutex<Waiting>>::default();
+        let shared = waiting.clone();
+        let receiving = async move {
+            let receive = async {
+                let mut leader = LogServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+                let mut responses = leader.fetch_many(request).await?.into_inner();
+                while let Some(v1::FetchManyResponse { number, outcome }) = responses.message().await? {
+                    if let Some(fetch) = shared.lock().fetches.remove(&number) {
+                        // A fetch that was dropped just now needs no response.
+                        let _ = fetch.send(outcome);
+                    }
+                }
+                Ok(())
+            };
+            let status =
+                receive.await.err().unwrap_or_else(|| Status::unavailable("the leader ended the fetch"));
+            let mut waiting = shared.lock();
+            waiting.error = Some(of_status(&status));
+            waiting.fetches.clear();
+        };
+        let task = tokio::spawn(receiving.with_context(trace_context::current()));
+        Self { requests, waiting, _receiving: AbortOnDropHandle::new(task) }
+    }
+
+    fn send(
+        &self,
+        request: v1::FetchRequest,
+        wait_ms: i32,
+        outcome: oneshot::Sender<Option<Outcome>>,
+    ) -> Result<Pending<'_>, Error> {
+        let mut waiting = self.waiting.lock();
+        if let Some(error) = &waiting.error {
+            return Err(error.clone());
+        }
+        waiting.last_number += 1;
+        let number = waiting.last_number;
+        waiting.fetches.insert(number, outcome);
+        // If the call is ending, its task fails this fetch with the others.
+        let _ = self.requests.send(v1::FetchManyRequest { number, request: Some(request), wait_ms });
+        Ok(Pending { link: self, number })
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if self.link.waiting.lock().fetches.remove(&self.number).is_some() {
+            let _ = self.link.requests.send(v1::FetchManyRequest {
+                number: self.number,
+                request: None,
+                wait_ms: 0,
+            });
+        }
+    }
+}

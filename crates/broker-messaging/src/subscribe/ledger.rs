@@ -1,0 +1,263 @@
+//! The bookkeeping of one stream, without I/O: its partitions, its credit, and how far each record has come.
+//!
+//! ```text
+//!  a record:     delivered ──ack──▶ acknowledged ──commit──▶ committed, and its credit is free
+//!  a partition:  reading ──not assigned any more──▶ revoking ──all its records committed──▶ released
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use semel_model::{Offset, TopicPartition};
+
+pub(super) struct Ledger {
+    partitions: BTreeMap<TopicPartition, Progress>,
+    /// Records that may still be delivered.
+    credit: usize,
+    unacknowledged: usize,
+    /// Acknowledged, and in no commit yet.
+    due: BTreeMap<TopicPartition, Acknowledged>,
+}
+
+#[derive(Default)]
+struct Progress {
+    state: State,
+    /// The offsets of delivered records, rising.
+    unacknowledged: VecDeque<Offset>,
+    last_acknowledged: Option<Offset>,
+    /// Delivered records that are not committed.
+    in_flight: usize,
+    /// Every record below this is delivered.
+    position: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum State {
+    Reading,
+    Revoking,
+    #[default]
+    Released,
+}
+
+/// A partition's part of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Acknowledged {
+    pub(super) last_record: Offset,
+    /// The offset for the group: beyond the last record, and beyond the markers that follow it.
+    pub(super) next_offset: Offset,
+    records: usize,
+}
+
+/// The acknowledgements that one commit covers.
+pub(super) type Commit = BTreeMap<TopicPartition, Acknowledged>;
+
+/// What a new assignment changes.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Change {
+    pub(super) added: Vec<TopicPartition>,
+    pub(super) revoked: Vec<TopicPartition>,
+}
+
+/// Why an acknowledgement is refused; with the place of the position in it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum AckError {
+    #[error("an acknowledgement needs a position")]
+    Empty,
+    #[error("position {0} of the acknowledgement is no record that this stream has delivered")]
+    NotDelivered(usize),
+    #[error(
+        "position {0} of the acknowledgement was acknowledged before, so its outputs cannot count with it"
+    )]
+    Repeated(usize),
+}
+
+impl Ledger {
+    pub(super) const fn new(credit: usize) -> Self {
+        Self { partitions: BTreeMap::new(), credit, unacknowledged: 0, due: BTreeMap::new() }
+    }
+
+    pub(super) const fn credit(&self) -> usize {
+        self.credit
+    }
+
+    pub(super) const fn awaits_acknowledgement(&self) -> bool {
+        self.unacknowledged > 0
+    }
+
+    /// The partitions whose records are delivered.
+    pub(super) fn reading(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.iter().filter(|(_, progress)| progress.state == State::Reading).map(|(of, _)| *of)
+    }
+
+    /// The partitions that the group must not give to another member.
+    pub(super) fn owned(&self) -> impl Iterator<Item = TopicPartition> {
+        self.partitions.iter().filter(|(_, progress)| progress.state != State::Released).map(|(of, _)| *of)
+    }
+
+    /// Follows the coordinator. A partition that is being revoked is released first, and added by a later assignment.
+    pub(super) fn assign(&mut self, assignment: &BTreeSet<TopicPartition>) -> Change {
+        let mut change = Change::default();
+        for (of, progress) in &mut self.partitions {
+            if progress.state == State::Reading && !assignment.contains(of) {
+                progress.state = State::Revoking;
+                change.revoked.push(*of);
+            }
+        }
+        for of in assignment {
+            let progress = self.partitions.entry(*of).or_default();
+            if progress.state == State::Released {
+                progress.state = State::Reading;
+                change.added.push(*of);
+            }
+        }
+        change
+    }
+
+    /// Releases the revoked partitions that have nothing in flight; whether there were any.
+    pub(super) fn release(&mut self) -> bool {
+        let mut has_released = false;
+        for progress in self.partitions.values_mut() {
+            if progress.state == State::Revoking && progress.in_flight == 0 {
+                progress.state = State::Released;
+                has_released = true;
+            }
+        }
+        has_released
+    }
+
+    /// Notes a record that goes to the caller. `position` is the offset at which the next one could be.
+    pub(super) fn deliver(&mut self, of: TopicPartition, offset: Offset, position: Offset) {
+        let progress = self.partitions.entry(of).or_default();
+        assert!(progress.state == State::Reading, "a record of a partition that is not read");
+        assert!(self.credit > 0, "a record without credit");
+        progress.unacknowledged.push_back(offset);
+        progress.in_flight += 1;
+        progress.position = Some(position);
+        self.credit -= 1;
+        self.unacknowledged += 1;
+    }
+
+    /// Takes an acknowledgement whole or not at all. Whether it covers any record for the first time.
+    pub(super) fn acknowledge(
+        &mut self,
+        positions: &[(TopicPartition, Offset)],
+        has_outputs: bool,
+    ) -> Result<bool, AckError> {
+        if positions.is_empty() {
+            return Err(AckError::Empty);
+        }
+        for (index, (of, offset)) in positions.iter().enumerate() {
+            let progress = self.partitions.get(of).ok_or(AckError::NotDelivered(index))?;
+            if progress.unacknowledged.binary_search(offset).is_ok() {
+                continue;
+            }
+            if Some(*offset) > progress.last_acknowledged {
+                return Err(AckError::NotDelivered(index));
+            }
+            if has_outputs {
+                return Err(AckError::Repeated(index));
+            }
+        }
+        let before = self.unacknowledged;
+        positions.iter().for_each(|(of, offset)| self.advance(*of, *offset));
+        Ok(self.unacknowledged < before)
+    }
+
+    fn advance(&mut self, of: TopicPartition, last_record: Offset) {
+        let Some(progress) = self.partitions.get_mut(&of) else { return };
+        let Ok(last) = progress.unacknowledged.binary_search(&last_record) else { return };
+        progress.unacknowledged.drain(..=last);
+        progress.last_acknowledged = Some(last_record);
+        self.unacknowledged -= last + 1;
+        let next_offset = progress.unacknowledged.front().copied().or(progress.position);
+        let next_offset = next_offset.expect("a partition with a delivered record has a position");
+        let records = self.due.get(&of).map_or(0, |earlier| earlier.records) + last + 1;
+        self.due.insert(of, Acknowledged { last_record, next_offset, records });
+    }
+
+    /// All that was acknowledged since the last commit began.
+    pub(super) fn begin_commit(&mut self) -> Option<Commit> {
+        (!self.due.is_empty()).then(|| std::mem::take(&mut self.due))
+    }
+
+    /// Frees the credit of a commit that has succeeded.
+    pub(super) fn committed(&mut self, commit: &Commit) {
+        for (of, acknowledged) in commit {
+            self.partitions.entry(*of).or_default().in_flight -= acknowledged.records;
+            self.credit += acknowledged.records;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use semel_model::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    fn partition(index: i32) -> TopicPartition {
+        TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(index) }
+    }
+
+    /// Reads partitions 0 and 1, and has delivered offsets 10, 11 and 15 of the first, after which comes a marker.
+    fn ledger() -> Ledger {
+        let mut ledger = Ledger::new(5);
+        ledger.assign(&[partition(0), partition(1)].into());
+        for (offset, position) in [(10, 11), (11, 15), (15, 17)] {
+            ledger.deliver(partition(0), Offset(offset), Offset(position));
+        }
+        ledger
+    }
+
+    fn ack(ledger: &mut Ledger, offsets: &[i64], has_outputs: bool) -> Result<bool, AckError> {
+        let positions: Vec<_> = offsets.iter().map(|offset| (partition(0), Offset(*offset))).collect();
+        ledger.acknowledge(&positions, has_outputs)
+    }
+
+    #[test]
+    fn credit_comes_back_with_the_commit_and_not_with_the_acknowledgement() {
+        let mut ledger = ledger();
+        assert_eq!(ack(&mut ledger, &[11], true), Ok(true));
+        let first = ledger.begin_commit().unwrap();
+        assert_eq!((first[&partition(0)].next_offset, ledger.credit()), (Offset(15), 2));
+        assert_eq!(ack(&mut ledger, &[15], true), Ok(true));
+        ledger.committed(&first);
+        assert_eq!(ledger.credit(), 4);
+        let second = ledger.begin_commit().unwrap();
+        assert_eq!(second[&partition(0)].next_offset, Offset(17));
+        ledger.committed(&second);
+        assert_eq!(
+            (ledger.credit(), ledger.awaits_acknowledgement(), ledger.begin_commit()),
+            (5, false, None)
+        );
+    }
+
+    #[test]
+    fn outputs_count_only_with_records_that_were_not_acknowledged_before() {
+        let mut ledger = ledger();
+        assert_eq!(ack(&mut ledger, &[11, 10], true), Ok(true));
+        assert_eq!(ack(&mut ledger, &[10], false), Ok(false));
+        assert_eq!(ack(&mut ledger, &[15, 11], true), Err(AckError::Repeated(1)));
+        assert_eq!(ack(&mut ledger, &[15, 16], false), Err(AckError::NotDelivered(1)));
+        assert_eq!(ack(&mut ledger, &[12], false), Err(AckError::NotDelivered(0)));
+        assert_eq!(ack(&mut ledger, &[], false), Err(AckError::Empty));
+        assert_eq!(ledger.acknowledge(&[(partition(1), Offset(0))], false), Err(AckError::NotDelivered(0)));
+        assert_eq!(ledger.begin_commit().unwrap()[&partition(0)].last_record, Offset(11));
+    }
+
+    #[test]
+    fn a_partition_is_released_when_all_its_records_are_committed() {
+        let mut ledger = ledger();
+        assert_eq!(ledger.assign(&BTreeSet::new()).revoked, [partition(0), partition(1)]);
+        assert!(ledger.release());
+        assert_eq!((ledger.reading().count(), ledger.owned().collect()), (0, vec![partition(0)]));
+        assert_eq!(ledger.assign(&[partition(0)].into()), Change::default());
+
+        assert_eq!(ack(&mut ledger, &[15], true), Ok(true));
+        let commit = ledger.begin_commit().unwrap();
+        assert!(!ledger.release());
+        ledger.committed(&commit);
+        assert!(ledger.release());
+        assert_eq!(ledger.owned().count(), 0);
+        assert_eq!(ledger.assign(&[partition(0)].into()).added, [partition(0)]);
+    }
+}

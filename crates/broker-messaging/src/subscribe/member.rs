@@ -1,0 +1,175 @@
+//! A stream as a member of its group (KIP-848): heartbeats, committed offsets and commits.
+
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, AtomicI32, Ordering},
+    time::Duration,
+};
+
+use semel_env::{Entropy as _, RealEntropy};
+use semel_metadata::CoordinatorKind;
+use semel_model::{Offset, TopicPartition};
+use semel_proto::v1::{self, Error, ErrorCode, group_service_client::GroupServiceClient};
+use tokio::time::Instant;
+
+use super::subscription::Subscription;
+use crate::{
+    append::Effects,
+    call::{Call, retry},
+    error::had_no_effect,
+    orphans::remove_member,
+    placement::{NewRecord, place},
+    transaction::{TRANSACTION_TIMEOUT, commit_offsets, transact},
+};
+
+/// How long a stream tries a leader or a coordinator before it ends with UNAVAILABLE.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The group member that stands for one stream. It never joins a second time: when it is fenced, the stream ends.
+pub(super) struct Member {
+    pub(super) call: Call,
+    pub(super) subscription: Subscription,
+    id: String,
+    /// The last one that the coordinator has told; 0 joins.
+    epoch: AtomicI32,
+    /// Whether a commit without a transaction got no response, so that it may still arrive.
+    has_stray_commit: AtomicBool,
+}
+
+/// The result of a heartbeat.
+pub(super) struct HeartbeatResult {
+    pub(super) assignment: Option<BTreeSet<TopicPartition>>,
+    pub(super) interval: Duration,
+}
+
+impl Member {
+    pub(super) fn new(call: Call, subscription: Subscription) -> Result<Self, Error> {
+        let id = call.node.incarnation()?.name(format_args!("{:016x}", RealEntropy.next_u64()));
+        Ok(Self {
+            call,
+            subscription,
+            id,
+            epoch: AtomicI32::new(0),
+            has_stray_commit: AtomicBool::new(false),
+        })
+    }
+
+    /// Each heartbeat is a full one, so a lost response loses no assignment.
+    pub(super) async fn heartbeat(&self, owned: v1::GroupAssignment) -> Result<HeartbeatResult, Error> {
+        let (call, subscription) = (&self.call, &self.subscription);
+        subscription.check(call)?;
+        let request = &v1::GroupHeartbeatRequest {
+            group_id: subscription.group_id.clone(),
+            member_id: self.id.clone(),
+            member_epoch: self.epoch.load(Ordering::Relaxed),
+            rebalance_timeout_ms: subscription.ack_timeout.as_millis() as i32,
+            topics: subscription.topics(),
+            owned: Some(owned),
+            ..Default::default()
+        };
+        let send = |channel| async {
+            GroupServiceClient::new(channel).group_heartbeat(call.request(request.clone())).await
+        };
+        let attempt = || call.at_coordinator(CoordinatorKind::Group, &request.group_id, send);
+        let response = match retry(Instant::now() + REQUEST_TIMEOUT, attempt).await {
+            // The member was removed, and then its group.
+            Err(error) if error.error_code() == ErrorCode::GroupIdNotFound && request.member_epoch > 0 => {
+                return Err(Error::new(ErrorCode::UnknownMemberId, error.message));
+            }
+            result => result?,
+        };
+        self.epoch.store(response.member_epoch, Ordering::Relaxed);
+        let assignment = response.assignment.map(|assignment| {
+            let named = assignment
+                .partitions
+                .iter()
+                .flat_map(|of| of.partitions.iter().map(|index| (&of.topic, *index)));
+            named.filter_map(|(topic, index)| subscription.partition(topic, index)).collect()
+        });
+        let interval = Duration::from_millis(response.heartbeat_interval_ms.unsigned_abs().into());
+        Ok(HeartbeatResult { assignment, interval })
+    }
+
+    pub(super) async fn leave(&self, deadline: Instant) -> Result<(), Error> {
+        retry(deadline, || remove_member(&self.call, &self.subscription.group_id, &self.id)).await
+    }
+
+    /// The group's offset, once no open transaction can change it.
+    pub(super) async fn committed_offset(&self, of: TopicPartition) -> Result<Option<Offset>, Error> {
+        let (call, group_id) = (&self.call, &self.subscription.group_id);
+        let request = &v1::FetchOffsetsRequest {
+            group_id: group_id.clone(),
+            partitions: self.subscription.assignment(std::iter::once(of)).partitions,
+            require_stable: true,
+        };
+        let fetch = |channel| async {
+            GroupServiceClient::new(channel).fetch_offsets(call.request(request.clone())).await
+        };
+        let attempt = || async {
+            match call.at_coordinator(CoordinatorKind::Group, group_id, fetch).await?.offsets.pop() {
+                Some(v1::GroupOffset { error: Some(error), .. }) => Err(error),
+                Some(committed) => Ok((committed.offset >= 0).then_some(Offset(committed.offset))),
+                None => {
+                    Err(Error::new(ErrorCode::UnknownServerError, "the coordinator left a partition out"))
+                }
+            }
+        };
+        retry(Instant::now() + TRANSACTION_TIMEOUT + REQUEST_TIMEOUT, attempt).await
+    }
+
+    /// Commits where the group begins in a partition, so that the next stream does not begin somewhere else.
+    pub(super) async fn commit_start(&self, of: TopicPartition, offset: Offset) -> Result<(), Error> {
+        self.commit_alone(&self.offsets([(of, offset)])).await
+    }
+
+    /// Commits offsets; with outputs, in one transaction.
+    pub(super) async fn commit(
+        &self,
+        offsets: Vec<(TopicPartition, Offset)>,
+        outputs: Vec<NewRecord>,
+    ) -> Result<(), Error> {
+        let request = self.offsets(offsets);
+        if outputs.is_empty() {
+            return self.commit_alone(&v1::CommitOffsetsRequest { forward_only: true, ..request }).await;
+        }
+        // Arriving between this transaction's offsets and its marker, it would win over them. It cannot once the member has left.
+        if self.has_stray_commit.load(Ordering::Relaxed) {
+            let why = "an earlier commit of this stream may still be on its way";
+            return Err(Error::new(ErrorCode::StaleMemberEpoch, why));
+        }
+        let (partitions, deadline) = (place(&self.call, outputs).await?, Instant::now() + REQUEST_TIMEOUT);
+        transact(&self.call, &partitions, Some(&request), deadline, &Effects::default()).await.map(drop)
+    }
+
+    async fn commit_alone(&self, request: &v1::CommitOffsetsRequest) -> Result<(), Error> {
+        let attempt = || async {
+            let result = commit_offsets(&self.call, request).await;
+            if result.as_ref().is_err_and(|error| !had_no_effect(error)) {
+                self.has_stray_commit.store(true, Ordering::Relaxed);
+            }
+            result
+        };
+        retry(Instant::now() + REQUEST_TIMEOUT, attempt).await
+    }
+
+    /// The epoch may rise while this is on its way; the offsets of partitions that stay the member's are taken (KIP-1251).
+    fn offsets(
+        &self,
+        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
+    ) -> v1::CommitOffsetsRequest {
+        let offsets = offsets.into_iter().map(|(of, offset)| v1::GroupOffset {
+            topic: self.subscription.topic_of(of),
+            partition: of.partition.get(),
+            offset: offset.get(),
+            leader_epoch: -1,
+            ..Default::default()
+        });
+        v1::CommitOffsetsRequest {
+            group_id: self.subscription.group_id.clone(),
+            member_id: self.id.clone(),
+            member_epoch: self.epoch.load(Ordering::Relaxed),
+            offsets: offsets.collect(),
+            ..Default::default()
+        }
+    }
+}

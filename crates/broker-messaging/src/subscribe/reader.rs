@@ -1,0 +1,247 @@
+//! Reads one partition for a stream, a page at a time, within the stream's and the broker's memory.
+//!
+//! A reader that is behind reserves memory before it fetches. One that waits at the end of its partition reserves none, or idle
+//! streams would use it all up; if there is none when records come, it drops them and fetches them again as one that is behind.
+
+use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
+
+use prost::Message as _;
+use semel_model::{Offset, TopicPartition};
+use semel_proto::v1::{
+    self, Error, ErrorCode,
+    list_offsets_request::{Position, Query, query::At},
+    log_service_client::LogServiceClient,
+};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout},
+};
+
+use super::{
+    fetcher::Fetcher,
+    member::{Member, REQUEST_TIMEOUT},
+};
+use crate::{
+    call::{response, retry},
+    error::is_transient,
+    node::Traffic,
+};
+
+/// The most that a leader decodes for one response, unless a single record has more.
+const PAGE_BYTES: u32 = 2 << 20;
+/// Bytes of records that one stream holds for its caller.
+const STREAM_READ_AHEAD_BYTES: usize = 8 << 20;
+/// How long a reservation is kept for a fetch that a quota or an outage holds up.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a leader holds a fetch that has no records.
+const FETCH_WAIT_MS: i32 = 5000;
+
+/// What the readers of one stream share.
+pub(super) struct Source {
+    member: Arc<Member>,
+    fetcher: Fetcher,
+    read_ahead: Arc<Semaphore>,
+}
+
+/// A partition between two pages.
+pub(super) struct Reader {
+    source: Arc<Source>,
+    pub(super) partition: TopicPartition,
+    /// The next to fetch; `None` until the group's offset is known.
+    offset: Option<Offset>,
+    is_behind: bool,
+    has_fetched: bool,
+}
+
+/// Fetched records that wait for credit; at least one.
+pub(super) struct Page {
+    pub(super) records: VecDeque<v1::Record>,
+    pub(super) fetched_at: Instant,
+    /// Goes on at `end`.
+    pub(super) reader: Reader,
+    /// Beyond the last record, and beyond markers and aborted records that follow it.
+    end: Offset,
+    _memory: Memory,
+}
+
+/// Permits of the stream and of the broker.
+struct Memory([OwnedSemaphorePermit; 2]);
+
+impl Source {
+    pub(super) fn new(member: Arc<Member>) -> Self {
+        let read_ahead = Arc::new(Semaphore::new(STREAM_READ_AHEAD_BYTES));
+        Self { fetcher: Fetcher::new(member.call.clone()), member, read_ahead }
+    }
+
+    async fn reserve_page(&self) -> Option<Memory> {
+        let of_stream = self.read_ahead.clone().acquire_many_owned(PAGE_BYTES).await.ok()?;
+        let of_broker = self.member.call.node.read_ahead.clone().acquire_many_owned(PAGE_BYTES).await.ok()?;
+        Some(Memory([of_stream, of_broker]))
+    }
+
+    fn try_reserve(&self, bytes: u32) -> Option<Memory> {
+        let of_stream = self.read_ahead.clone().try_acquire_many_owned(bytes).ok()?;
+        let of_broker = self.member.call.node.read_ahead.clone().try_acquire_many_owned(bytes).ok()?;
+        Some(Memory([of_stream, of_broker]))
+    }
+}
+
+impl Memory {
+    fn shrink_to(mut self, bytes: u32) -> Self {
+        for permit in &mut self.0 {
+            drop(permit.split(permit.num_permits().saturating_sub(bytes as usize)));
+        }
+        self
+    }
+}
+
+impl Page {
+    /// The offset of the first record that is not delivered.
+    pub(super) fn position(&self) -> Offset {
+        self.records.front().map_or(self.end, |record| Offset(record.offset))
+    }
+
+    /// Frees the memory; what was not delivered is fetched again.
+    pub(super) fn into_reader(self) -> Reader {
+        let (offset, is_behind) = (Some(self.position()), self.reader.is_behind || !self.records.is_empty());
+        Reader { offset, is_behind, ..self.reader }
+    }
+}
+
+impl Reader {
+    pub(super) const fn new(source: Arc<Source>, partition: TopicPartition) -> Self {
+        Self { source, partition, offset: None, is_behind: true, has_fetched: false }
+    }
+
+    /// Waits for committed records.
+    pub(super) async fn next_page(mut self) -> Result<Page, Error> {
+        let mut offset = match self.offset {
+            Some(offset) => offset,
+            None => self.first_offset().await?,
+        };
+        loop {
+            let (response, reserved) = match self.fetch_reserved(offset).await {
+                Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
+                    offset = self.reset(offset).await?;
+                    continue;
+                }
+                result => result?,
+            };
+            self.has_fetched = true;
+            let end = Offset(response.next_offset).max(offset);
+            self.is_behind = offset < end && end.get() < response.last_stable_offset;
+            let records = response.records.unwrap_or_default().records;
+            if records.is_empty() {
+                offset = end;
+                continue;
+            }
+            let bytes = size_in_memory(&records);
+            match reserved.map(|memory| memory.shrink_to(bytes)).or_else(|| self.source.try_reserve(bytes)) {
+                Some(_memory) => {
+                    let (records, fetched_at) = (records.into(), Instant::now());
+                    return Ok(Page { records, fetched_at, reader: self, end, _memory });
+                }
+                None => self.is_behind = true,
+            }
+        }
+    }
+
+    async fn fetch_reserved(&self, offset: Offset) -> Result<(v1::FetchResponse, Option<Memory>), Error> {
+        let reserved = if self.is_behind { self.source.reserve_page().await } else { None };
+        let mut fetch = pin!(self.fetch(offset));
+        if let Ok(response) = timeout(RESERVATION_TIMEOUT, &mut fetch).await {
+            return Ok((response?, reserved));
+        }
+        drop(reserved);
+        Ok((fetch.await?, None))
+    }
+
+    async fn fetch(&self, offset: Offset) -> Result<v1::FetchResponse, Error> {
+        let Source { member, fetcher, .. } = &*self.source;
+        let request = &v1::FetchRequest {
+            topic: member.subscription.topic_of(self.partition),
+            partition: self.partition.partition.get(),
+            offset: offset.get(),
+            isolation: v1::Isolation::ReadCommitted.into(),
+            stop_at_end: self.is_behind,
+            ..Default::default()
+        };
+        let fetch = |address| fetcher.fetch(address, request.clone(), FETCH_WAIT_MS);
+        // A partition without a leader, or a quota, is no reason to take the other partitions away.
+        loop {
+            let attempt = || member.call.at_leader(self.partition, fetch);
+            match retry(Instant::now() + 2 * REQUEST_TIMEOUT, attempt).await {
+                Err(error) if is_transient(&error) => {
+                    tracing::info!(%error, topic = request.topic, request.partition, "a subscription waits");
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn first_offset(&self) -> Result<Offset, Error> {
+        let member = &self.source.member;
+        match member.committed_offset(self.partition).await? {
+            Some(offset) => Ok(offset),
+            None if member.subscription.start == Position::Earliest => {
+                self.list_offset(Position::Earliest).await
+            }
+            None => self.restart().await,
+        }
+    }
+
+    /// Where to go on from an offset that the partition does not have.
+    async fn reset(&self, offset: Offset) -> Result<Offset, Error> {
+        let (subscription, earliest) =
+            (&self.source.member.subscription, self.list_offset(Position::Earliest).await?);
+        let (topic, partition) = (subscription.topic_of(self.partition), self.partition.partition.get());
+        if offset < earliest {
+            let group_id = &subscription.group_id;
+            tracing::warn!(group_id, topic, partition, %offset, %earliest, "records were deleted before the group read them");
+            Ok(earliest)
+        } else if self.has_fetched {
+            // Going back would deliver offsets twice. The next stream begins anew.
+            Err(Error::new(
+                ErrorCode::OffsetNotAvailable,
+                format!("{topic}-{partition} was truncated below {offset}"),
+            ))
+        } else {
+            self.restart().await
+        }
+    }
+
+    async fn restart(&self) -> Result<Offset, Error> {
+        let member = &self.source.member;
+        let offset = self.list_offset(member.subscription.start).await?;
+        member.commit_start(self.partition, offset).await?;
+        Ok(offset)
+    }
+
+    async fn list_offset(&self, position: Position) -> Result<Offset, Error> {
+        let Member { call, subscription, .. } = &*self.source.member;
+        let query = Query {
+            topic: subscription.topic_of(self.partition),
+            partition: self.partition.partition.get(),
+            at: Some(At::Position(position.into())),
+        };
+        let request =
+            &v1::ListOffsetsRequest { queries: vec![query], isolation: v1::Isolation::ReadCommitted.into() };
+        let list = |address| async {
+            let mut leader = LogServiceClient::new(call.node.channel(address, Traffic::Other)?);
+            match response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop() {
+                Some(v1::list_offsets_response::Answer { error: Some(error), .. }) => Err(error),
+                Some(found) => Ok(Offset(found.offset)),
+                None => Err(Error::new(ErrorCode::UnknownServerError, "the leader left a partition out")),
+            }
+        };
+        retry(Instant::now() + REQUEST_TIMEOUT, || call.at_leader(self.partition, list)).await
+    }
+}
+
+/// A single record beyond [`PAGE_BYTES`] counts as that much, so that it can always be read.
+fn size_in_memory(records: &[v1::Record]) -> u32 {
+    let size = |record: &v1::Record| {
+        size_of::<v1::Record>() + record.headers.len() * size_of::<v1::Header>() + record.encoded_len()
+    };
+    u32::try_from(records.iter().map(size).sum::<usize>()).map_or(PAGE_BYTES, |bytes| bytes.min(PAGE_BYTES))
+}

@@ -1,0 +1,245 @@
+//! Publish and Subscribe, as callers see them that have only stubs and one address.
+
+mod failures;
+mod stubs;
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_client::partition_for_key;
+use semel_proto::v1::subscribe_request::Kind;
+use semel_proto::v1::subscription::Start;
+use semel_proto::v1::{self, PublishRecord, Subscription};
+use semel_tests::node::Dev;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+use self::stubs::{KEYS, Stubs, keyed, record, subscription, text};
+use crate::rights::grpc::Identity;
+use crate::rights::secured::{ADMIN, Nodes, Secured};
+use crate::security::Certificates;
+
+const FEW_SHARDS: [&str; 2] =
+    ["--set=offsets.topic.num.partitions=2", "--set=transaction.state.log.num.partitions=2"];
+
+fn refusal<T: std::fmt::Debug>(result: Result<T, Status>, code: Code) -> Result<v1::Error> {
+    let status = result.err().with_context(|| format!("no refusal with {code:?}"))?;
+    ensure!(status.code() == code, "not {code:?}: {status:?}");
+    Ok(v1::Error::from_status(&status))
+}
+
+fn ended(status: Status, code: Code) -> Result<v1::Error> {
+    refusal::<()>(Err(status), code)
+}
+
+#[test]
+fn publish_places_records_stores_keys_once_and_refuses_by_name() -> Result<()> {
+    let node = Dev::start_with(&[&FEW_SHARDS[..], &["--set=transaction.max.timeout.ms=10000"]].concat())?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.create("orders", (4, 1), &[KEYS])?;
+    stubs.create("plain", (1, 1), &[("max.message.bytes", "4096")])?;
+
+    let by_key = PublishRecord { key_text: Some("customer-7".into()), ..keyed("orders", "a") };
+    let named = PublishRecord { partition: Some(3), ..keyed("orders", "c") };
+    let records = vec![by_key, record("plain", "p"), keyed("orders", "b"), named];
+    let first = stubs.publish(records.clone(), false)?;
+    let of = |key: &str| partition_for_key(key.as_bytes(), 4).get();
+    let places: Vec<_> = first.iter().map(|one| (&*one.topic, one.partition, one.duplicate)).collect();
+    let expected = [
+        ("orders", of("customer-7"), false),
+        ("plain", 0, false),
+        ("orders", of("b"), false),
+        ("orders", 3, false),
+    ];
+    ensure!(places == expected, "{first:?}");
+    for atomic in [false, true] {
+        let again = stubs.publish(records.clone(), atomic)?;
+        for index in [0, 2, 3] {
+            ensure!(
+                again[index] == v1::PublishResult { duplicate: true, ..first[index].clone() },
+                "{again:?}"
+            );
+        }
+        ensure!(!again[1].duplicate && again[1].offset > first[1].offset, "{again:?}");
+    }
+
+    // All or none: the good record is aborted with the bad one, and its key is free again.
+    let reused = PublishRecord { value_text: Some("other".into()), ..keyed("orders", "b") };
+    let error = refusal(stubs.publish(vec![keyed("orders", "d"), reused], true), Code::AlreadyExists)?;
+    ensure!((&*error.reason, &error.record_indexes[..]) == ("IDEMPOTENCY_KEY_REUSED", &[1][..]), "{error:?}");
+    ensure!(stubs.values("orders", 4)? == ["a", "b", "c"]);
+    ensure!(!stubs.publish(vec![keyed("orders", "d")], false)?[0].duplicate);
+
+    let error = refusal(stubs.publish(vec![keyed("plain", "k")], false), Code::FailedPrecondition)?;
+    ensure!(error.reason == "IDEMPOTENCY_KEYS_OFF", "{error:?}");
+    let error =
+        refusal(stubs.publish(vec![record("plain", "x"), record("absent", "x")], false), Code::NotFound)?;
+    ensure!(!error.retriable && error.record_indexes == [1], "{error:?}");
+    refusal(stubs.publish(vec![], false), Code::InvalidArgument)?;
+    refusal(stubs.publish(vec![keyed("orders", "k".repeat(257))], false), Code::InvalidArgument)?;
+    refusal(stubs.publish(vec![record("plain", "x".repeat(5000))], false), Code::InvalidArgument)?;
+    ensure!(stubs.values("plain", 1)? == ["p"; 3]);
+
+    // More than the topic takes in one batch.
+    for atomic in [false, true] {
+        let many = stubs.publish((0..100).map(|n| record("plain", format!("{n:0300}"))).collect(), atomic)?;
+        ensure!(
+            many.len() == 100 && many.windows(2).all(|two| two[0].offset + 1 == two[1].offset),
+            "{many:?}"
+        );
+    }
+
+    // Transactions that want the same keys in several partitions do not wait for each other for ever.
+    let contested: Vec<_> = (0..20).map(|n| keyed("orders", format!("contested-{n}"))).collect();
+    let stored = std::thread::scope(|scope| {
+        let racers: Vec<_> = (0..4).map(|_| scope.spawn(|| stubs.publish(contested.clone(), true))).collect();
+        racers.into_iter().map(|racer| racer.join().expect("no panic")).collect::<Result<Vec<_>, _>>()
+    })?;
+    ensure!(stored.iter().flatten().filter(|one| !one.duplicate).count() == 20, "{stored:?}");
+    ensure!(stubs.values("orders", 4)?.len() == 24);
+    Ok(())
+}
+
+#[test]
+fn subscribe_over_tls_keeps_to_its_credit_and_commits_outputs_with_offsets() -> Result<()> {
+    let certificates = Certificates::new()?;
+    let node = Dev::start_with(&[&FEW_SHARDS[..], &[&certificates.option()]].concat())?;
+    let tls =
+        semel_tls::Tls::load(&semel_tls::Settings { dir: certificates.path("").into(), server_name: None })?;
+    let stubs = Stubs::new(node.addresses().grpc, Some(&tls))?;
+    stubs.create("in", (1, 1), &[])?;
+    stubs.create("out", (2, 1), &[])?;
+    stubs.publish((0..8).map(|n| record("in", n)).collect(), true)?;
+    let small = Subscription { max_in_flight: 3, ..subscription("g", "in") };
+
+    let mut stream = stubs.subscribe(small.clone())?;
+    stream.until_records(3)?;
+    stream.ack(&stream.records[0], vec![record("out", "from 0")]);
+    stream.until(|stream| !stream.committed.is_empty() && stream.records.len() >= 4)?;
+    ensure!(stream.values() == ["0", "1", "2", "3"] && stream.committed[0].offset == 0);
+    // Closing commits what was acknowledged just before.
+    stream.ack(&stream.records[2], vec![record("out", "from 1"), record("out", "from 2")]);
+    stream.close()?;
+    ensure!(stream.committed.last() == stream.records[2].position.as_ref(), "{:?}", stream.committed);
+
+    // Outputs for a record that is acknowledged already would be doubled.
+    let mut stream = stubs.subscribe(small.clone())?;
+    stream.until_records(3)?;
+    ensure!(stream.values() == ["3", "4", "5"]);
+    stream.ack(&stream.records[0], vec![]);
+    stream.ack(&stream.records[0], vec![]);
+    stream.ack(&stream.records[0], vec![record("out", "twice")]);
+    ended(stream.failure()?, Code::InvalidArgument)?;
+
+    // An output that cannot be stored keeps its input from being committed.
+    let mut stream = stubs.subscribe(small.clone())?;
+    stream.until_records(1)?;
+    ensure!(stream.values()[0] == "4");
+    stream.ack(&stream.records[0], vec![record("out", "lost"), record("out", "x".repeat(2 << 20))]);
+    ended(stream.failure()?, Code::InvalidArgument)?;
+    let mut stream = stubs.subscribe(small.clone())?;
+    stream.until_records(1)?;
+    ensure!(stream.values()[0] == "4");
+    let undelivered = v1::RecordPosition { topic: "in".into(), partition: 0, offset: 7 };
+    stream.send(Kind::Ack(v1::Ack { positions: vec![undelivered], outputs: vec![] }));
+    ended(stream.failure()?, Code::InvalidArgument)?;
+    ensure!(stubs.values("out", 2)? == ["from 0", "from 1", "from 2"]);
+
+    // A group that begins at the end keeps that place, though it acknowledges nothing.
+    let latest = Subscription { start: Start::Latest.into(), ..subscription("late", "in") };
+    let mut stream = stubs.subscribe(latest.clone())?;
+    semel_tests::wait::until("a record for the new group", stubs::LIMIT, || {
+        stubs.publish(vec![record("in", "new")], false)?;
+        drop(stream.receive(Duration::from_millis(100)));
+        Ok(stream.records.first().map(drop))
+    })?;
+    stream.close()?;
+    let mut next = stubs.subscribe(latest)?;
+    next.until_records(1)?;
+    ensure!(text(&stream.records[0]) == "new" && next.records[0] == stream.records[0]);
+
+    for (wrong, code) in [
+        (subscription("", "in"), Code::InvalidArgument),
+        (subscription("g", "absent"), Code::NotFound),
+        (Subscription { max_in_flight: -1, ..small.clone() }, Code::InvalidArgument),
+        (Subscription { ack_timeout_ms: 999, ..small }, Code::InvalidArgument),
+    ] {
+        ended(stubs.subscribe(wrong)?.failure()?, code)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_partition_moves_when_its_records_are_acknowledged_and_a_stalled_member_is_fenced() -> Result<()> {
+    let node = Dev::start_with(&FEW_SHARDS)?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.create("in", (2, 1), &[])?;
+    stubs.create("out", (1, 1), &[])?;
+    let pair = |name: &str| {
+        let to = |partition| PublishRecord {
+            partition: Some(partition),
+            ..record("in", format!("{name}{partition}"))
+        };
+        stubs.publish(vec![to(0), to(1)], false)
+    };
+    pair("a")?;
+    let mut first = stubs.subscribe(subscription("g", "in"))?;
+    first.until_records(2)?;
+    let mut second = stubs.subscribe(Subscription { ack_timeout_ms: 1000, ..subscription("g", "in") })?;
+    first.until(|stream| stream.assigned == Some(1))?;
+    // The partition that is to move can still be acknowledged.
+    first.records.iter().for_each(|one| first.ack(one, vec![record("out", text(one))]));
+    second.until(|stream| stream.assigned == Some(1))?;
+
+    pair("b")?;
+    second.until_records(1)?;
+    ensure!(second.values()[0].starts_with('b'), "{:?}", second.values());
+    first.until_records(4)?;
+    second.ack(&second.records[0], vec![record("out", "too late")]);
+    ensure!(ended(second.failure()?, Code::Aborted)?.retriable);
+    first.records[2..].iter().for_each(|one| first.ack(one, vec![record("out", text(one))]));
+    first.close()?;
+    ensure!(stubs.values("out", 1)? == ["a0", "a1", "b0", "b1"]);
+    Ok(())
+}
+
+#[test]
+fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
+    let mut secured = Secured::start_separate()?;
+    secured.add_users(&["ann"])?;
+    secured.grant("ann", &["READ topic:in", "READ group:g", "WRITE topic:out"])?;
+    let Nodes::Separate(cluster) = &secured.nodes else { unreachable!() };
+    let stubs = Stubs::new(cluster.grpc_of(0), None)?;
+    let log_in = |user| match secured.identity(user)? {
+        Identity::User(login) => stubs.with("authorization", &login),
+        other => anyhow::bail!("{other:?}"),
+    };
+    let (admin, ann) = (log_in(ADMIN)?, log_in("ann")?);
+    admin.throttle("users/ann")?;
+    ["in", "out", "secret"].iter().try_for_each(|topic| admin.create(topic, (1, 1), &[]))?;
+    admin.publish(vec![record("in", 0), record("in", 1)], false)?;
+
+    refusal(ann.publish(vec![record("out", "x"), record("secret", "x")], false), Code::PermissionDenied)?;
+    let mut stream = ann.subscribe(subscription("g", "in"))?;
+    stream.until_records(2)?;
+    stream.ack(&stream.records[0], vec![record("out", "allowed")]);
+    stream.until(|stream| !stream.committed.is_empty())?;
+    stream.ack(&stream.records[1], vec![record("secret", "x")]);
+    ended(stream.failure()?, Code::PermissionDenied)?;
+    ensure!(admin.values("out", 1)? == ["allowed"] && admin.values("secret", 1)?.is_empty());
+
+    // Only a node can call on another's behalf.
+    let mut posing = ann.clone();
+    posing.metadata.insert_bin("semel-on-behalf-of-bin", MetadataValue::from_bytes(b"\x0a\x05admin"));
+    ensure!(posing.end_offset("secret")?.is_none() && admin.end_offset("secret")?.is_some());
+
+    // The second batch waits for her quota. The first is stored and has no key, so the status invites no retry.
+    let large = vec![record("out", "x".repeat(400_000)); 2];
+    let status = ann.publish_within(Duration::from_secs(1), large.clone(), false).err().context("no quota")?;
+    // On a busy machine the caller's own timer comes first.
+    if status.code() != Code::Cancelled {
+        ensure!(!ended(status, Code::DeadlineExceeded)?.retriable);
+    }
+    admin.publish(large, false)?;
+    Ok(())
+}

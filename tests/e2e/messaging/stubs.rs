@@ -1,0 +1,237 @@
+//! A caller that has nothing but generated stubs and one address.
+
+use std::net::SocketAddr;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::channel::mpsc::{UnboundedSender, unbounded};
+use semel_proto::v1::admin_service_client::AdminServiceClient;
+use semel_proto::v1::alter_configs_request::{Change, change::Operation};
+use semel_proto::v1::log_service_client::LogServiceClient;
+use semel_proto::v1::messaging_service_client::MessagingServiceClient;
+use semel_proto::v1::subscribe_request::Kind;
+use semel_proto::v1::{self, PublishRecord, PublishResult, ReceivedRecord, RecordPosition, Subscription};
+use semel_tls::Tls;
+use tokio::runtime::{Builder, Runtime};
+use tonic::metadata::MetadataMap;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status, Streaming};
+
+/// Well below a member's session and a transaction's timeout, so that no test passes by waiting for those.
+pub(super) const LIMIT: Duration = Duration::from_secs(20);
+pub(super) const KEYS: (&str, &str) = ("semel.idempotency.keys", "true");
+
+static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime"));
+
+#[derive(Clone)]
+pub(super) struct Stubs {
+    channel: Channel,
+    /// Sent with every call.
+    pub(super) metadata: MetadataMap,
+}
+
+/// A Subscribe call.
+pub(super) struct Stream {
+    requests: UnboundedSender<v1::SubscribeRequest>,
+    responses: Streaming<v1::SubscribeResponse>,
+    /// All that its responses have had.
+    pub(super) records: Vec<ReceivedRecord>,
+    pub(super) committed: Vec<RecordPosition>,
+    /// The number of partitions in the last assignment.
+    pub(super) assigned: Option<usize>,
+}
+
+pub(super) fn record(topic: &str, value: impl ToString) -> PublishRecord {
+    PublishRecord { topic: topic.to_owned(), value_text: Some(value.to_string()), ..Default::default() }
+}
+
+/// A record whose value is its idempotency key too.
+pub(super) fn keyed(topic: &str, value: impl ToString) -> PublishRecord {
+    PublishRecord { idempotency_key: value.to_string(), ..record(topic, value) }
+}
+
+pub(super) fn subscription(group: &str, topic: &str) -> Subscription {
+    Subscription { group_id: group.to_owned(), topics: vec![topic.to_owned()], ..Default::default() }
+}
+
+pub(super) fn text(record: &ReceivedRecord) -> String {
+    String::from_utf8_lossy(record.value()).into_owned()
+}
+
+impl Stubs {
+    pub(super) fn new(address: SocketAddr, tls: Option<&Tls>) -> Result<Self> {
+        ensure!(address.ip().is_loopback(), "tests speak to loopback only, not {address}");
+        let _runtime = RUNTIME.enter();
+        let channel = semel_tls::channel(&Endpoint::from_shared(format!("http://{address}"))?, tls);
+        Ok(Self { channel, metadata: MetadataMap::new() })
+    }
+
+    pub(super) fn with(&self, header: &'static str, value: &str) -> Result<Self> {
+        let mut stubs = self.clone();
+        stubs.metadata.insert(header, value.parse()?);
+        Ok(stubs)
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        Request::from_parts(self.metadata.clone(), Default::default(), message)
+    }
+
+    pub(super) fn create(&self, name: &str, shape: (i32, i32), settings: &[(&str, &str)]) -> Result<()> {
+        let (partitions, replication_factor) = shape;
+        let configs =
+            settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let topic = v1::NewTopic {
+            name: name.to_owned(),
+            partitions,
+            replication_factor,
+            configs,
+            ..Default::default()
+        };
+        let request = self.request(v1::CreateTopicsRequest { topics: vec![topic], validate_only: false });
+        let created =
+            RUNTIME.block_on(AdminServiceClient::new(self.channel.clone()).create_topics(request))?;
+        ensure!(created.get_ref().results[0].error.is_none(), "{created:?}");
+        Ok(())
+    }
+
+    /// Gives `users/NAME` or `clients/NAME` so few bytes a second that its second large batch waits for long.
+    pub(super) fn throttle(&self, entity: &str) -> Result<()> {
+        let change = Change {
+            name: "producer_byte_rate".into(),
+            operation: Operation::Set.into(),
+            value: "1000".into(),
+        };
+        let request = self.request(v1::AlterConfigsRequest {
+            r#type: v1::ResourceType::Quota.into(),
+            name: entity.to_owned(),
+            changes: vec![change],
+            ..Default::default()
+        });
+        RUNTIME.block_on(AdminServiceClient::new(self.channel.clone()).alter_configs(request))?;
+        Ok(())
+    }
+
+    /// The high watermark of partition 0, if this broker leads it.
+    pub(super) fn end_offset(&self, topic: &str) -> Result<Option<i64>> {
+        use v1::list_offsets_request::{Position, Query, query::At};
+        let query =
+            Query { topic: topic.to_owned(), partition: 0, at: Some(At::Position(Position::Latest.into())) };
+        let request = self.request(v1::ListOffsetsRequest { queries: vec![query], isolation: 0 });
+        let listed = RUNTIME.block_on(LogServiceClient::new(self.channel.clone()).list_offsets(request))?;
+        Ok(listed.into_inner().answers.pop().filter(|found| found.error.is_none()).map(|found| found.offset))
+    }
+
+    pub(super) fn publish(
+        &self,
+        records: Vec<PublishRecord>,
+        atomic: bool,
+    ) -> Result<Vec<PublishResult>, Status> {
+        self.publish_within(LIMIT, records, atomic)
+    }
+
+    pub(super) fn publish_within(
+        &self,
+        limit: Duration,
+        records: Vec<PublishRecord>,
+        atomic: bool,
+    ) -> Result<Vec<PublishResult>, Status> {
+        let mut request = self.request(v1::PublishRequest { records, atomic });
+        request.set_timeout(limit);
+        let response =
+            RUNTIME.block_on(MessagingServiceClient::new(self.channel.clone()).publish(request))?;
+        Ok(response.into_inner().results)
+    }
+
+    pub(super) fn subscribe(&self, subscription: Subscription) -> Result<Stream, Status> {
+        let (requests, sent) = unbounded();
+        let call = self.request(sent);
+        let responses =
+            RUNTIME.block_on(MessagingServiceClient::new(self.channel.clone()).subscribe(call))?;
+        let stream = Stream {
+            requests,
+            responses: responses.into_inner(),
+            records: vec![],
+            committed: vec![],
+            assigned: None,
+        };
+        stream.send(Kind::Subscription(subscription));
+        Ok(stream)
+    }
+
+    /// The committed values of a topic, sorted. A last record in each partition proves that there are no more.
+    pub(super) fn values(&self, topic: &str, partitions: i32) -> Result<Vec<String>> {
+        let mark = format!("end of {topic} at {:?}", semel_tests::clock::now());
+        let last = |partition| PublishRecord { partition: Some(partition), ..record(topic, &mark) };
+        self.publish((0..partitions).map(last).collect(), false)?;
+        let mut stream =
+            self.subscribe(Subscription { max_in_flight: 100_000, ..subscription(&mark, topic) })?;
+        stream.until(|stream| {
+            stream.records.iter().filter(|one| text(one) == mark).count() == partitions as usize
+        })?;
+        let mut values: Vec<_> =
+            stream.records.iter().map(text).filter(|one| !one.starts_with("end of ")).collect();
+        values.sort();
+        Ok(values)
+    }
+}
+
+impl Stream {
+    pub(super) fn send(&self, kind: Kind) {
+        // If the server has ended the call, the next response says why.
+        drop(self.requests.unbounded_send(v1::SubscribeRequest { kind: Some(kind) }));
+    }
+
+    pub(super) fn ack(&self, record: &ReceivedRecord, outputs: Vec<PublishRecord>) {
+        self.send(Kind::Ack(v1::Ack { positions: record.position.iter().cloned().collect(), outputs }));
+    }
+
+    /// Takes one response; `false` if the stream has ended well. Without one in time the status is OUT_OF_RANGE, which no stream has.
+    pub(super) fn receive(&mut self, limit: Duration) -> Result<bool, Status> {
+        let next = RUNTIME.block_on(async { tokio::time::timeout(limit, self.responses.message()).await });
+        let Some(response) = next.map_err(|_| Status::out_of_range("no response"))?? else {
+            return Ok(false);
+        };
+        self.records.extend(response.records);
+        self.committed.extend(response.committed);
+        if let Some(assignment) = response.assignment {
+            self.assigned = Some(assignment.partitions.iter().map(|topic| topic.partitions.len()).sum());
+        }
+        Ok(true)
+    }
+
+    pub(super) fn until(&mut self, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        while !holds(self) {
+            let state = format!("after {} records, with {:?} partitions", self.records.len(), self.assigned);
+            ensure!(self.receive(LIMIT).context(state)?, "the stream has ended");
+        }
+        Ok(())
+    }
+
+    pub(super) fn until_records(&mut self, count: usize) -> Result<()> {
+        self.until(|stream| stream.records.len() >= count)
+    }
+
+    /// Closes the sending side, and reads to the end.
+    pub(super) fn close(&mut self) -> Result<(), Status> {
+        self.requests.close_channel();
+        while self.receive(LIMIT)? {}
+        Ok(())
+    }
+
+    /// Reads until the server ends the stream with an error.
+    pub(super) fn failure(&mut self) -> Result<Status> {
+        loop {
+            match self.receive(LIMIT) {
+                Ok(true) => {}
+                Ok(false) => bail!("the stream has ended well"),
+                Err(status) => return Ok(status),
+            }
+        }
+    }
+
+    pub(super) fn values(&self) -> Vec<String> {
+        self.records.iter().map(text).collect()
+    }
+}
