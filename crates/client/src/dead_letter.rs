@@ -6,7 +6,7 @@ use bytes::Bytes;
 use semel_model::{Offset, PartitionIndex, Timestamp, causes};
 use semel_record::RecordHeader;
 
-use crate::{NewRecord, Record};
+use crate::{NewRecord, Record, idempotency};
 
 /// Header of a dead letter: the topic that the record was for, or was read from.
 ///
@@ -166,6 +166,7 @@ impl DeadLetter {
         // The last ones are ours; earlier ones of the same name were the record's, which may have died before.
         let added = letter.headers.iter().rposition(|header| header.key == DEAD_LETTER_TOPIC.as_bytes())?;
         let ours = letter.headers.split_off(added);
+        idempotency::unescape(&mut letter.headers);
         let text = |key: &str| {
             let found = ours.iter().find(|header| header.key == key.as_bytes())?;
             Some(String::from_utf8_lossy(found.value.as_deref()?).into_owned())
@@ -186,7 +187,8 @@ impl DeadLetter {
         })
     }
 
-    /// The record with these facts as headers behind its own, and without a time.
+    /// The record with these facts as headers behind its own, and without a time. Its idempotency key and expected offset get the
+    /// prefix `semel.original.`, so that the dead-letter topic does not act on them; [`DeadLetter::read`] takes it off.
     ///
     /// ```
     /// # use semel_client::DeadLetter;
@@ -196,6 +198,7 @@ impl DeadLetter {
     #[must_use]
     pub fn write(self) -> NewRecord {
         let mut record = self.record;
+        idempotency::escape(&mut record.headers);
         let mut add = |key: &'static str, value: Option<String>| {
             let value = value.map(|text| Some(Bytes::from(cut(text))));
             record
@@ -221,7 +224,8 @@ impl DeadLetter {
         self.error = causes::one_line_without_repeats(error);
         let last = causes::of(error).last().unwrap_or(error);
         self.cause = match last.downcast_ref::<semel_proto::v1::Error>() {
-            Some(kafka) => kafka.name.clone(),
+            Some(kafka) if kafka.reason.is_empty() => kafka.name.clone(),
+            Some(kafka) => kafka.reason.clone(),
             None => last.to_string(),
         };
         self

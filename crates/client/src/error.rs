@@ -8,7 +8,7 @@ use semel_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::Undelivered;
+use crate::{Refusal, Undelivered};
 
 /// Why an operation failed. Cheap to clone, because one failed batch fails many receipts.
 ///
@@ -156,6 +156,23 @@ impl Error {
     #[must_use]
     pub fn code(&self) -> Option<ErrorCode> {
         self.kafka().map(v1::Error::error_code)
+    }
+
+    /// What was wrong with the idempotency key or the expected offset, if that is why it failed.
+    ///
+    /// ```no_run
+    /// # fn example(error: semel_client::Error) {
+    /// let is_a_conflict = error.refusal() == Some(semel_client::Refusal::KeyReused);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn refusal(&self) -> Option<Refusal> {
+        Refusal::named(&self.kafka()?.reason)
+    }
+
+    /// An error that the client finds by itself, in a broker's terms.
+    pub(crate) fn local(doing: &str, error: v1::Error) -> Self {
+        Failed::answered("this process", error).into_error(doing, 1, false)
     }
 
     /// Whether time may cure it.
@@ -336,6 +353,13 @@ impl Failed {
                     | ErrorCode::UnknownServerError
             ),
         }
+    }
+
+    /// The same for an append: a leader that loses its role or its disk may have stored the batch first.
+    pub(crate) fn may_have_appended(&self) -> bool {
+        let is_cut_short =
+            matches!(self.code(), ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError);
+        self.uncertain() || self.fate == Fate::Answered && is_cut_short
     }
 
     /// The same for a failure to find out whom to ask: nobody was asked for the thing itself.

@@ -21,6 +21,7 @@
 
 mod acls;
 mod admin;
+mod appender;
 mod channel;
 mod cluster;
 mod config;
@@ -37,6 +38,7 @@ mod groups;
 #[doc = include_str!("../GUIDE.md")]
 pub mod guide {}
 mod health;
+mod idempotency;
 mod login;
 mod offsets;
 mod partitioner;
@@ -50,6 +52,7 @@ mod transaction;
 mod transaction_tests;
 
 pub use admin::{Admin, ConfigChange, Resource};
+pub use appender::{AppendError, AppendedBatch, Appender};
 pub use cluster::{BrokerView, Cluster, PartitionView, TopicView};
 pub use config::Config;
 pub use connector::Connector;
@@ -68,17 +71,22 @@ pub use dead_letter::{
 pub use error::{Error, Tried};
 pub use groups::{Group, GroupPosition};
 pub use health::check_health;
+pub use idempotency::{EXPECTED_OFFSET, Forwarder, IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_BYTES_MAX};
 pub use login::{Credentials, Token};
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};
 #[cfg(feature = "json")]
 pub use producer::Json;
 pub use producer::{
-    Acks, Appended, Delivery, Doubtful, FailureLog, FailureLogError, Header, Interceptor, Kept, NewRecord,
-    Producer, ProducerConfig, ProducerRecord, Raw, Receipt, Replayed, Serializer, Typed, Undelivered,
+    Acks, Appended, Confirmation, Delivery, Doubtful, FailureLog, FailureLogError, Header, Interceptor, Kept,
+    NewRecord, Producer, ProducerConfig, ProducerRecord, Raw, Receipt, Replayed, Serializer, Typed,
+    Undelivered,
 };
 pub use reader::{Isolation, ReadOptions, Reader};
-pub use semel_client_core::producer::{Acknowledged, Reason};
+pub use semel_client_core::{
+    Refusal,
+    producer::{Acknowledged, Reason},
+};
 pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
 pub use semel_proto::v1;
 pub use semel_record::Codec;

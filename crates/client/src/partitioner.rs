@@ -6,7 +6,7 @@ use semel_client_core::producer::Sticky;
 pub use semel_client_core::producer::{murmur2, partition_for_key};
 use semel_model::PartitionIndex;
 
-use crate::{ProducerRecord, TopicView};
+use crate::{ProducerRecord, TopicView, idempotency::key_of};
 
 /// How records without an explicit partition are placed.
 ///
@@ -16,8 +16,8 @@ use crate::{ProducerRecord, TopicView};
 /// ```
 #[derive(Clone, Debug, Default)]
 pub enum Partitioning {
-    /// By the key's hash, as Kafka's own clients do it ([`partition_for_key`]); records without a key as by
-    /// [`Partitioning::Sticky`].
+    /// By the key's hash, as Kafka's own clients do it ([`partition_for_key`]). A record without a key is placed by the
+    /// hash of its idempotency key, and one with neither as by [`Partitioning::Sticky`].
     #[default]
     KeyHash,
     /// A batch to one partition, the next batch to the next one that has a leader, whatever the keys are (KIP-480).
@@ -59,7 +59,7 @@ pub(crate) fn place(
     sticky: &mut Sticky,
     batch_bytes: usize,
 ) -> PartitionIndex {
-    match (wanted, partitioning, &record.key) {
+    match (wanted, partitioning, record.key.as_deref().or_else(|| key_of(&record.headers))) {
         (Some(wanted), _, _) => wanted,
         (None, Partitioning::KeyHash, Some(key)) => partition_for_key(key, topic.partitions.len()),
         (None, _, _) => sticky.place(record.size(), batch_bytes, &topic.led, topic.partitions.len()),

@@ -25,7 +25,7 @@ use semel_proto::v1::{self, CoordinatorType, ErrorCode};
 use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::{
-    Acks, Cluster, Error, GroupPosition, Producer, ProducerConfig, ProducerRecord,
+    Acks, Cluster, Error, GroupPosition, Producer, ProducerConfig, ProducerRecord, Receipt,
     coordinator::{Coordinator, groups, transactions},
     error::{Failed, Safety},
 };
@@ -510,18 +510,42 @@ impl Transaction<'_> {
     /// # }
     /// ```
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<(), TransactionError> {
+        self.send_with_receipt(record).await.map(drop)
+    }
+
+    /// [`send`](Self::send) for a caller that wants the record's offset. The receipt resolves when the record is stored; it counts
+    /// only once the transaction is committed.
+    ///
+    /// ```no_run
+    /// # async fn example(transaction: semel_client::Transaction<'_>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let receipt = transaction.send_with_receipt(semel_client::ProducerRecord::to("invoices").value("12")).await?;
+    /// transaction.commit().await?;
+    /// println!("stored at {:?}", receipt.await?.offset);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn send_with_receipt(&self, record: ProducerRecord<'_>) -> Result<Receipt, TransactionError> {
         self.producer.open.store(true, Ordering::Relaxed);
-        match self.producer.producer.send(record).await {
-            Ok(_) => Ok(()),
-            Err(error) => {
-                let step = if matches!(error, Error::Undelivered(_)) { Step::Work } else { Step::Send };
-                Err(match told(step, error) {
-                    // If somebody newer has the id, the next `begin` says so.
-                    TransactionError::Fenced(Fenced(error)) => Aborted(error).into(),
-                    error => error,
-                })
-            }
-        }
+        self.producer.producer.send(record).await.map_err(not_sent)
+    }
+
+    /// [`Producer::send_once`] in this transaction. An abort frees the key; a key that is refused fails the transaction.
+    ///
+    /// ```no_run
+    /// # async fn example(transaction: semel_client::Transaction<'_>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let receipt = transaction.send_once("order-123", semel_client::ProducerRecord::to("orders").value("paid")).await?;
+    /// transaction.commit().await?;
+    /// let was_sent_before = receipt.confirmation().await?.is_duplicate;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn send_once(
+        &self,
+        idempotency_key: impl AsRef<[u8]>,
+        record: ProducerRecord<'_>,
+    ) -> Result<Receipt, TransactionError> {
+        self.producer.open.store(true, Ordering::Relaxed);
+        self.producer.producer.send_once(idempotency_key, record).await.map_err(not_sent)
     }
 
     /// Commits how far a group has come together with the records: with the input's positions here, the output and the
@@ -715,6 +739,16 @@ async fn ask_for_end(coordinator: &Coordinator, ours: Identity, commit: bool) ->
 }
 
 /// What an error means at a step, by the core's verdict.
+/// What it means to its transaction that a record was not taken.
+pub(crate) fn not_sent(error: Error) -> TransactionError {
+    let step = if matches!(error, Error::Undelivered(_)) { Step::Work } else { Step::Send };
+    match told(step, error) {
+        // If somebody newer has the id, the next `begin` says so.
+        TransactionError::Fenced(Fenced(error)) => Aborted(error).into(),
+        error => error,
+    }
+}
+
 fn told(step: Step, error: Error) -> TransactionError {
     verdict(step, error, false)
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 use semel_model::{Sequence, Timestamp};
 use semel_record::{Batch, BatchBuilder, BatchError, BatchHeader, Compression, DecodeLimits, RecordHeader};
 
+use super::keyed::Keyed;
+
 /// A record to append, borrowed: its bytes are copied into the batch at once.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<'a> {
@@ -64,6 +66,7 @@ pub(super) struct Open<T> {
     pub(super) builder: BatchBuilder,
     pub(super) size: usize,
     pub(super) opened_at: Duration,
+    pub(super) keyed: Keyed,
 }
 
 /// A closed batch.
@@ -85,6 +88,8 @@ pub(super) struct Pending<T> {
     pub(super) attempts: u32,
     /// Whether an attempt ended without saying if the batch is in the log.
     pub(super) doubt: bool,
+    /// Those of its records that require idempotency keys, numbered like `first`.
+    pub(super) keyed: Keyed,
 }
 
 impl<T: Clone> Pending<T> {
@@ -105,6 +110,7 @@ impl<T: Clone> Pending<T> {
             sequence,
             attempts: 0,
             doubt: self.doubt,
+            keyed: self.keyed.within(first, count),
         };
         let after = self.sequence.map(|sequence| sequence.plus(i32::try_from(middle).unwrap_or(i32::MAX)));
         Ok([

@@ -8,7 +8,8 @@
 //!   batches that never left take the fresh id.
 //! - Until a producer id's first batch is acknowledged, only one is in flight: a broker takes any first sequence of a
 //!   producer it doesn't know, so a second batch could get in before a refused first. In a transaction that does no
-//!   harm, because the refusal ends the transaction.
+//!   harm, because the refusal ends the transaction; but a batch with idempotency keys may be told to wait, and goes alone.
+//! - A batch that is refused for the idempotency key of some record is halved until that record fails alone.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -18,9 +19,11 @@ use semel_record::BatchBuilder;
 use super::{
     Acknowledged, Config, Fate, Identity, LinkId, Mode, Output, Reason, Record, Trouble,
     batch::{Open, Pack, Packed, Pending},
+    keyed::Keyed,
     shared::{Place, Shared},
     trouble::Meaning,
 };
+use crate::Refusal;
 
 /// The first room of a lane's buffer; from then on what its last batch took.
 const FIRST_CAPACITY: usize = 1024;
@@ -122,7 +125,8 @@ impl<T: Clone> Lane<T> {
             let builder = BatchBuilder::with_capacity(capacity).compression(shared.config.compression);
             let transactional = shared.config.mode == Mode::Transactional;
             let builder = if transactional { builder.transactional() } else { builder };
-            Open { ticket: shared.ticket(), token: token(), builder, size: 0, opened_at: now }
+            let keyed = Keyed::default();
+            Open { ticket: shared.ticket(), token: token(), builder, size: 0, opened_at: now, keyed }
         });
         let index = open.builder.record_count().unsigned_abs();
         open.builder.push(record.timestamp, record.key, record.value, record.headers);
@@ -145,6 +149,7 @@ impl<T: Clone> Lane<T> {
             sequence: None,
             attempts: 0,
             doubt: false,
+            keyed: open.keyed,
         });
         Some(Pack { lane: self.number, ticket: open.ticket, builder: open.builder })
     }
@@ -226,7 +231,9 @@ impl<T: Clone> Lane<T> {
 
     /// The next batch to send as request `number`; `None`: nothing may be sent now.
     pub(super) fn next_to_send(&mut self, number: u64, config: &Config) -> Option<bytes::Bytes> {
+        let may_wait = self.in_flight.front().is_some_and(|(_, batch)| !batch.keyed.is_empty());
         let limit = match (config.mode, self.proven) {
+            (Mode::Transactional, false) if may_wait => 1,
             (Mode::Idempotent, true) | (Mode::Transactional, _) => config.in_flight_max.clamp(1, 5),
             (Mode::Idempotent, false) | (Mode::Plain, _) => 1,
         };
@@ -291,7 +298,7 @@ impl<T: Clone> Lane<T> {
                     self.refused.push(batch);
                 }
             }
-            Meaning::TooLarge if self.in_flight.front().is_some_and(|(_, b)| b.count > 1) => {
+            Meaning::TooLarge | Meaning::Final if self.halving_helps(&trouble, shared.config.mode) => {
                 let Some((_, batch)) = self.in_flight.pop_front() else { return };
                 // What is behind it is refused too, as its numbers don't follow yet. All keep theirs.
                 self.in_flight.iter_mut().for_each(|(_, batch)| batch.doubt = true);
@@ -315,6 +322,21 @@ impl<T: Clone> Lane<T> {
                 self.haunted |= batch.doubt;
                 shared.fail(&self.place, batch, Reason::Refused, Some(trouble));
             }
+        }
+    }
+
+    /// Whether a part of the oldest batch in flight may be accepted, though the whole was refused.
+    fn halving_helps(&self, trouble: &Trouble, mode: Mode) -> bool {
+        let Some((_, batch)) = self.in_flight.front().filter(|(_, batch)| batch.count > 1) else {
+            return false;
+        };
+        match trouble.refusal() {
+            None => trouble.meaning() == Meaning::TooLarge,
+            // One failed record ends the transaction.
+            Some(_) if mode == Mode::Transactional => false,
+            Some(Refusal::KeyReused | Refusal::KeyInvalid) => true,
+            Some(Refusal::KeysOff) => batch.keyed.count() < batch.count,
+            Some(Refusal::KeyPending | Refusal::KeysFull | Refusal::UnexpectedOffset) => false,
         }
     }
 

@@ -30,6 +30,7 @@
 
 mod batch;
 mod config;
+mod keyed;
 mod lane;
 mod partitioner;
 mod shared;
@@ -39,6 +40,7 @@ mod trouble;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -180,6 +182,8 @@ struct Link {
     id: LinkId,
     /// With their lanes, in order.
     unanswered: VecDeque<(u64, u32)>,
+    /// Those of them that require idempotency keys.
+    keyed: BTreeSet<u64>,
     /// When the last answer came, or the first request after all were answered left.
     progress: Duration,
     /// Lanes that found no room, in the order in which they came.
@@ -245,6 +249,48 @@ impl<T: Clone> Producer<T> {
         record: &Record<'_>,
         token: impl FnOnce() -> T,
     ) -> Result<Placed<T>, Refused> {
+        self.push(now, lane, record, false, token)
+    }
+
+    /// [`Producer::append`] for a record that must fail unless the broker checks its idempotency key; see
+    /// [`Producer::requires_keys`].
+    pub fn append_once(
+        &mut self,
+        now: Duration,
+        lane: LaneId,
+        record: &Record<'_>,
+        token: impl FnOnce() -> T,
+    ) -> Result<Placed<T>, Refused> {
+        self.push(now, lane, record, true, token)
+    }
+
+    /// Whether a request that [`Producer::poll`] has just handed out must be sent with `require_idempotency_keys`.
+    #[must_use]
+    pub fn requires_keys(&self, request: &Request) -> bool {
+        let link = self.links.get(&request.address).filter(|link| link.id == request.link);
+        // Nobody hears the answer on a link that was given up, so a refusal there does no harm.
+        link.is_none_or(|link| link.keyed.contains(&request.number))
+    }
+
+    /// The batch that an acknowledgement of this request would settle: its token, and its records' numbers. `None` if
+    /// [`Producer::answered`] would ignore the answer.
+    #[must_use]
+    pub fn awaiting(&self, link: LinkId, number: u64) -> Option<(&T, Range<u32>)> {
+        let link = self.links.values().find(|state| state.id == link)?;
+        let (_, lane) = link.unanswered.front().filter(|(first, _)| *first == number)?;
+        let (_, batch) =
+            self.lanes[*lane as usize].in_flight.front().filter(|(first, _)| *first == number)?;
+        Some((&batch.token, batch.first..batch.first + batch.count))
+    }
+
+    fn push(
+        &mut self,
+        now: Duration,
+        lane: LaneId,
+        record: &Record<'_>,
+        requires_keys: bool,
+        token: impl FnOnce() -> T,
+    ) -> Result<Placed<T>, Refused> {
         let size = record.size();
         let config = &self.shared.config;
         let (batch_bytes, linger) = (config.batch_bytes, config.linger);
@@ -264,6 +310,9 @@ impl<T: Clone> Producer<T> {
         let mut pack = if over { lane.seal() } else { None };
         let opened = lane.open.is_none();
         let (token, index) = lane.push(now, record, size, &mut self.shared, token);
+        if requires_keys && let Some(open) = &mut lane.open {
+            open.keyed.push(index);
+        }
         self.shared.buffered += size;
         let full = lane.open.as_ref().is_some_and(|open| open.size >= batch_bytes);
         if full && pack.is_none() {
@@ -343,6 +392,7 @@ impl<T: Clone> Producer<T> {
             return self.lost(now, link, trouble);
         }
         state.progress = now;
+        state.keyed.remove(&number);
         let lane = state.unanswered.pop_front().map(|(_, lane)| lane);
         // One of them may not need the room any more, so some are asked; without requests underway nobody asks later.
         let asked = if state.unanswered.is_empty() { usize::MAX } else { BLOCKED_ASKED };
@@ -502,7 +552,8 @@ impl<T: Clone> Producer<T> {
         let link = self.links.entry(Arc::clone(address)).or_insert_with(|| {
             let id = LinkId(self.next_link);
             self.next_link += 1;
-            Link { id, unanswered: VecDeque::new(), progress: now, blocked: VecDeque::new() }
+            let (unanswered, keyed) = (VecDeque::new(), BTreeSet::new());
+            Link { id, unanswered, keyed, progress: now, blocked: VecDeque::new() }
         });
         let address = Arc::clone(address);
         loop {
@@ -518,6 +569,9 @@ impl<T: Clone> Producer<T> {
                 link.progress = now;
             }
             link.unanswered.push_back((self.next_request, number));
+            if lane.in_flight.back().is_some_and(|(_, batch)| !batch.keyed.is_empty()) {
+                link.keyed.insert(self.next_request);
+            }
             self.shared.outputs.push_back(Output::Send(Request {
                 number: self.next_request,
                 link: link.id,

@@ -49,6 +49,8 @@ struct World {
     batch_bytes_max: usize,
     /// A longer one ends its connection.
     message_bytes_max: usize,
+    /// One record in so many has a reused idempotency key; 0: none has.
+    reused_every: u32,
     /// By batch and number in it.
     records: BTreeMap<(u32, u32), u32>,
     outcomes: BTreeMap<u32, Result<Option<i64>, Failure>>,
@@ -58,7 +60,22 @@ fn trouble(code: i16, fate: Fate) -> Trouble {
     Trouble { code, retriable: false, message: "by chance".into(), address: "some broker".into(), fate }
 }
 
+fn is_reused(value: u32, every: u32) -> bool {
+    every > 0 && value % every == every - 1
+}
+
 impl Partition {
+    /// Keys are looked at only in a batch whose sequence is the next.
+    fn finds_reused(&self, batch: &bytes::Bytes, every: u32) -> bool {
+        let batch = Batch::parse(batch.clone()).expect("a batch");
+        let last = self.producers.get(&batch.header.producer_id.get()).and_then(VecDeque::back);
+        let has_reused = batch.records(&DecodeLimits::default()).expect("a codec").any(|record| {
+            let value = record.expect("a record").value.expect("a value");
+            is_reused(u32::from_le_bytes(value[..4].try_into().expect("four bytes")), every)
+        });
+        has_reused && last.is_none_or(|(first, count, _)| first + count == batch.header.base_sequence.get())
+    }
+
     fn append(&mut self, batch: &Batch) -> Result<i64, i16> {
         batch.verify_crc().expect("whole batches");
         let header = batch.header;
@@ -101,6 +118,7 @@ impl World {
             next_producer: 100,
             batch_bytes_max: usize::MAX,
             message_bytes_max: usize::MAX,
+            reused_every: 0,
             records: BTreeMap::new(),
             outcomes: BTreeMap::new(),
         }
@@ -221,6 +239,7 @@ impl World {
         let appends = self.draw(2) == 0;
         let bound = self.batch_bytes_max;
         let message_bound = self.message_bytes_max;
+        let reused_every = self.reused_every;
         let Some(wire) = self.wires.values_mut().nth(at) else { return };
         if wire.ends {
             // Nobody reads them.
@@ -234,6 +253,14 @@ impl World {
         }
         let partition = &mut self.partitions[request.partition.get() as usize];
         let outcome = match refused {
+            None if partition.leader == wire.broker
+                && partition.finds_reused(&request.batch, reused_every) =>
+            {
+                let message = "IDEMPOTENCY_KEY_REUSED: by the test".into();
+                wire.answers
+                    .push_back((request.number, Err(Trouble { message, ..trouble(87, Fate::Answered) })));
+                return;
+            }
             _ if partition.leader != wire.broker => Err(6),
             _ if request.batch.len() > bound => Err(10),
             // Some of the refusals come after the append: two always, two may.
@@ -340,6 +367,7 @@ proptest! {
         retries in prop_oneof![4 => Just(u32::MAX), 1 => 0..4_u32],
         lz4: bool,
         link_requests_max in 1..8_usize,
+        reused_every in prop_oneof![2 => Just(0), 1 => 5..60_u32],
     ) {
         let config = Config {
             batch_bytes,
@@ -360,6 +388,7 @@ proptest! {
         let mut world = World::new(seed, faults);
         world.batch_bytes_max = batch_bytes_max;
         world.message_bytes_max = message_bytes_max;
+        world.reused_every = reused_every;
         let mut appended = 0;
         for _ in 0..3000 {
             let lane = lanes[appended as usize % lanes.len()];
@@ -392,6 +421,27 @@ fn settle(world: &mut World, producer: &mut Producer<u32>) {
         world.step(producer);
     }
     panic!("nothing moves: {producer:?}");
+}
+
+#[test]
+fn a_reused_key_fails_alone_and_for_certain() {
+    for (seed, every) in (0..40).zip([1, 2, 7, 50].into_iter().cycle()) {
+        let mut producer = Producer::new(Config { batch_bytes: 800, ..Config::default() }, identity(), seed);
+        let lanes = lanes(&mut producer);
+        let mut world = World::new(seed, 0);
+        world.reused_every = every;
+        assert!((0..100).all(|value| world.append(&mut producer, lanes[0], value)));
+        settle(&mut world, &mut producer);
+        world.check(100, |_| 0);
+        for (value, outcome) in &world.outcomes {
+            let told = outcome
+                .as_ref()
+                .err()
+                .map(|failure| (failure.trouble.as_ref().and_then(Trouble::refusal), failure.uncertain));
+            let expected = is_reused(*value, every).then_some((Some(crate::Refusal::KeyReused), false));
+            assert_eq!(told, expected, "record {value}, seed {seed}");
+        }
+    }
 }
 
 #[test]

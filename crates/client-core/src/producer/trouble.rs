@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use semel_model::PartitionIndex;
 
+use crate::Refusal;
+
 /// What is known of a request that got no good answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
@@ -22,7 +24,7 @@ pub struct Trouble {
     pub code: i16,
     /// Whether the broker itself calls it retriable. Codes known here don't need that.
     pub retriable: bool,
-    /// The broker's or the operating system's words.
+    /// The broker's or the operating system's words. Those of a [`Refusal`] begin with its name and a colon.
     pub message: Arc<str>,
     /// The broker it happened at.
     pub address: Arc<str>,
@@ -82,6 +84,12 @@ pub(super) enum Meaning {
 }
 
 impl Trouble {
+    /// The refusal that the broker named, if it named one.
+    #[must_use]
+    pub fn refusal(&self) -> Option<Refusal> {
+        Refusal::named(&self.message).filter(|_| self.fate == Fate::Answered)
+    }
+
     /// Kafka's codes by number: <https://kafka.apache.org/protocol#protocol_error_codes>.
     pub(super) fn meaning(&self) -> Meaning {
         match self.code {

@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Fault, Node};
+use super::{Fault, Node, refused};
+use crate::Refusal;
 
 /// Records in one answer, few so that tests see several.
 const RECORDS_AT_ONCE: usize = 3;
@@ -61,7 +62,10 @@ impl Node {
             let text = format!("{} bytes are more than {bound}", batch.len());
             return Taken::Answer(Err(v1::Error::new(ErrorCode::MessageTooLarge, text)));
         }
-        let appended = found.append(batch);
+        if request.require_idempotency_keys {
+            return Taken::Answer(Err(refused(Refusal::KeysOff, "the fake checks no idempotency keys")));
+        }
+        let appended = found.append(batch, request.expected_offset);
         let log_start_offset = found.log_start;
         drop(world);
         self.shared.bump();

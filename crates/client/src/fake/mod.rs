@@ -27,6 +27,8 @@ use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Status, service::interceptor::InterceptedService, transport::Server};
 
+use crate::Refusal;
+
 /// What happens to the next produce request of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -399,12 +401,19 @@ impl FakePartition {
     }
 
     /// The producer table's verdict on a batch and its effect.
-    fn append(&mut self, bytes: &Bytes) -> Result<i64, v1::Error> {
+    fn append(&mut self, bytes: &Bytes, expected_offset: Option<i64>) -> Result<i64, v1::Error> {
         let corrupt = |text: String| v1::Error::new(ErrorCode::CorruptMessage, text);
         let batch = Batch::parse(bytes.clone()).map_err(|cause| corrupt(cause.to_string()))?;
         batch.verify_crc().map_err(|cause| corrupt(cause.to_string()))?;
         let header = batch.header;
         let base = self.end();
+        let known = self.producers.get(&header.producer_id.get());
+        let this = (header.base_sequence.get(), header.record_count);
+        let is_retry = known.is_some_and(|known| known.last.iter().any(|last| (last.0, last.1) == this));
+        if !is_retry && expected_offset.is_some_and(|expected| expected != base) {
+            let error = refused(Refusal::UnexpectedOffset, &format!("the log ends at {base}"));
+            return Err(v1::Error { end_offset: Some(base), ..error });
+        }
         if header.producer_id.get() >= 0 {
             let known = self.producers.contains_key(&header.producer_id.get());
             let producer = self.producers.entry(header.producer_id.get()).or_default();
@@ -454,4 +463,8 @@ impl FakePartition {
         }
         Ok(base)
     }
+}
+
+fn refused(refusal: Refusal, text: &str) -> v1::Error {
+    v1::Error { reason: refusal.name().to_owned(), ..v1::Error::new(ErrorCode::InvalidRecord, text) }
 }

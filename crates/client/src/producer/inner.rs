@@ -70,6 +70,15 @@ pub(super) enum Placement {
     Unknown,
 }
 
+/// What a record's sender asks of the broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Keys {
+    /// The topic decides whether an idempotency key counts.
+    Optional,
+    /// The record fails unless its idempotency key is checked.
+    Required,
+}
+
 impl Inner {
     pub(super) fn new(
         cluster: Cluster,
@@ -107,7 +116,12 @@ impl Inner {
     }
 
     /// Puts a record into its batch if that can be done at once. `in_turn`: the caller is the one whose turn it is.
-    pub(super) fn place(&self, record: &ProducerRecord<'_>, in_turn: bool) -> Result<Placement, Error> {
+    pub(super) fn place(
+        &self,
+        record: &ProducerRecord<'_>,
+        keys: Keys,
+        in_turn: bool,
+    ) -> Result<Placement, Error> {
         if !in_turn && self.waiting.load(Ordering::Relaxed) > 0 {
             return Ok(Placement::Full);
         }
@@ -131,8 +145,9 @@ impl Inner {
         }
         let Some(topic) = topics.get_mut(record.topic) else { return Ok(Placement::Unknown) };
         let batch_bytes = self.core_config.batch_bytes;
-        let partition =
-            place(&self.config.partitioning, wanted, record, &topic.view, &mut topic.sticky, batch_bytes);
+        // Keys count within a partition, so a record that is sent again must go to the same one.
+        let rule = if keys == Keys::Required { &Partitioning::KeyHash } else { &self.config.partitioning };
+        let partition = place(rule, wanted, record, &topic.view, &mut topic.sticky, batch_bytes);
         let count = topic.lanes.len();
         let slot = usize::try_from(partition.get()).ok().and_then(|at| topic.lanes.get_mut(at));
         let Some(slot) = slot else {
@@ -145,7 +160,11 @@ impl Inner {
         let name = &topic.view.name;
         let lane = *slot.get_or_insert_with(|| core.lane(name, partition));
         let verdicts = || Arc::new(Verdicts::new(Arc::clone(name), partition, now));
-        match core.append(now, lane, &record.to_core(timestamp), verdicts) {
+        let placed = match keys {
+            Keys::Optional => core.append(now, lane, &record.to_core(timestamp), verdicts),
+            Keys::Required => core.append_once(now, lane, &record.to_core(timestamp), verdicts),
+        };
+        match placed {
             Ok(Placed { token: verdicts, index, pack, wake }) => {
                 drop(state);
                 match pack {
@@ -175,7 +194,11 @@ impl Inner {
     }
 
     /// Places a record once its topic is known and there is room, first come, first served.
-    pub(super) async fn place_slowly(&self, record: &ProducerRecord<'_>) -> Result<Receipt, Error> {
+    pub(super) async fn place_slowly(
+        &self,
+        record: &ProducerRecord<'_>,
+        keys: Keys,
+    ) -> Result<Receipt, Error> {
         let view = self.cluster.topic(record.topic).await?;
         self.learn(&view);
         let waiting = Waiting::new(&self.waiting);
@@ -183,7 +206,7 @@ impl Inner {
             let _turn = self.turn.lock().await;
             loop {
                 let room = self.room.notified();
-                match self.place(record, true)? {
+                match self.place(record, keys, true)? {
                     Placement::Placed(receipt) => return Ok(receipt),
                     Placement::Full => room.await,
                     Placement::Unknown => self.learn(&view),

@@ -57,15 +57,23 @@ async fn carry(
             Ok(None) => return ended("the broker ended the stream"),
             Err(status) => return broken(address, &status),
         };
+        let mut state = inner.state();
         let outcome = match outcome {
-            Some(Outcome::Response(response)) => Ok(Acknowledged {
-                offset: Some(Offset(response.base_offset)),
-                append_time: (response.append_time_ms >= 0).then_some(Timestamp(response.append_time_ms)),
-            }),
+            Some(Outcome::Response(response)) => {
+                if !response.duplicates.is_empty()
+                    && let Some((verdicts, records)) = state.core.awaiting(link, number)
+                {
+                    verdicts.note_duplicates(records, &response.duplicates);
+                }
+                Ok(Acknowledged {
+                    offset: Some(Offset(response.base_offset)),
+                    append_time: (response.append_time_ms >= 0).then_some(Timestamp(response.append_time_ms)),
+                })
+            }
             Some(Outcome::Error(error)) => Err(refused(address, error)),
             None => return ended("the broker sent an answer without an outcome"),
         };
-        inner.state().core.answered(inner.now(), link, number, outcome);
+        state.core.answered(inner.now(), link, number, outcome);
         inner.wake.notify_one();
     }
 }

@@ -33,9 +33,9 @@ use semel_proto::v1;
 pub use config::{Acks, ProducerConfig};
 pub use failure_log::{Doubtful, FailureLog, FailureLogError, Replayed};
 pub(crate) use inner::Inner;
-use inner::Placement;
+use inner::{Keys, Placement};
 pub use interceptor::{Delivery, Interceptor};
-pub use receipt::{Appended, Receipt};
+pub use receipt::{Appended, Confirmation, Receipt};
 pub use record::{Header, NewRecord, ProducerRecord};
 #[cfg(feature = "json")]
 pub use typed::Json;
@@ -45,6 +45,7 @@ pub use undelivered::{Kept, Undelivered};
 use crate::{
     Cluster, Error,
     error::{Failed, Safety},
+    idempotency,
 };
 
 /// Sends records, each once and in order unless told otherwise ([`Acks`]). Cheap to clone; clones share one buffer and one
@@ -162,15 +163,47 @@ impl Producer {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn send(&self, mut record: ProducerRecord<'_>) -> Result<Receipt, Error> {
+    pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Receipt, Error> {
+        self.hand_over(record, Keys::Optional).await
+    }
+
+    /// [`send`](Self::send) with an idempotency key of 1 to 256 bytes: within the topic's window the record is stored once, whichever
+    /// process sends it. [`Receipt::confirmation`] tells whether it was a duplicate.
+    ///
+    /// Unless the record or a custom rule names a partition, it is placed by the hash of its record key, or of the idempotency key if
+    /// it has none. The receipt fails with [`Refusal::KeyReused`](crate::Refusal::KeyReused) if the key is stored with another record
+    /// key or value, and with [`Refusal::KeysOff`](crate::Refusal::KeysOff) if the topic does not check keys. Other records go on.
+    ///
+    /// Errors: as [`send`](Self::send), and [`Refusal::KeyInvalid`](crate::Refusal::KeyInvalid).
+    ///
+    /// ```no_run
+    /// # async fn example(producer: semel_client::Producer) -> Result<(), semel_client::Error> {
+    /// use semel_client::ProducerRecord;
+    ///
+    /// let receipt = producer.send_once("order-123", ProducerRecord::to("orders").value("paid")).await?;
+    /// let stored = receipt.confirmation().await?;
+    /// println!("at {:?}; sent before: {}", stored.appended.offset, stored.is_duplicate);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn send_once(
+        &self,
+        idempotency_key: impl AsRef<[u8]>,
+        mut record: ProducerRecord<'_>,
+    ) -> Result<Receipt, Error> {
+        idempotency::set_key(&mut record, idempotency_key.as_ref())?;
+        self.hand_over(record, Keys::Required).await
+    }
+
+    async fn hand_over(&self, mut record: ProducerRecord<'_>, keys: Keys) -> Result<Receipt, Error> {
         let inner = self.inner();
         for interceptor in &inner.config.interceptors {
             interceptor.on_send(&mut record);
         }
         telemetry::carry_trace(&mut record);
-        match inner.place(&record, false)? {
+        match inner.place(&record, keys, false)? {
             Placement::Placed(receipt) => Ok(receipt),
-            Placement::Full | Placement::Unknown => Box::pin(inner.place_slowly(&record)).await,
+            Placement::Full | Placement::Unknown => Box::pin(inner.place_slowly(&record, keys)).await,
         }
     }
 
@@ -194,8 +227,7 @@ impl Producer {
         record: ProducerRecord<'_>,
         told: impl FnOnce(Result<Appended, Error>) + Send + 'static,
     ) -> Result<(), Error> {
-        let Receipt { verdicts, index, timestamp } = self.send(record).await?;
-        verdicts.call(index, timestamp, Box::new(told));
+        self.send(record).await?.on_decided(told);
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The one task that does what a producer's core says.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -30,6 +30,8 @@ struct Sender {
     /// Where failed records go that somebody keeps.
     lost: Option<mpsc::UnboundedSender<Lost>>,
     topics_seen: Duration,
+    /// Of the requests that are about to be sent, those that require idempotency keys.
+    keyed: BTreeSet<u64>,
 }
 
 struct Link {
@@ -46,7 +48,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         lost
     });
     let topics_seen = inner.now();
-    let mut sender = Sender { inner, links: BTreeMap::new(), lost, topics_seen };
+    let mut sender = Sender { inner, links: BTreeMap::new(), lost, topics_seen, keyed: BTreeSet::new() };
     let mut outputs = Vec::new();
     loop {
         let now = sender.inner.now();
@@ -82,7 +84,7 @@ impl Sender {
     /// Takes what the core wants done now. Also when to look again at the latest, the oldest batch without a verdict
     /// once `outputs` is obeyed, and whether that is none.
     fn look(
-        &self,
+        &mut self,
         now: Duration,
         finishing: bool,
         outputs: &mut Vec<Output<Arc<Verdicts>>>,
@@ -95,6 +97,11 @@ impl Sender {
                 && self.kept(failure)
             {
                 core.hold(*size);
+            }
+            if let Output::Send(request) = &output
+                && core.requires_keys(request)
+            {
+                self.keyed.insert(request.number);
             }
             outputs.push(output);
         }
@@ -149,6 +156,7 @@ impl Sender {
 
     fn send(&mut self, now: Duration, request: Request) {
         let Request { number, link: id, address, topic, partition, batch } = request;
+        let require_idempotency_keys = self.keyed.remove(&number);
         if !self.links.contains_key(&id) {
             let client = match self.inner.cluster.log_client(&address) {
                 Ok(client) => client,
@@ -180,6 +188,8 @@ impl Sender {
                 idempotence: None,
                 timeout_ms: i32::try_from(timeout).unwrap_or(i32::MAX),
                 transactional_id: self.inner.transactional_id.clone(),
+                expected_offset: None,
+                require_idempotency_keys,
             }),
         };
         if let Some(link) = self.links.get(&id) {
@@ -256,7 +266,15 @@ pub(super) fn tell(
     };
     inner.metrics.delivered(&delivery, size);
     for interceptor in &inner.config.interceptors {
-        guarded("an interceptor", || interceptor.on_delivery(&delivery));
+        let tell = |delivery: Delivery<'_>| guarded("an interceptor", || interceptor.on_delivery(&delivery));
+        match outcome {
+            Ok(whole) => {
+                for (count, run) in verdicts.runs(first, count, whole) {
+                    tell(Delivery { count, outcome: &Ok(run), ..delivery });
+                }
+            }
+            Err(_) => tell(delivery),
+        }
     }
     verdicts.decide(first, count, outcome);
 }

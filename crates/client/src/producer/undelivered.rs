@@ -6,7 +6,7 @@ use semel_client_core::producer::{Failure, Fate, Reason, Trouble};
 use semel_model::PartitionIndex;
 use semel_proto::v1::{self, ErrorCode};
 
-use crate::error::Failed;
+use crate::{Refusal, error::Failed};
 
 /// Why a record was given up. Its text says what to do or to look at; its source is what happened last.
 ///
@@ -62,7 +62,8 @@ impl Undelivered {
             Some(trouble) => {
                 let code =
                     ErrorCode::try_from(i32::from(trouble.code)).unwrap_or(ErrorCode::UnknownServerError);
-                (trouble.address, Some(v1::Error::new(code, &*trouble.message)))
+                let reason = trouble.refusal().map_or("", Refusal::name).to_owned();
+                (trouble.address, Some(v1::Error { reason, ..v1::Error::new(code, &*trouble.message) }))
             }
             None => ("".into(), None),
         };
@@ -132,10 +133,12 @@ impl std::error::Error for Undelivered {
 
 /// One failed call, as the core wants to hear of it.
 pub(super) fn trouble(failed: Failed) -> Trouble {
+    let v1::Error { reason, message, .. } = failed.error;
+    let is_named = reason.is_empty() || message.starts_with(&format!("{reason}:"));
     Trouble {
         code: i16::try_from(failed.error.code).unwrap_or(-1),
         retriable: failed.error.retriable,
-        message: failed.error.message.into(),
+        message: if is_named { message } else { format!("{reason}: {message}") }.into(),
         address: failed.address.into(),
         fate: match failed.fate {
             crate::error::Fate::NotSent => Fate::NotSent,

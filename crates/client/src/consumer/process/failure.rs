@@ -9,7 +9,7 @@ use semel_client_core::{
 use semel_model::Offset;
 use semel_proto::{error::is_retriable, v1::ErrorCode};
 
-use crate::{Aborted, Error, Fatal, TransactionError};
+use crate::{Aborted, Error, Fatal, Refusal, TransactionError};
 
 /// Why a [`Process`](super::Process) has stopped. What it was handling counts for nothing, and is the first that the next run gets.
 ///
@@ -128,8 +128,11 @@ impl<E> Failure<E> {
 fn is_unwanted(error: &Error) -> bool {
     use ErrorCode as E;
     let undelivered = match error {
+        // It is the topic's fault, and would send every record to the dead letters.
+        _ if error.refusal() == Some(Refusal::KeysOff) => return false,
         Error::Undelivered(undelivered) => undelivered,
-        other => return matches!(other, Error::RecordTooLarge { .. }),
+        Error::RecordTooLarge { .. } => return true,
+        _ => return error.refusal() == Some(Refusal::KeyInvalid),
     };
     let of_record = [E::MessageTooLarge, E::RecordListTooLarge, E::InvalidRecord, E::InvalidTimestamp];
     undelivered.reason == Reason::Refused && error.code().is_some_and(|code| of_record.contains(&code))

@@ -16,10 +16,11 @@ mod failure;
 mod tests;
 
 use std::{
+    collections::BTreeSet,
     error::Error as StdError,
     fmt,
     sync::{
-        Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -33,8 +34,9 @@ use semel_model::Timestamp;
 use self::failure::Failure;
 pub use self::{config::ProcessConfig, failure::ProcessError};
 use crate::{
-    Aborted, Cluster, Consumer, ConsumerConfig, DeadLetter, Fatal, GroupMetadata, GroupPosition, Isolation,
-    NewRecord, ProducerRecord, RebalanceListener, Transaction, TransactionError, Transactional,
+    Aborted, Cluster, Consumer, ConsumerConfig, DeadLetter, Fatal, Forwarder, GroupMetadata, GroupPosition,
+    Isolation, NewRecord, ProducerRecord, RebalanceListener, Transaction, TransactionError, Transactional,
+    idempotency::key_of, transaction::not_sent,
 };
 
 /// Reads records, has them handled, and commits what the handler writes together with how far it has come.
@@ -80,6 +82,7 @@ pub struct Process {
     consumer: Consumer,
     producer: Transactional,
     trials: Trials,
+    forwarder: Arc<Forwarder>,
     /// What the last poll gave has not been committed.
     unfinished: Option<Unfinished>,
 }
@@ -117,13 +120,18 @@ impl Begun<'_> {
 #[derive(Debug)]
 pub struct ProcessOutput<'a> {
     transaction: &'a Transaction<'a>,
+    forwarder: &'a Forwarder,
+    input: &'a [Record],
+    /// The idempotency keys of `input`, once an output has any.
+    input_keys: OnceLock<BTreeSet<Vec<u8>>>,
     /// A handler may wrap this into an error of its own; what it means stays.
     failed: Mutex<Option<TransactionError>>,
     is_excused: AtomicBool,
 }
 
 impl ProcessOutput<'_> {
-    /// Writes a record, which counts if the records that are being handled do.
+    /// Writes a record, which counts if the records that are being handled do. An idempotency key that it has only because its
+    /// headers are an input's does not act again: see [`Forwarder`].
     ///
     /// Errors: [`TransactionError`]. Give it back: the process knows what to do about it.
     ///
@@ -133,7 +141,38 @@ impl ProcessOutput<'_> {
     /// # }
     /// ```
     pub async fn send(&self, record: ProducerRecord<'_>) -> Result<(), TransactionError> {
-        let sent = self.transaction.send(record).await;
+        let sent = async {
+            let record = if self.has_key_of_input(&record) {
+                Box::pin(self.forwarder.prepare(record)).await.map_err(not_sent)?
+            } else {
+                record
+            };
+            self.transaction.send(record).await
+        };
+        self.note(sent.await)
+    }
+
+    /// [`send`](Self::send) with an idempotency key that is meant to act, as by [`Transaction::send_once`].
+    ///
+    /// ```no_run
+    /// # async fn example(output: &semel_client::ProcessOutput<'_>) -> Result<(), semel_client::TransactionError> {
+    /// output.send_once("invoice-123", semel_client::ProducerRecord::to("invoices").value("12")).await
+    /// # }
+    /// ```
+    pub async fn send_once(
+        &self,
+        idempotency_key: impl AsRef<[u8]>,
+        record: ProducerRecord<'_>,
+    ) -> Result<(), TransactionError> {
+        self.note(self.transaction.send_once(idempotency_key, record).await.map(drop))
+    }
+
+    fn has_key_of_input(&self, record: &ProducerRecord<'_>) -> bool {
+        let keys = || self.input.iter().filter_map(|input| key_of(&input.headers).map(Vec::from)).collect();
+        key_of(&record.headers).is_some_and(|key| self.input_keys.get_or_init(keys).contains(key))
+    }
+
+    fn note(&self, sent: Result<(), TransactionError>) -> Result<(), TransactionError> {
         if let Err(error) = &sent {
             *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.clone());
         }
@@ -190,7 +229,8 @@ impl Cluster {
         let consumer = self.consumer(consumer)?;
         consumer.subscribe(config.topics.iter().map(String::as_str))?;
         let trials = Trials::new(trials, self.entropy().next_u64());
-        Ok(Process { cluster: self.clone(), config, consumer, producer, trials, unfinished: None })
+        let forwarder = Arc::new(Forwarder::new(self));
+        Ok(Process { cluster: self.clone(), config, consumer, producer, trials, forwarder, unfinished: None })
     }
 }
 
@@ -318,10 +358,16 @@ impl Process {
     where
         H: AsyncFnMut(&[Record], &ProcessOutput<'_>) -> Result<(), E>,
     {
+        let forwarder = Arc::clone(&self.forwarder);
         let begun = self.begin(handled).await?;
-        let transaction = &begun.transaction;
-        let output =
-            ProcessOutput { transaction, failed: Mutex::default(), is_excused: AtomicBool::new(false) };
+        let output = ProcessOutput {
+            transaction: &begun.transaction,
+            forwarder: &forwarder,
+            input: records,
+            input_keys: OnceLock::new(),
+            failed: Mutex::default(),
+            is_excused: AtomicBool::new(false),
+        };
         let result = super::telemetry::within(records, handler(records, &output)).await;
         let ProcessOutput { failed, is_excused, .. } = output;
         if let Some(error) = failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
