@@ -10,7 +10,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use semel_broker_replicas::{DeferredWakeups, Failure, Fed, Inbox, Partition, Subscription, Update};
+use semel_broker_replicas::{
+    DeferredWakeups, Failure, Fed, Inbox, KeyExport, Partition, Subscription, Update, storage_failure,
+};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
     BrokerEpoch, BrokerId, EpochEnd, LeaderEpoch, Millis, Offset, PartitionIndex, TopicPartition,
@@ -19,6 +21,7 @@ use semel_partition::{
     FlowStart, FollowerPosition,
     alter_partition::may_join,
     feed::{self, Delivery, OFFSETS_LINGER},
+    fetcher::KeysEnd,
 };
 use semel_proto::{
     internal::v1::{
@@ -115,6 +118,8 @@ struct Flow {
     /// Bytes of batches sent in this flow, and how many the follower takes; `None`: no limit.
     sent: u64,
     take_max: Option<u64>,
+    /// The snapshot of idempotency keys that is sent in place of batches.
+    export: Option<Arc<Mutex<KeyExport>>>,
 }
 
 impl Feed {
@@ -147,12 +152,13 @@ impl Feed {
             self.drop_flow(id);
             return Ok(());
         }
-        let partition = match position.last_epoch {
+        let (partition, core) = match position.last_epoch {
             Some(last) => {
                 let partition = self.leader.partitions.by_id(id)?;
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
+                let core = feed::Flow::new(position.flow, &at).with_keys(keys_end(position));
                 match partition.begin_flow(at.leader_epoch, tip)? {
-                    FlowStart::Agrees => self.begin(id, position, &partition, &at),
+                    FlowStart::Agrees => self.begin(id, core, &partition, position.take_max),
                     FlowStart::Diverges(end) => {
                         let end = Divergence {
                             leader_epoch: end.leader_epoch.get(),
@@ -166,7 +172,7 @@ impl Feed {
                         return Ok(());
                     }
                 }
-                partition
+                (partition, core)
             }
             None => match self.flows.lock().get_mut(&id) {
                 Some(flow) if flow.core.number == position.flow => {
@@ -174,7 +180,7 @@ impl Feed {
                         flow.take_max = position.take_max;
                         flow.subscription.tell();
                     }
-                    flow.partition.clone()
+                    (flow.partition.clone(), flow.core)
                 }
                 // Of a flow that is over: the follower has been told, or will be.
                 _ => return Ok(()),
@@ -185,7 +191,7 @@ impl Feed {
         let start = position.durable_log_start_offset.map(Offset);
         let wants_isr_change = partition.follower_is_at(
             self.follower,
-            at,
+            core.counted(at),
             start,
             leader.clock.now(),
             leader.isr.lag_max(),
@@ -197,22 +203,17 @@ impl Feed {
         Ok(())
     }
 
-    fn begin(
-        &self,
-        id: TopicPartition,
-        position: &ReplicaPosition,
-        partition: &Arc<Partition>,
-        at: &FollowerPosition,
-    ) {
+    fn begin(&self, id: TopicPartition, core: feed::Flow, partition: &Arc<Partition>, take_max: Option<u64>) {
         self.drop_flow(id);
         let subscription = self.inbox.subscribe(id);
         partition.subscribe(&subscription);
         let flow = Flow {
-            core: feed::Flow::new(position.flow, at),
+            core,
             partition: partition.clone(),
             subscription: subscription.clone(),
             sent: 0,
-            take_max: position.take_max,
+            take_max,
+            export: None,
         };
         self.flows.lock().insert(id, flow);
         subscription.tell();
@@ -289,7 +290,7 @@ impl Feed {
                 if in_turn {
                     turn = Some(id);
                 }
-                size += part.batches.len();
+                size += part.batches.len() + part.keys.len();
                 message.parts.push(part);
                 if size >= MESSAGE_BYTES {
                     size = 0;
@@ -315,10 +316,11 @@ impl Feed {
 
     /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
     async fn part(&self, id: TopicPartition, patient: bool) -> Result<Due, (u64, Failure)> {
-        let (core, partition, taken) = match self.flows.lock().get(&id) {
+        let (core, partition, export, taken) = match self.flows.lock().get(&id) {
             Some(flow) => (
                 flow.core,
                 flow.partition.clone(),
+                flow.export.clone(),
                 flow.take_max.map_or(u64::MAX, |max| max.saturating_sub(flow.sent)),
             ),
             None => return Ok(Due::Nothing),
@@ -340,9 +342,23 @@ impl Feed {
             return Ok(Due::Nothing);
         }
         let bytes_max = PART_BYTES.min(u32::try_from(taken.min(sendable)).unwrap_or(u32::MAX));
+        let keys = async |export| {
+            let part = self.keys_part(id, core, &partition, export, bytes_max).await;
+            if let (Ok(Due::Part(part)), Some(_)) = (&part, throttled) {
+                self.leader.sending.take(part.keys.len() as u64);
+            }
+            part.map_err(|failure| (number, failure))
+        };
+        if let Some(export) = export {
+            return keys(export).await;
+        }
         // If retention was faster than this follower, where it can go on is told when it begins again.
-        let Fed { slice, offsets, log_end_offset } =
+        let Fed { slice, offsets, log_end_offset, keys_removed_below } =
             partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
+        if core.needs_keys(keys_removed_below, offsets.high_watermark) {
+            let export = partition.export_keys(leader_epoch).map_err(|failure| (number, failure))?;
+            return keys(Arc::new(Mutex::new(export))).await;
+        }
         match core.delivery(slice.is_some(), offsets, patient) {
             Delivery::Never => return Ok(Due::Nothing),
             Delivery::AfterLinger => return Ok(Due::Watermarks),
@@ -384,8 +400,52 @@ impl Feed {
             log_start_offset: offsets.log_start_offset.get(),
             replicated_end: offsets.replicated_end.get(),
             batches,
-            end: None,
+            ..Default::default()
         }))
+    }
+
+    /// The next chunk of a snapshot of idempotency keys, or the end of the snapshot and of its flow.
+    async fn keys_part(
+        &self,
+        id: TopicPartition,
+        core: feed::Flow,
+        partition: &Arc<Partition>,
+        export: Arc<Mutex<KeyExport>>,
+        bytes_max: u32,
+    ) -> Result<Due, Failure> {
+        let (reader, read_from, now) = (partition.clone(), export.clone(), self.leader.clock.now());
+        let read =
+            move || reader.read_keys(core.leader_epoch, &mut read_from.lock(), bytes_max as usize, now);
+        let chunk = tokio::task::spawn_blocking(read)
+            .await
+            .map_err(|panic| storage_failure(&std::io::Error::from(panic)))??;
+        let mut flows = self.flows.lock();
+        let Some(flow) = flows.get_mut(&id).filter(|flow| flow.core.number == core.number) else {
+            return Ok(Due::Nothing);
+        };
+        let Some(keys) = chunk else {
+            drop(flows);
+            self.finish(id, core.number, End::KeysSent(true));
+            return Ok(Due::Nothing);
+        };
+        flow.export = Some(export);
+        flow.sent += keys.len() as u64;
+        flow.subscription.tell();
+        Ok(Due::Part(ReplicaPart {
+            topic_id: topic_id_bytes(id.topic),
+            partition: id.partition.get(),
+            flow: core.number,
+            keys,
+            ..Default::default()
+        }))
+    }
+}
+
+fn keys_end(position: &ReplicaPosition) -> KeysEnd {
+    match position.keys_end {
+        None => KeysEnd::Off,
+        Some(..0) => KeysEnd::Missing,
+        Some(end) => KeysEnd::At(Offset(end)),
     }
 }
 

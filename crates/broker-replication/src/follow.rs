@@ -12,7 +12,8 @@ use std::{
 use parking_lot::Mutex;
 use semel_broker_membership::{Membership, MetadataCache, Registration};
 use semel_broker_replicas::{
-    DeferredWakeups, Failure, Inbox, Partition, ReplicaFetchers, Subscription, Update,
+    DeferredWakeups, Failure, Inbox, KeyImport, Partition, ReplicaFetchers, Subscription, Update,
+    storage_failure,
 };
 use semel_env::Clock;
 use semel_metadata::{
@@ -22,7 +23,9 @@ use semel_metadata::{
 use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use semel_partition::{
     feed::LeaderOffsets,
-    fetcher::{FollowerOffsets, RECONNECT_BACKOFF, REMINDER_INTERVAL, ReplicaFetcher, Report, backoff_after},
+    fetcher::{
+        FollowerOffsets, KeysEnd, RECONNECT_BACKOFF, REMINDER_INTERVAL, ReplicaFetcher, Report, backoff_after,
+    },
     throttle::Allowance,
 };
 use semel_proto::{
@@ -102,6 +105,19 @@ struct Following {
     subscription: Arc<Subscription>,
     /// What the leader may send in this flow.
     allowance: Allowance,
+}
+
+/// The snapshots of idempotency keys that arrive through one stream, by partition and flow.
+#[derive(Default)]
+struct Imports(BTreeMap<(TopicPartition, u64), KeyImport>);
+
+impl Drop for Imports {
+    fn drop(&mut self) {
+        if !self.0.is_empty() {
+            // Their files are removed.
+            semel_env::blocking(|| self.0.clear());
+        }
+    }
 }
 
 impl Fetchers {
@@ -284,7 +300,9 @@ impl Fetcher {
         reminders.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut grants = tokio::time::interval(GRANTS);
         grants.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut imports = Imports::default();
         loop {
+            self.drop_ended(&mut imports);
             let (next, throttles) = {
                 let followed = self.followed.lock();
                 (followed.core.next_begin().map(|at| self.started + at), !followed.throttled.is_empty())
@@ -292,8 +310,7 @@ impl Fetcher {
             let positions = tokio::select! {
                 message = parts.message() => {
                     let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
-                    let _wakeups = DeferredWakeups::begin();
-                    message.parts.into_iter().for_each(|part| self.take(part));
+                    self.take_all(message.parts, &mut imports).await;
                     continue;
                 }
                 news = self.inbox.news() => self.positions(&news),
@@ -405,22 +422,56 @@ impl Fetcher {
         told.into_iter().filter_map(progress).collect()
     }
 
-    fn take(self: &Arc<Self>, part: ReplicaPart) {
-        let Ok(topic) = topic_id(&part.topic_id) else { return };
-        let id = TopicPartition { topic, partition: PartitionIndex(part.partition) };
-        let (partition, leader_epoch) = {
-            let mut followed = self.followed.lock();
-            let Some(known) = followed.core.in_flow(id, part.flow) else { return };
-            let following = &mut known.handle;
-            match following.allowance.take(part.batches.len() as u64) {
-                0 => {}
-                // A batch was larger than what was granted.
-                beyond => self.common.taking.take(beyond),
-            }
-            let Some(partition) = following.partition.upgrade() else { return };
-            (partition, known.leader_epoch())
+    /// Batches come first: producers may wait for them, and keys wait for the disk.
+    async fn take_all(self: &Arc<Self>, mut parts: Vec<ReplicaPart>, imports: &mut Imports) {
+        let chunks: Vec<_> = parts.extract_if(.., |part| !part.keys.is_empty()).collect();
+        {
+            let _wakeups = DeferredWakeups::begin();
+            parts.into_iter().for_each(|part| self.take(part, imports));
+        }
+        for part in chunks {
+            self.take_keys(part, imports).await;
+        }
+    }
+
+    /// Counts a part against its flow's allowance. Gives its replica and the leadership that it follows; `None` if the flow is over.
+    fn arrived(&self, part: &ReplicaPart) -> Option<(Arc<Partition>, LeaderEpoch)> {
+        let id = TopicPartition {
+            topic: topic_id(&part.topic_id).ok()?,
+            partition: PartitionIndex(part.partition),
         };
-        let now = self.common.clock.now();
+        let mut followed = self.followed.lock();
+        let known = followed.core.in_flow(id, part.flow)?;
+        match known.handle.allowance.take((part.batches.len() + part.keys.len()) as u64) {
+            0 => {}
+            // A batch was larger than what was granted.
+            beyond => self.common.taking.take(beyond),
+        }
+        Some((known.handle.partition.upgrade()?, known.leader_epoch()))
+    }
+
+    /// Writes a chunk of idempotency keys. The stream is not read meanwhile, which bounds what waits for the disk.
+    async fn take_keys(&self, part: ReplicaPart, imports: &mut Imports) {
+        let Some((partition, _)) = self.arrived(&part) else { return };
+        let flow = (partition.id, part.flow);
+        let (writer, import, now) = (partition.clone(), imports.0.remove(&flow), self.common.clock.now());
+        let written = tokio::task::spawn_blocking(move || writer.write_keys(import, &part.keys, now)).await;
+        match written.unwrap_or_else(|panic| Err(storage_failure(&std::io::Error::from(panic)))) {
+            Ok(import) => drop(imports.0.insert(flow, import)),
+            Err(failure) => self.failed(partition.id, &partition, &failure),
+        }
+    }
+
+    /// Drops the snapshots whose flows are over.
+    fn drop_ended(&self, imports: &mut Imports) {
+        let is_over =
+            |(id, flow): &(_, _), _: &mut _| self.followed.lock().core.in_flow(*id, *flow).is_none();
+        drop(Imports(imports.0.extract_if(.., is_over).collect()));
+    }
+
+    fn take(self: &Arc<Self>, part: ReplicaPart, imports: &mut Imports) {
+        let Some((partition, leader_epoch)) = self.arrived(&part) else { return };
+        let (id, now) = (partition.id, self.common.clock.now());
         match part.end {
             None => {
                 let leader = LeaderOffsets {
@@ -444,6 +495,10 @@ impl Fetcher {
                 self.change(partition, move |partition| {
                     partition.start_over(leader_epoch, Offset(offset), now)
                 });
+            }
+            Some(End::KeysSent(_)) => {
+                let import = imports.0.remove(&(id, part.flow));
+                self.change(partition, move |partition| partition.take_keys(leader_epoch, import, now));
             }
             Some(End::Error(error)) => self.failed(id, &partition, &error.into()),
         }
@@ -503,6 +558,11 @@ fn position(core: &ReplicaFetcher<Following>, id: TopicPartition, report: Report
         last_epoch: matches!(report, Report::Begin(..)).then_some(at.tip.leader_epoch.get()),
         take_max: core.get(id).and_then(|followed| followed.handle.allowance.max()),
         durable_log_start_offset: Some(at.durable_log_start.get()),
+        keys_end: match at.keys_end {
+            KeysEnd::Off => None,
+            KeysEnd::Missing => Some(-1),
+            KeysEnd::At(end) => Some(end.get()),
+        },
         ..named
     }
 }

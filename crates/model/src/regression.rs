@@ -35,6 +35,16 @@ pub enum Regression {
     TaskAssignedBeforeRevoked,
     /// A streams group accepts a commit from an older member epoch for a task that has had another owner since.
     StaleTaskCommitAccepted,
+    /// A leader sends a follower its log, and not the idempotency keys of the records that it has removed.
+    KeysNotCopied,
+    /// A follower joins the ISR while it still lacks idempotency keys.
+    InSyncWithoutKeys,
+    /// A duplicate is acknowledged before its original is committed.
+    DuplicateAnsweredEarly,
+    /// An aborted transaction keeps its idempotency keys.
+    AbortedKeysKept,
+    /// A conditional append is stored wherever the log ends.
+    ConditionUnchecked,
 }
 
 #[cfg(feature = "regressions")]
@@ -44,7 +54,7 @@ thread_local! {
 
 impl Regression {
     /// Every regression.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 20] = [
         Self::SecondRoundSkipped,
         Self::HeartbeatRepeated,
         Self::CommitGoesBack,
@@ -60,6 +70,11 @@ impl Regression {
         Self::EpochStartRemoved,
         Self::TaskAssignedBeforeRevoked,
         Self::StaleTaskCommitAccepted,
+        Self::KeysNotCopied,
+        Self::InSyncWithoutKeys,
+        Self::DuplicateAnsweredEarly,
+        Self::AbortedKeysKept,
+        Self::ConditionUnchecked,
     ];
 
     /// Whether this thread runs without the fix.

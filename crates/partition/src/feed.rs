@@ -1,8 +1,8 @@
 //! A leader's end of a replication stream: what a follower's position changes, and what the follower is sent next.
 
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, Timestamp};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, Regression, Timestamp};
 
-use crate::{Error, FollowerPosition, Replica};
+use crate::{Error, FollowerPosition, Replica, fetcher::KeysEnd};
 
 /// How long a change of the leader's offsets alone may wait for a batch to go with.
 pub const OFFSETS_LINGER: std::time::Duration = std::time::Duration::from_millis(5);
@@ -28,6 +28,8 @@ pub struct Flow {
     /// Where the next batch is read.
     pub next_offset: Offset,
     sent_offsets: Option<LeaderOffsets>,
+    /// As the follower told it when the flow began.
+    keys_end: KeysEnd,
 }
 
 /// When a follower is sent a message about a partition.
@@ -50,6 +52,42 @@ impl Flow {
             leader_epoch: position.leader_epoch,
             next_offset: position.log_end_offset,
             sent_offsets: None,
+            keys_end: KeysEnd::Off,
+        }
+    }
+
+    /// The same flow to a follower that has these idempotency keys.
+    #[must_use]
+    pub const fn with_keys(self, keys_end: KeysEnd) -> Self {
+        Self { keys_end, ..self }
+    }
+
+    /// Whether the follower gets a snapshot of the leader's idempotency keys, which ends the flow, in place of the next batches.
+    ///
+    /// The leader's log may lack records below `removed_below`, which is `None` if it keeps no keys. It must be read together with the
+    /// batches: a follower that lags may be overtaken by retention or compaction at any time.
+    #[must_use]
+    pub fn needs_keys(&self, removed_below: Option<Offset>, high_watermark: Offset) -> bool {
+        match (self.keys_end, removed_below) {
+            (KeysEnd::Off, _) | (_, None) => false,
+            (KeysEnd::Missing, Some(_)) => true,
+            (KeysEnd::At(_), Some(_)) if Regression::KeysNotCopied.is_planted() => false,
+            (KeysEnd::At(end), Some(removed_below)) => {
+                let end = end.max(self.next_offset);
+                // From the log alone, a new replica would take keys for new whose windows are long over.
+                end < removed_below || (end == Offset::ZERO && high_watermark > Offset::ZERO)
+            }
+        }
+    }
+
+    /// What counts of the follower's position. One that lacks keys counts as having nothing, so that it is not elected: it would store
+    /// duplicates.
+    #[must_use]
+    pub fn counted(&self, position: FollowerPosition) -> FollowerPosition {
+        if self.keys_end == KeysEnd::Missing && !Regression::InSyncWithoutKeys.is_planted() {
+            FollowerPosition { log_end_offset: Offset::ZERO, flushed_end: Offset::ZERO, ..position }
+        } else {
+            position
         }
     }
 
@@ -132,6 +170,35 @@ mod tests {
         ] {
             assert_eq!(flow.delivery(has_batches, offsets(high_watermark), may_linger), delivery);
         }
+    }
+
+    #[test]
+    fn keys_are_sent_to_a_follower_that_can_not_take_them_from_the_log() {
+        let keys_at = |end| KeysEnd::At(Offset(end));
+        for (keys_end, next, removed_below, high_watermark, needs_keys) in [
+            (KeysEnd::Off, 4, Some(6), 9, false),
+            (KeysEnd::Missing, 4, None, 9, false),
+            (KeysEnd::Missing, 9, Some(0), 9, true),
+            (keys_at(4), 4, Some(4), 9, false),
+            (keys_at(4), 4, Some(5), 9, true),
+            (keys_at(4), 6, Some(5), 9, false),
+            (keys_at(8), 4, Some(8), 9, false),
+            (keys_at(0), 0, Some(0), 0, false),
+            (keys_at(0), 0, Some(0), 1, true),
+        ] {
+            let flow = Flow::new(1, &at(next)).with_keys(keys_end);
+            let found = flow.needs_keys(removed_below.map(Offset), Offset(high_watermark));
+            assert_eq!(found, needs_keys, "{keys_end:?} {next} {removed_below:?} {high_watermark}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_lacks_keys_counts_as_empty() {
+        let counted = |keys_end| Flow::new(1, &at(4)).with_keys(keys_end).counted(at(4));
+        assert_eq!(
+            [KeysEnd::Off, KeysEnd::At(Offset(4)), KeysEnd::Missing].map(counted),
+            [at(4), at(4), at(0)]
+        );
     }
 
     #[test]

@@ -34,6 +34,26 @@ pub const fn backoff_after(error: ErrorCode) -> Option<Duration> {
     }
 }
 
+/// How far a replica has the idempotency keys of its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeysEnd {
+    /// It keeps none, as its topic does not check keys.
+    Off,
+    /// It lacks some that its log can't give it.
+    Missing,
+    /// It has those of all records below this offset, which is its log's end or, after a snapshot, beyond it.
+    At(Offset),
+}
+
+impl KeysEnd {
+    const fn is_same_kind(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (Self::Off, Self::Off) | (Self::Missing, Self::Missing) | (Self::At(_), Self::At(_))
+        )
+    }
+}
+
 /// The offsets of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerOffsets {
@@ -47,6 +67,8 @@ pub struct FollowerOffsets {
     pub durable_log_start: Offset,
     /// Whether the leader waits for `flushed_end` and not for the log's end.
     pub counts_synced: bool,
+    /// Its idempotency keys. A leader reads this only when a flow begins.
+    pub keys_end: KeysEnd,
 }
 
 /// What a follower tells its leader of one partition.
@@ -91,9 +113,10 @@ impl<P> Followed<P> {
         self.flow.map(|(number, _)| number)
     }
 
-    /// Its position, changed or not. `None` between two flows, or if the replica follows another leadership by now.
+    /// Its position, changed or not. `None` between two flows, or if the replica follows another leadership by now or needs a new flow.
     pub fn progress(&self, offsets: Option<FollowerOffsets>) -> Option<Report> {
-        Some(Report::Progress(self.flow()?, self.own(offsets)?))
+        let ((number, told), offsets) = (self.flow?, self.own(offsets)?);
+        offsets.keys_end.is_same_kind(told.keys_end).then_some(Report::Progress(number, offsets))
     }
 
     fn own(&self, offsets: Option<FollowerOffsets>) -> Option<FollowerOffsets> {
@@ -184,6 +207,13 @@ impl<P> ReplicaFetcher<P> {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             let Some((number, told)) = followed.flow else { continue };
             let Some(offsets) = followed.own(offsets_of(&followed.handle)) else { continue };
+            if !offsets.keys_end.is_same_kind(told.keys_end) {
+                // Keys were turned on or off, or lost: whether it needs a snapshot is decided anew.
+                self.last_flow += 1;
+                followed.flow = Some((self.last_flow, offsets));
+                reports.push((id, Report::Begin(self.last_flow, offsets)));
+                continue;
+            }
             // What is written and does not count as kept yet is of no use to a leader.
             if offsets.flushed_end != told.flushed_end
                 || offsets.durable_log_start != told.durable_log_start
@@ -227,6 +257,7 @@ mod tests {
             flushed_end: Offset(flushed_end),
             durable_log_start: Offset(start),
             counts_synced,
+            keys_end: KeysEnd::At(Offset(end)),
         }
     }
 
@@ -266,6 +297,13 @@ mod tests {
         assert!(fetcher.in_flow(ID, 2).is_none() && fetcher.in_flow(ID, 3).is_some());
         fetcher.remove(ID);
         assert_eq!(fetcher.reports(LATER, [ID], |()| Some(BEGUN)), [(ID, Report::End)]);
+    }
+
+    #[test]
+    fn a_replica_that_loses_its_keys_begins_a_new_flow() {
+        let (mut fetcher, lost) = (flowing(), FollowerOffsets { keys_end: KeysEnd::Missing, ..BEGUN });
+        assert_eq!(fetcher.get(ID).unwrap().progress(Some(lost)), None);
+        assert_eq!(fetcher.reports(NOW, [ID, ID], |()| Some(lost)), [(ID, Report::Begin(2, lost))]);
     }
 
     #[test]

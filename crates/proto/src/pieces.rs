@@ -68,6 +68,7 @@ mod tests {
             log_start_offset: 5,
             replicated_end: 77,
             batches,
+            keys: Bytes::new(),
             end,
         }
     }

@@ -1,7 +1,7 @@
 //! What a leader reads for its followers.
 
 use semel_env::Disk;
-use semel_log::Slice;
+use semel_log::{ReadError, Slice};
 use semel_model::{EpochEnd, LeaderEpoch, Offset};
 use semel_partition::{Error, FlowStart, ServedBy, feed::LeaderOffsets};
 
@@ -15,6 +15,8 @@ pub struct Fed<D: Disk> {
     pub offsets: LeaderOffsets,
     /// Exclusive.
     pub log_end_offset: Offset,
+    /// Below it the log may lack records whose idempotency keys are kept; `None` if it keeps no keys.
+    pub keys_removed_below: Option<Offset>,
 }
 
 impl<D: Disk> Store<D> {
@@ -36,8 +38,15 @@ impl<D: Disk> Store<D> {
         self.replica.validate_fetch_epoch(Some(leader_epoch), ServedBy::Leader)?;
         self.enforce_invariants()?;
         let log_end_offset = self.replica.log_end_offset();
+        self.align_keys().map_err(ReadError::from)?;
+        let keys_removed_below = self.log.keys().map(|keys| keys.removed_below());
         if next == log_end_offset {
-            return Ok(Fed { slice: None, offsets: self.leader_offsets(), log_end_offset });
+            return Ok(Fed {
+                slice: None,
+                offsets: self.leader_offsets(),
+                log_end_offset,
+                keys_removed_below,
+            });
         }
         let slice = self.read_for_follower(next, max_bytes)?;
         self.enforce(check_after_read(&slice, next, log_end_offset))?;
@@ -45,6 +54,7 @@ impl<D: Disk> Store<D> {
             slice: (!slice.is_empty()).then_some(slice),
             offsets: self.leader_offsets(),
             log_end_offset,
+            keys_removed_below,
         })
     }
 

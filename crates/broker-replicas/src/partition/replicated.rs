@@ -304,7 +304,7 @@ impl Partition {
         Ok(())
     }
 
-    fn check_follows(
+    pub(super) fn check_follows(
         &self,
         replica: &semel_partition::Replica,
         leader_epoch: LeaderEpoch,
@@ -318,7 +318,7 @@ impl Partition {
         ))
     }
 
-    fn follow_failed(&self, error: &FollowError) -> Failure {
+    pub(super) fn follow_failed(&self, error: &FollowError) -> Failure {
         if let Some(cause) = error.storage() {
             self.directory().trouble(cause);
         }
