@@ -452,7 +452,10 @@ impl ProducerTable {
         self.producers.values().all(|producer| {
             let known: Vec<_> = producer.window.iter().collect();
             known.windows(2).all(|pair| {
-                let joined = pair[0].last_sequence.next() == pair[1].first_sequence();
+                // A replica that copies a compacted log misses batches, whose offsets are missing too.
+                let skipped = pair[1].first_sequence().get().wrapping_sub(pair[0].last_sequence.next().get())
+                    & i32::MAX;
+                let joined = i64::from(skipped) < pair[1].first_offset().since(pair[0].last_offset);
                 let unsequenced =
                     pair[0].last_sequence == Sequence::NONE || pair[1].last_sequence == Sequence::NONE;
                 pair[0].last_offset < pair[1].first_offset() && (joined || unsequenced)
