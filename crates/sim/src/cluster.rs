@@ -38,6 +38,10 @@ pub(crate) const SOURCE: &str = "source";
 pub(crate) const SINK: &str = "sink";
 /// A compacted topic.
 pub(crate) const TABLE: &str = "table";
+/// A compacted topic with idempotency keys.
+pub(crate) const ORDERS: &str = "orders";
+/// What conditional writers race for.
+const LEDGER: &str = "ledger";
 
 /// Every process and what is between them.
 pub(crate) struct Cluster {
@@ -63,6 +67,9 @@ impl Cluster {
         }
         if aim.is_none() && flaw.is_none() && crate::has_streams(seed) {
             settings.add_streams(&mut random);
+        }
+        if aim.is_none() && flaw.is_none() && crate::has_keys(seed) {
+            settings.add_keys(&mut random);
         }
         if aim.is_none() {
             settings.journal_bytes = [0, 32 << 10, 512 << 10][(seed % 3) as usize];
@@ -116,6 +123,7 @@ impl Cluster {
         };
         self.settle(heals, "the cluster heals when all faults are over");
         self.brokers.iter().for_each(|broker| broker.compare_table(&mut self.world));
+        self.brokers.iter_mut().for_each(|broker| broker.compare_keys(&mut self.world));
         self.world.history.hash(self.world.truth.digest());
     }
 
@@ -149,6 +157,14 @@ impl Cluster {
             table.configs.push(("cleanup.policy".to_owned(), "compact,delete".to_owned()));
             topics.push(table);
         }
+        if settings.tasks.iter().any(|task| matches!(task, Task::Order(_))) {
+            let mut orders = topic(ORDERS, 1, minimum, durability);
+            orders.configs.push(("cleanup.policy".to_owned(), "compact,delete".to_owned()));
+            topics.push(orders);
+        }
+        if settings.tasks.iter().any(|task| matches!(task, Task::Race(_))) {
+            topics.push(topic(LEDGER, 1, minimum, durability));
+        }
         let count = topics.len();
         let request = Request::CreateTopics(CreateTopics { topics, validate_only: false });
         let brokers = usize::from(settings.brokers);
@@ -175,7 +191,10 @@ impl Cluster {
             transactions: id(CoordinatorKind::Transaction.topic()),
             groups: id(CoordinatorKind::Group.topic()),
             table: id(TABLE),
+            orders: id(ORDERS),
+            ledger: id(LEDGER),
         };
+        self.world.truth.keep_keys_for(self.world.settings.key_window);
         Some(partitions_of(image, SOURCE))
     }
 

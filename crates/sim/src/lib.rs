@@ -132,6 +132,10 @@ pub struct Outcome {
     pub accepted: u64,
     /// Offsets that members of the streams group committed.
     pub streams_commits: u64,
+    /// Orders that were acknowledged again under their idempotency keys.
+    pub duplicates: u64,
+    /// Conditional appends that won, and that were told at once that they had lost.
+    pub conditional: (u64, u64),
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
@@ -150,6 +154,12 @@ pub const fn is_wide(seed: u64) -> bool {
 #[must_use]
 pub const fn has_streams(seed: u64) -> bool {
     matches!(seed % 10, 7 | 9)
+}
+
+/// Whether a seed also has idempotency keys and conditional appends. Half of these seeds are [wide](is_wide).
+#[must_use]
+pub const fn has_keys(seed: u64) -> bool {
+    matches!(seed % 10, 4 | 8)
 }
 
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
@@ -189,6 +199,8 @@ fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
         committed: world.truth.transactions().0,
         accepted: world.truth.accepted(),
         streams_commits: world.truth.streams_commit_count(),
+        duplicates: world.truth.duplicates(),
+        conditional: world.truth.entries(),
         violation,
         history,
     }

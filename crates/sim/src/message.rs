@@ -87,6 +87,10 @@ pub(crate) struct Part {
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
     Batches(Bytes, LeaderOffsets),
+    /// A chunk of a snapshot of idempotency keys.
+    Keys(Bytes),
+    /// The snapshot is complete.
+    KeysSent,
     Diverges(EpochEnd),
     StartOver(Offset),
     /// The flow ended or never began.
@@ -110,6 +114,8 @@ pub(crate) struct Produce {
 pub(crate) enum Refused {
     /// By the replica's rules.
     Partition(semel_partition::Error),
+    /// For the batch's idempotency keys or its expected offset, which is final once the high watermark is at that offset.
+    Rejected(ErrorCode, Offset),
     /// By this name.
     Code(ErrorCode),
 }
@@ -117,7 +123,7 @@ pub(crate) enum Refused {
 impl Refused {
     pub(crate) const fn code(self) -> ErrorCode {
         match self {
-            Self::Code(code) => code,
+            Self::Code(code) | Self::Rejected(code, _) => code,
             Self::Partition(error) => error.code(),
         }
     }
@@ -127,6 +133,7 @@ impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::Partition(error) => Self::Partition(error),
+            Refusal::Rejected(rejection) => Self::Rejected(rejection.code(), rejection.final_at()),
             refusal => Self::Code(refusal.code()),
         }
     }

@@ -14,11 +14,14 @@ use semel_shard::Limits;
 
 use crate::{
     Flaw,
-    client::{Duty, Habit, StreamsConfig, Task},
+    client::{Delivery, Duty, Habit, RetryBy, StreamsConfig, Task},
     cluster::{SINK, SOURCE},
     nemesis::Fault,
     random::Random,
 };
+
+/// A window of idempotency keys that no run outlasts, however its clocks are set.
+pub(crate) const LONG_WINDOW: Millis = Millis(24 * 3_600_000);
 
 /// What a run is made with.
 #[derive(Clone, Debug)]
@@ -77,6 +80,10 @@ pub(crate) struct Settings {
     pub(crate) answers_lost: u64,
     /// How many of a thousand requests to the table are DeleteRecords.
     pub(crate) deletions: u64,
+    /// The same of the services' requests.
+    pub(crate) order_deletions: u64,
+    /// `semel.idempotency.window.ms`.
+    pub(crate) key_window: Millis,
     /// Each with the time from one to the next, on average.
     pub(crate) faults: Vec<(Fault, Duration)>,
 }
@@ -144,6 +151,8 @@ impl Settings {
             questions_late: 0,
             answers_lost: 0,
             deletions: 0,
+            order_deletions: 0,
+            key_window: LONG_WINDOW,
             faults,
         }
     }
@@ -187,6 +196,25 @@ impl Settings {
         }
     }
 
+    /// Adds services with idempotency keys on a topic that keeps few of their records, and writers that race conditional appends.
+    pub(crate) fn add_keys(&mut self, random: &mut Random) {
+        self.tasks.extend([Delivery::Plain, Delivery::Idempotent].map(Task::Order));
+        if self.coordinators > 0 {
+            self.tasks.extend(vec![Task::Order(Delivery::Transactional); 1 + random.index(2)]);
+        }
+        self.tasks.extend([RetryBy::Sequence, RetryBy::IdempotencyKeys].map(Task::Race));
+        self.order_deletions = random.pick(&[0, 5, 50]);
+        // A window counts by wall clocks.
+        if self.faults.iter().all(|(fault, _)| *fault != Fault::SetClock) {
+            self.key_window = random.pick(&[Millis(10_000), Millis(60_000), LONG_WINDOW]);
+        }
+        for fault in [Fault::Reassign, Fault::KillBroker] {
+            if random.chance(500) {
+                self.faults.push((fault, random.spread(Duration::from_secs(3), Duration::from_secs(80))));
+            }
+        }
+    }
+
     /// Makes it likely that this flaw shows: the faults that it takes come often, and much is under way when they do.
     pub(crate) fn provoke(&mut self, flaw: Flaw) {
         let faults: &[Fault] = match flaw {
@@ -220,7 +248,12 @@ impl Settings {
             self.tasks.retain(|task| match task {
                 Task::Produce => true,
                 Task::Consume(habit) => habit.group.is_none(),
-                Task::Work(..) | Task::Update | Task::Share | Task::Streams(_) => false,
+                Task::Work(..)
+                | Task::Update
+                | Task::Share
+                | Task::Streams(_)
+                | Task::Order(_)
+                | Task::Race(_) => false,
             });
             self.tasks.iter_mut().for_each(|task| {
                 if let Task::Consume(habit) = task {
@@ -360,6 +393,34 @@ impl Settings {
                 (self.replication_factor, self.min_insync_replicas) = (3, 1);
                 self.deletions = if regression == Regression::StartInsideBatch { 30 } else { 0 };
                 &[(Fault::KillBroker, 6000)]
+            }
+            Regression::KeysNotCopied | Regression::InSyncWithoutKeys => {
+                (self.tasks, self.coordinators) = (vec![Task::Order(Delivery::Idempotent)], 0);
+                (self.brokers, self.replication_factor, self.min_insync_replicas) = (5, 2, 1);
+                if regression == Regression::KeysNotCopied {
+                    self.pace = millis(40);
+                    &[(Fault::Reassign, 3000)]
+                } else {
+                    // The log is mostly empty, so that a new replica has caught up as soon as it has started over.
+                    (self.order_deletions, self.pace) = (700, millis(500));
+                    &[(Fault::Reassign, 500), (Fault::Reset, 200)]
+                }
+            }
+            Regression::DuplicateAnsweredEarly => {
+                (self.tasks, self.coordinators) = (vec![Task::Order(Delivery::Plain); 3], 0);
+                &[(Fault::KillBroker, 6000)]
+            }
+            Regression::AbortedKeysKept => {
+                self.tasks = [Delivery::Transactional, Delivery::Transactional, Delivery::Plain]
+                    .map(Task::Order)
+                    .into();
+                &[(Fault::KillBroker, 6000)]
+            }
+            Regression::ConditionUnchecked => {
+                self.tasks =
+                    [RetryBy::Sequence, RetryBy::Sequence, RetryBy::IdempotencyKeys].map(Task::Race).into();
+                self.coordinators = 0;
+                &[(Fault::KillBroker, 6000), (Fault::Reset, 500)]
             }
         };
         self.faults = faults.iter().map(|(fault, every)| (*fault, millis(*every))).collect();

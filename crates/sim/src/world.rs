@@ -229,8 +229,12 @@ impl World {
 
     /// What the node's wall clock shows.
     pub(crate) fn wall(&self, node: NodeId) -> Timestamp {
-        let elapsed = i64::try_from(self.now.as_millis()).unwrap_or(i64::MAX);
-        Timestamp(BEGIN + elapsed + self.machines[node.at()].skew)
+        Timestamp(self.true_time().0 + self.machines[node.at()].skew)
+    }
+
+    /// What a wall clock shows that nobody has set.
+    pub(crate) fn true_time(&self) -> Timestamp {
+        Timestamp(BEGIN + self.monotonic().0)
     }
 
     /// Every node's monotonic clock, in milliseconds.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_streams, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_keys, has_streams, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -42,6 +42,16 @@ fn a_streams_group_breaks_no_promise() {
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.streams_commits > 0, "seed {seed} has shown nothing");
     }
+}
+
+#[test]
+fn idempotency_keys_and_conditional_appends_break_no_promise() {
+    // The wide ones run above.
+    let seed = (1..).find(|seed| has_keys(*seed) && !is_wide(*seed)).unwrap();
+    let outcome = run(seed, None, 0);
+    assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+    let (won, lost) = outcome.conditional;
+    assert!(outcome.duplicates > 0 && won > 0 && lost > 0, "seed {seed} has shown nothing: {outcome:?}");
 }
 
 #[test]
@@ -97,6 +107,8 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
     const NOT_LOST: &str = "1: what was acknowledged is not lost";
     const SAME_TABLE: &str = "2: all replicas of a compacted topic give the same table";
     const METADATA: &str = "13: acknowledged metadata survives";
+    const KEYS_KNOWN: &str = "16: a replica that may lead knows every stored key";
+    const KEY_STORED: &str = "16: an acknowledged idempotency key is stored";
     for regression in Regression::ALL {
         let (pinned, invariant) = match regression {
             Regression::SecondRoundSkipped => (22, HEALS),
@@ -113,6 +125,13 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
             Regression::StaleTaskCommitAccepted => (12, "11: only a task's latest owner commits for it"),
+            Regression::KeysNotCopied => (7, KEYS_KNOWN),
+            Regression::InSyncWithoutKeys => (1, KEYS_KNOWN),
+            Regression::DuplicateAnsweredEarly => (1, KEY_STORED),
+            Regression::AbortedKeysKept => (1, KEY_STORED),
+            Regression::ConditionUnchecked => {
+                (1, "17: a conditional append is stored where it says or not at all")
+            }
             Regression::LateOffsetsTaken => {
                 (27, "7: no late request of an ended transaction joins the next one")
             }

@@ -26,7 +26,10 @@ impl Running {
             return;
         }
         self.clean_at = world.now + BACKOFF;
-        let id = world.truth.topics.table();
+        self.compact(world.truth.topics.table(), world);
+    }
+
+    pub(super) fn compact(&mut self, id: TopicPartition, world: &mut World) {
         let Some(hosted) = self.partitions.get_mut(&id) else { return };
         let store = &mut hosted.store;
         let hash_seed = [world.random.next(), world.random.next()];

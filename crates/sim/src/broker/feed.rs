@@ -2,9 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use semel_env::sim::SimDisk;
+use semel_log::{ReadError, keys::KeyExport};
 use semel_model::{BrokerEpoch, BrokerId, TopicPartition};
 use semel_partition::{
-    Error, FlowStart, FollowerPosition,
+    Error, FlowStart, FollowerPosition, ServedBy,
     alter_partition::may_join,
     feed::{Delivery, Flow, OFFSETS_LINGER},
     fetcher::{FollowerOffsets, Report},
@@ -21,11 +23,17 @@ use crate::{
 /// What one partition gets at a time, in bytes.
 const PART_BYTES: u32 = 1 << 20;
 
+/// A snapshot of keys is small here, and must take long enough for something to happen meanwhile.
+const KEYS_BYTES: usize = 4 << 10;
+const KEYS_PAUSE: Duration = Duration::from_millis(20);
+
 /// One follower's stream.
 pub(super) struct Feed {
     follower: BrokerId,
     life: BrokerEpoch,
     flows: BTreeMap<TopicPartition, Flow>,
+    /// The snapshots of keys that flows send in place of batches.
+    exports: BTreeMap<TopicPartition, KeyExport<SimDisk>>,
     /// Of which there is something to say; whether watermarks alone may wait.
     news: BTreeMap<TopicPartition, bool>,
     ends: Vec<Part>,
@@ -43,8 +51,13 @@ impl Feed {
     }
 
     fn finish(&mut self, partition: TopicPartition, flow: u64, body: Body) {
-        self.flows.remove(&partition);
+        self.drop_flow(partition);
         self.ends.push(Part { partition, flow, body });
+    }
+
+    fn drop_flow(&mut self, partition: TopicPartition) -> Option<Flow> {
+        self.exports.remove(&partition);
+        self.flows.remove(&partition)
     }
 }
 
@@ -70,6 +83,7 @@ impl Running {
             follower,
             life,
             flows: BTreeMap::new(),
+            exports: BTreeMap::new(),
             news: BTreeMap::new(),
             ends: Vec::new(),
             speaks_at: None,
@@ -81,7 +95,7 @@ impl Running {
                     (flow, self.position(stream, id, flow, offsets, false, world))
                 }
                 Report::End => {
-                    self.feeds.entry(stream).and_modify(|feed| _ = feed.flows.remove(&id));
+                    self.feeds.entry(stream).and_modify(|feed| _ = feed.drop_flow(id));
                     continue;
                 }
             };
@@ -101,7 +115,7 @@ impl Running {
         stream: StreamId,
         id: TopicPartition,
         number: u64,
-        FollowerOffsets { leader_epoch, tip, flushed_end, .. }: FollowerOffsets,
+        FollowerOffsets { leader_epoch, tip, flushed_end, keys_end, .. }: FollowerOffsets,
         begins: bool,
         world: &mut World,
     ) -> Result<(), Error> {
@@ -127,7 +141,7 @@ impl Running {
                 };
             }
             world.history.note(world.now, Some(self.me), Some(id), || {
-                format!("broker {} begins at {tip:?}: {start:?}", feed.follower)
+                format!("broker {} begins at {tip:?}, keys {keys_end:?}: {start:?}", feed.follower)
             });
             let end = match start {
                 FlowStart::Agrees => None,
@@ -138,9 +152,11 @@ impl Running {
                 feed.finish(id, number, end);
                 return Ok(());
             }
-            feed.flows.insert(id, Flow::new(number, &at));
+            feed.drop_flow(id);
+            feed.flows.insert(id, Flow::new(number, &at).with_keys(keys_end));
             feed.news.insert(id, true);
         }
+        let at = feed.flows.get(&id).map_or(at, |flow| flow.counted(at));
         let (now, image) = (world.wall(self.me), self.controllers.session.image());
         let may_join = |broker, epoch| may_join(image, id, broker, epoch);
         if hosted
@@ -167,7 +183,7 @@ impl Running {
                 Ok(part) => parts.extend(part),
                 Err(error) => {
                     self.fetch_failed(&error);
-                    let ended = self.feeds.get_mut(&stream).and_then(|feed| feed.flows.remove(&id));
+                    let ended = self.feeds.get_mut(&stream).and_then(|feed| feed.drop_flow(id));
                     parts.extend(ended.map(|flow| Part {
                         partition: id,
                         flow: flow.number,
@@ -193,8 +209,15 @@ impl Running {
         let store = &mut self.partitions.get_mut(&id).ok_or(Error::NotLeaderOrFollower)?.store;
         // A compacted log is small here, and its copy must take long enough for a leader to fail meanwhile.
         let max_bytes = if store.log.config().cleanup_policy.compact { 200 } else { PART_BYTES };
-        let Fed { slice, offsets, log_end_offset } =
+        if feed.exports.contains_key(&id) {
+            return self.keys_part(stream, id, world);
+        }
+        let Fed { slice, offsets, log_end_offset, keys_removed_below } =
             store.feed(flow.leader_epoch, flow.next_offset, max_bytes)?;
+        if flow.needs_keys(keys_removed_below, offsets.high_watermark) {
+            feed.exports.insert(id, store.export_keys(flow.leader_epoch)?);
+            return self.keys_part(stream, id, world);
+        }
         match flow.delivery(slice.is_some(), offsets, may_linger) {
             Delivery::Never => Ok(None),
             Delivery::AfterLinger => {
@@ -214,5 +237,28 @@ impl Running {
                 Ok(Some(part))
             }
         }
+    }
+
+    /// The next chunk of the snapshot that a flow sends, or its end.
+    fn keys_part(
+        &mut self,
+        stream: StreamId,
+        id: TopicPartition,
+        world: &mut World,
+    ) -> Result<Option<Part>, FetchError> {
+        let Some(feed) = self.feeds.get_mut(&stream) else { return Ok(None) };
+        let (Some(flow), Some(export)) = (feed.flows.get(&id).copied(), feed.exports.get_mut(&id)) else {
+            return Ok(None);
+        };
+        let chunk = export.next_chunk(KEYS_BYTES, world.wall(self.me)).map_err(ReadError::from)?;
+        let store = &self.partitions.get(&id).ok_or(Error::NotLeaderOrFollower)?.store;
+        store.replica.validate_fetch_epoch(Some(flow.leader_epoch), ServedBy::Leader)?;
+        if chunk.is_some() {
+            feed.news.insert(id, true);
+            feed.wake(stream, self.me, KEYS_PAUSE, world);
+        } else {
+            feed.drop_flow(id);
+        }
+        Ok(Some(Part { partition: id, flow: flow.number, body: chunk.map_or(Body::KeysSent, Body::Keys) }))
     }
 }

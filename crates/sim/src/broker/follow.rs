@@ -1,10 +1,16 @@
 //! The streams by which a broker follows its leaders (the shell's `replication::follow`).
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
+use semel_env::sim::SimDisk;
 use semel_kafka_wire::ErrorCode;
+use semel_log::keys::KeyImport;
 use semel_model::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use semel_partition::fetcher::{RECONNECT_BACKOFF, REMINDER_INTERVAL, ReplicaFetcher, backoff_after};
+use semel_store::FollowError;
 
 use super::{Running, partition::TURN};
 use crate::{
@@ -24,6 +30,8 @@ pub(super) struct Fetcher {
     remind_at: Duration,
     changed: BTreeSet<TopicPartition>,
     is_woken: bool,
+    /// The snapshots of keys that are arriving, each with the number of its flow.
+    imports: BTreeMap<(TopicPartition, u64), KeyImport<SimDisk>>,
 }
 
 impl Fetcher {
@@ -102,6 +110,7 @@ impl Running {
     pub(super) fn tell(&mut self, leader: BrokerId, world: &mut World) {
         let Some(fetcher) = self.fetchers.get_mut(&leader) else { return };
         fetcher.is_woken = false;
+        fetcher.imports.retain(|(id, flow), _| fetcher.core.in_flow(*id, *flow).is_some());
         let Some(stream) = fetcher.stream else { return };
         // Nobody waits for an answer to DeleteRecords here, so no leader needs the durable log start.
         let offsets_of = |id: &TopicPartition| self.partitions.get(id)?.store.follower_offsets(Offset::ZERO);
@@ -121,8 +130,14 @@ impl Running {
         for Part { partition: id, flow, body } in parts {
             let followed = self.fetchers.get_mut(&leader).and_then(|fetcher| fetcher.core.in_flow(id, flow));
             let Some(leader_epoch) = followed.map(|followed| followed.leader_epoch()) else { continue };
-            let is_last = !matches!(body, Body::Batches(..));
-            let pause = match self.take_part(id, leader_epoch, body, world) {
+            let is_last = !matches!(body, Body::Batches(..) | Body::Keys(_));
+            let imports = self.fetchers.get_mut(&leader).map(|fetcher| &mut fetcher.imports);
+            let mut import = imports.and_then(|imports| imports.remove(&(id, flow)));
+            let taken = self.take_part(id, leader_epoch, body, &mut import, world);
+            if let (Some(import), Some(fetcher)) = (import, self.fetchers.get_mut(&leader)) {
+                fetcher.imports.insert((id, flow), import);
+            }
+            let pause = match taken {
                 Ok(()) => is_last.then_some(Duration::ZERO),
                 Err(code) => Some(backoff_after(code).unwrap_or(BACKOFF)),
             };
@@ -138,6 +153,7 @@ impl Running {
         id: TopicPartition,
         leader_epoch: LeaderEpoch,
         body: Body,
+        import: &mut Option<KeyImport<SimDisk>>,
         world: &mut World,
     ) -> Result<(), ErrorCode> {
         let now = world.wall(self.me);
@@ -150,13 +166,21 @@ impl Running {
         }
         let taken = match body {
             Body::Batches(batches, offsets) => hosted.store.take_replicated(&batches, offsets, now).map(drop),
+            Body::Keys(chunk) => import
+                .take()
+                .map_or_else(|| hosted.store.import_keys(), Ok)
+                .and_then(|begun| import.insert(begun).write(&chunk, now).map_err(FollowError::Keys)),
+            Body::KeysSent => hosted.store.take_keys(import.take(), now),
             Body::Diverges(end) => hosted.store.diverged(end, now),
             Body::StartOver(offset) => hosted.store.start_over(offset, now),
             Body::Failed(code) => return Err(code),
         };
         world.history.note(world.now, Some(self.me), Some(id), || {
             let (to, high_watermark) = (hosted.store.tip(), hosted.store.replica.high_watermark());
-            format!("followed from {from} to {to:?}, high watermark {high_watermark}: {taken:?}")
+            let keys = hosted.store.keys_end();
+            format!(
+                "followed from {from} to {to:?}, high watermark {high_watermark}, keys {keys:?}: {taken:?}"
+            )
         });
         self.moved(id, world);
         taken.map_err(|error| {

@@ -11,16 +11,17 @@ mod feed;
 mod follow;
 mod given_up;
 mod in_sync;
+mod keys;
 mod partition;
 mod produce;
 mod read;
 mod shares;
 
 use semel_store::{Checkpoints, ClosedLog};
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use semel_env::sim::SimDisk;
-use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Reach, StorageError};
+use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Reach, StorageError, keys::KeyBudget};
 use semel_metadata::IncarnationId;
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, ProducerId, TopicPartition};
 
@@ -84,6 +85,8 @@ pub(crate) struct Running {
     /// The share group's queues.
     queues: BTreeMap<TopicPartition, Shared>,
     clean_at: Duration,
+    key_budget: Arc<KeyBudget>,
+    keys_at: Duration,
     partitions: BTreeMap<TopicPartition, Hosted>,
     /// Followers' streams.
     feeds: BTreeMap<StreamId, Feed>,
@@ -155,6 +158,8 @@ impl Broker {
             readers: Readers::default(),
             queues: BTreeMap::new(),
             clean_at: world.now,
+            key_budget: keys::budget(world.events),
+            keys_at: world.now,
             partitions: BTreeMap::new(),
             feeds: BTreeMap::new(),
             fetchers: BTreeMap::new(),
@@ -285,6 +290,11 @@ impl Broker {
         self.running.iter().for_each(|running| running.compare_table(world));
     }
 
+    /// Looks up what was committed among its replica's idempotency keys.
+    pub(crate) fn compare_keys(&mut self, world: &mut World) {
+        self.running.iter_mut().for_each(|running| running.compare_keys(world));
+    }
+
     /// A replica that is open here.
     pub(crate) fn replica(&self, id: TopicPartition) -> Option<&semel_partition::Replica> {
         Some(&self.running.as_ref()?.partitions.get(&id)?.store.replica)
@@ -301,6 +311,7 @@ impl Running {
         self.tend_readers(world);
         self.tend_queues(world);
         self.tend_cleaning(world);
+        self.tend_keys(world);
         self.tend_journal(world);
         self.answers.tend(self.me, world);
         if self.dir.has_failed() && world.now >= *self.restarts_at.get_or_insert(world.now + REPAIR) {
@@ -314,6 +325,7 @@ impl Running {
             self.checkpoint();
             // The cleaner works on what is synced.
             self.sync(world.truth.topics.table(), world);
+            self.sync(world.truth.topics.orders(), world);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use semel_env::sim::SimDisk;
 use semel_log::{FlushTicket, LogDir, PartitionName};
 use semel_metadata::ClusterImage;
-use semel_model::{Offset, TopicPartition};
+use semel_model::{Millis, Offset, TopicPartition};
 use semel_partition::{
     Config, Durability, Error, RoleKind, Verifications,
     acks::{PendingAcks, WaitError},
@@ -17,10 +17,13 @@ use semel_store::{ClosedLog, FollowError, Opening, Store, produced::Work};
 use super::{Running, answers::Answers, cleaner};
 use crate::{
     Flaw,
-    cluster::TABLE,
+    cluster::{ORDERS, TABLE},
     message::{Message, Refused},
     world::{NodeId, StreamId, World},
 };
+
+/// Shorter than every window of keys.
+const ORDERS_RETENTION: Millis = Millis(8000);
 
 /// A replica that is open.
 pub(super) struct Hosted {
@@ -43,6 +46,8 @@ pub(super) struct Hosted {
 pub(super) enum Waiting {
     /// A producer's batch begins there.
     Produced(Offset),
+    /// A producer's batch is refused because of records that are not committed yet.
+    Refused(Refused),
     /// What an owner appended.
     Appended(Appended),
     /// A marker stands.
@@ -53,6 +58,7 @@ impl Waiting {
     fn done(self, call: u64) -> Message {
         match self {
             Self::Produced(base_offset) => Message::Produced(call, Ok(base_offset)),
+            Self::Refused(refused) => Message::Produced(call, Err(refused)),
             Self::Appended(appended) => Message::Appended(call, Ok(appended)),
             Self::Marked => Message::Marked(call, Ok(())),
         }
@@ -61,7 +67,7 @@ impl Waiting {
     fn failed(self, call: u64, error: WaitError) -> Message {
         let refused = Refused::Code(error.code());
         match self {
-            Self::Produced(_) => Message::Produced(call, Err(refused)),
+            Self::Produced(_) | Self::Refused(_) => Message::Produced(call, Err(refused)),
             Self::Appended(_) => Message::Appended(call, Err(refused)),
             Self::Marked => Message::Marked(call, Err(refused.code())),
         }
@@ -97,8 +103,15 @@ impl Running {
             retention_ms: None,
             ..semel_log::Config::default()
         };
-        if name.topic.as_str() == TABLE {
-            log_config = cleaner::compacted(log_config);
+        match name.topic.as_str() {
+            TABLE => log_config = cleaner::compacted(log_config),
+            ORDERS => {
+                log_config = semel_log::Config {
+                    retention_ms: Some(ORDERS_RETENTION),
+                    ..cleaner::compacted(log_config)
+                }
+            }
+            _ => {}
         }
         let opening = Opening {
             broker: self.id,
@@ -108,7 +121,13 @@ impl Running {
             replica: config,
             monotonic: world.monotonic(),
         };
-        match closed.open(&self.dir, opening, now) {
+        let opened = closed.open(&self.dir, opening, now).and_then(|(mut store, recovery)| {
+            if name.topic.as_str() == ORDERS {
+                store.keep_keys(world.settings.key_window, &self.key_budget, now)?;
+            }
+            Ok((store, recovery))
+        });
+        match opened {
             Ok((store, recovery)) => {
                 let (compared, end) = (store.replica.log_start_offset(), store.replica.log_end_offset());
                 world.history.note(world.now, Some(self.me), Some(id), || {
@@ -170,7 +189,8 @@ impl Running {
         world.history.note(world.now, Some(self.me), Some(id), || {
             format!("{role:?} by {state:?}, log end {end}, {change:?}")
         });
-        if role == RoleKind::Leader && before != replica.leader_epoch() {
+        let begins_to_lead = role == RoleKind::Leader && before != replica.leader_epoch();
+        if begins_to_lead {
             world.truth.leads(id, self.id, state.leader_epoch, end);
             if world.has(Flaw::ProducersForgotten) {
                 replica.reload(&[], now);
@@ -189,6 +209,9 @@ impl Running {
             }
         }
         self.moved(id, world);
+        if begins_to_lead && id == world.truth.topics.orders() {
+            self.compare_keys(world);
+        }
         if let (Some(error), Some(hosted)) = (change.pending_acks, self.partitions.get_mut(&id)) {
             hosted.fail_waiting(error, &mut self.answers, self.me, world);
         }
@@ -290,7 +313,7 @@ impl Hosted {
             let (bytes, next_offset) = match read {
                 Ok((bytes, next)) if next > self.compared => (bytes, next),
                 // Compaction may have left nothing before the high watermark.
-                Ok(_) if id.topic == world.truth.topics.table => return,
+                Ok(_) if world.truth.topics.is_compacted(id.topic) => return,
                 Ok(_) => {
                     let seen = format!("broker {broker} has nothing at {}", self.compared);
                     return world.truth.fail("1: what was acknowledged is not lost", Some(id), seen);
@@ -301,7 +324,13 @@ impl Hosted {
                 }
             };
             for batch in Batches::new(bytes).flatten() {
-                world.truth.committed(id, broker, self.store.replica.leader_epoch(), &batch);
+                world.truth.committed(
+                    id,
+                    broker,
+                    self.store.replica.leader_epoch(),
+                    &batch,
+                    world.true_time(),
+                );
             }
             self.compared = next_offset;
         }

@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 
 use semel_env::sim::SimDisk;
 use semel_kafka_wire::ErrorCode;
-use semel_model::{Offset, Timestamp, TopicPartition};
+use semel_model::{Offset, Regression, Timestamp, TopicPartition};
 use semel_partition::Acks;
-use semel_record::{BatchErrorKind, DecodeLimits, Limits, validate_produced};
+use semel_record::{
+    BatchErrorKind, Compressed, DecodeLimits, Limits,
+    idempotency::{Inspected, Placement, inspect_produced},
+};
 use semel_store::{
     Protocol, Store, ToWrite, WriteError,
-    produced::{Appended, Asked, Produced, Taken, Verified},
+    produced::{Appended, Asked, Conditions, Produced, Taken, Verified},
 };
 use semel_txn::{Partition, Producer, verification};
 
@@ -41,7 +44,7 @@ pub(super) fn write(
     to: ToWrite<'_>,
     trouble: &mut Option<WriteError>,
 ) -> Result<(), Refused> {
-    let written = store.write(to.batch, to.marker, to.base_offset, to.leader_epoch, to.now);
+    let written = store.write_checked(to);
     written.map(drop).map_err(|error| {
         let code = error.code();
         *trouble = Some(error);
@@ -69,19 +72,25 @@ impl Running {
             let error = Refused::Partition(self.not_hosted(id));
             return self.answers.send(self.me, stream, Message::Produced(call, Err(error)), world);
         };
-        let batch = match validate_produced(batch, &LIMITS) {
-            Ok(batch) => batch,
-            Err(error) if error.kind() == BatchErrorKind::MessageTooLarge => {
-                let error = Refused::Code(ErrorCode::MessageTooLarge);
-                return self.answers.send(self.me, stream, Message::Produced(call, Err(error)), world);
-            }
-            Err(error) => {
-                let seen = format!("a producer's batch is damaged: {error}");
-                return world.truth.fail("what is sent arrives", Some(id), seen);
-            }
-        };
+        let with_keys = hosted.store.log.keys().is_some();
+        let Inspected { batch, keys, placement, .. } =
+            match inspect_produced(batch, &LIMITS, Compressed::Trusted, with_keys) {
+                Ok(inspected) => inspected,
+                Err(error) if error.kind() == BatchErrorKind::MessageTooLarge => {
+                    let error = Refused::Code(ErrorCode::MessageTooLarge);
+                    return self.answers.send(self.me, stream, Message::Produced(call, Err(error)), world);
+                }
+                Err(error) => {
+                    let seen = format!("a producer's batch is damaged: {error}");
+                    return world.truth.fail("what is sent arrives", Some(id), seen);
+                }
+            };
         let header = batch.header;
-        let produced = Produced { batch, acks: Acks::All, claim, now: world.wall(self.me) };
+        let placement =
+            if Regression::ConditionUnchecked.is_planted() { Placement::Anywhere } else { placement };
+        let conditional = (placement != Placement::Anywhere).then(|| batch.clone());
+        let conditions = Conditions { keys, placement, requires_keys: id == world.truth.topics.orders() };
+        let produced = Produced { batch, acks: Acks::All, claim, now: world.wall(self.me), conditions };
         let mut trouble = None;
         let Hosted { store, verifications, .. } = hosted;
         let taken: Result<Taken, Refused> =
@@ -93,14 +102,17 @@ impl Running {
                 (header.producer_id, header.producer_epoch, header.base_sequence);
             format!("producer {producer}/{epoch} sequence {sequence}: {taken:?}")
         });
+        if let (Some(batch), Err(Refused::Rejected(..))) = (conditional, &taken) {
+            world.truth.leader_refuses(self.id, &batch, store.replica.high_watermark());
+        }
         match taken {
-            Ok(Taken::Done(appended)) => self.is_in_log(id, (stream, call), appended, world),
+            Ok(Taken::Done(appended)) => self.is_in_log(id, (stream, call), &appended, world),
             Ok(Taken::Waits(asked)) => {
                 if let Some(asked) = asked {
                     self.confirm(id, asked, world);
                 }
             }
-            Err(refused) => self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world),
+            Err(refused) => self.refuse(id, (stream, call), refused, world),
         }
         self.not_written(id, trouble, world);
         self.moved(id, world);
@@ -110,12 +122,29 @@ impl Running {
         &mut self,
         id: TopicPartition,
         (stream, call): (StreamId, u64),
-        appended: Appended,
+        appended: &Appended,
         world: &World,
     ) {
-        let until = if world.has(Flaw::AnsweredEarly) { Offset::ZERO } else { appended.end_offset };
+        let is_early = world.has(Flaw::AnsweredEarly)
+            || (Regression::DuplicateAnsweredEarly.is_planted() && appended.append_time == Timestamp::NONE);
+        let until = if is_early { Offset::ZERO } else { appended.acknowledged_at(Acks::All) };
         if let Some(hosted) = self.partitions.get_mut(&id) {
             hosted.waiting.insert(until, (stream, call, Waiting::Produced(appended.base_offset)));
+        }
+    }
+
+    fn refuse(
+        &mut self,
+        id: TopicPartition,
+        (stream, call): (StreamId, u64),
+        refused: Refused,
+        world: &mut World,
+    ) {
+        match (refused, self.partitions.get_mut(&id)) {
+            (Refused::Rejected(_, final_at), Some(hosted)) => {
+                hosted.waiting.insert(final_at, (stream, call, Waiting::Refused(refused)));
+            }
+            _ => self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world),
         }
     }
 
@@ -158,10 +187,8 @@ impl Running {
         let Verified { ended, next } = verified;
         for ((stream, call), _, outcome) in ended {
             match outcome {
-                Ok(appended) => self.is_in_log(id, (stream, call), appended, world),
-                Err(refused) => {
-                    self.answers.send(self.me, stream, Message::Produced(call, Err(refused)), world);
-                }
+                Ok(appended) => self.is_in_log(id, (stream, call), &appended, world),
+                Err(refused) => self.refuse(id, (stream, call), refused, world),
             }
         }
         if let Some(asked) = next {

@@ -13,8 +13,11 @@ mod group;
 mod lanes;
 mod member;
 mod producer;
+mod racer;
 mod reading;
+mod service;
 mod sharer;
+mod single;
 mod streams;
 mod updater;
 mod view;
@@ -25,12 +28,14 @@ use std::{sync::Arc, time::Duration};
 use semel_model::{LeaderEpoch, TopicId, TopicPartition};
 
 use self::{
-    consumer::Consumer, producer::Producer, sharer::Sharer, streams::StreamsInstance, updater::Updater,
-    worker::Worker,
+    consumer::Consumer, producer::Producer, racer::Racer, service::Service, sharer::Sharer,
+    streams::StreamsInstance, updater::Updater, worker::Worker,
 };
 pub(crate) use self::{
     consumer::Habit,
     producer::MESSAGE_BYTES,
+    racer::RetryBy,
+    service::Delivery,
     sharer::share_question,
     streams::{STREAMS_GROUP, SUBTOPOLOGIES, StreamsConfig, show_tasks},
     worker::Duty,
@@ -62,6 +67,10 @@ pub(crate) enum Task {
     Share,
     /// Runs tasks of the streams group.
     Streams(StreamsConfig),
+    /// Sends orders with idempotency keys.
+    Order(Delivery),
+    /// Appends to the ledger conditionally.
+    Race(RetryBy),
 }
 
 /// A client's process, or the place of one.
@@ -83,6 +92,8 @@ enum Running {
     Updater(Box<Updater>),
     Sharer(Box<Sharer>),
     Streams(StreamsInstance),
+    Service(Box<Service>),
+    Racer(Box<Racer>),
 }
 
 impl Client {
@@ -111,6 +122,12 @@ impl Client {
             Task::Update => Running::Updater(Box::new(Updater::new(self.me, self.is_closing))),
             Task::Share => Running::Sharer(Box::new(Sharer::new(self.me, &self.partitions, world))),
             Task::Streams(config) => Running::Streams(StreamsInstance::new(self.me, *config, world)),
+            Task::Order(delivery) => {
+                Running::Service(Box::new(Service::new(self.me, *delivery, self.is_closing, world)))
+            }
+            Task::Race(retry_by) => {
+                Running::Racer(Box::new(Racer::new(self.me, *retry_by, self.is_closing, world)))
+            }
         });
         world.timer(self.me, Duration::from_millis(1), Timer::Client);
     }
@@ -126,6 +143,8 @@ impl Client {
         match &mut self.running {
             Some(Running::Producer(producer)) => producer.is_closing = true,
             Some(Running::Updater(updater)) => updater.is_closing = true,
+            Some(Running::Service(service)) => service.is_closing = true,
+            Some(Running::Racer(racer)) => racer.is_closing = true,
             Some(Running::Consumer(_) | Running::Worker(_) | Running::Sharer(_) | Running::Streams(_))
             | None => {}
         }
@@ -139,6 +158,8 @@ impl Client {
             Some(Running::Updater(updater)) => updater.turn(world),
             Some(Running::Sharer(sharer)) => sharer.turn(world),
             Some(Running::Streams(instance)) => instance.turn(self.is_closing, world),
+            Some(Running::Service(service)) => service.turn(world),
+            Some(Running::Racer(racer)) => racer.turn(world),
             None => {}
         }
     }
@@ -154,6 +175,8 @@ impl Client {
             Some(Running::Updater(updater)) => updater.receive(&message),
             Some(Running::Sharer(sharer)) => sharer.receive(message, world),
             Some(Running::Streams(instance)) => instance.receive(message, world),
+            Some(Running::Service(service)) => service.receive(message, world),
+            Some(Running::Racer(racer)) => racer.receive(&message, world),
             None => {}
         }
     }
@@ -166,6 +189,8 @@ impl Client {
             Some(Running::Updater(updater)) => updater.broken(stream),
             Some(Running::Sharer(sharer)) => sharer.broken(stream, world),
             Some(Running::Streams(instance)) => instance.broken(stream, world),
+            Some(Running::Service(service)) => service.broken(stream, world),
+            Some(Running::Racer(racer)) => racer.broken(stream, world),
             None => {}
         }
     }
@@ -178,6 +203,8 @@ impl Client {
             Some(Running::Consumer(consumer)) => consumer.is_done(world),
             Some(Running::Sharer(sharer)) => sharer.is_done(world),
             Some(Running::Streams(instance)) => instance.is_done(world),
+            Some(Running::Service(service)) => service.is_done(),
+            Some(Running::Racer(racer)) => racer.is_done(),
             Some(Running::Worker(_) | Running::Updater(_)) => Ok(()),
             None => Err(format!("client {} is down", self.me)),
         }
@@ -190,7 +217,8 @@ impl Client {
             Some(Running::Consumer(consumer)) => Some(consumer.describe()),
             Some(Running::Worker(worker)) => Some(worker.describe()),
             Some(Running::Streams(instance)) => Some(instance.describe()),
-            Some(Running::Updater(_) | Running::Sharer(_)) | None => None,
+            Some(Running::Updater(_) | Running::Sharer(_) | Running::Service(_) | Running::Racer(_))
+            | None => None,
         }
     }
 }

@@ -3,6 +3,8 @@
 
 mod clients;
 mod groups;
+mod keys;
+mod ledger;
 mod shares;
 mod streams;
 mod table;
@@ -13,17 +15,18 @@ use std::collections::BTreeMap;
 use semel_metadata::Delta;
 use semel_model::{
     BrokerId, LeaderEpoch, MetadataIndex, Offset, PartitionIndex, ProducerEpoch, ProducerId, Sequence,
-    TopicId, TopicPartition,
+    Timestamp, TopicId, TopicPartition,
 };
 use semel_partition::Lease;
 use semel_record::{Batch, BatchHeader};
 
 use self::{
-    clients::Clients, groups::Groups, shares::Shared, streams::StreamsGroup, table::Table,
-    transactions::Transactions,
+    clients::Clients, groups::Groups, keys::Orders, ledger::Ledger, shares::Shared, streams::StreamsGroup,
+    table::Table, transactions::Transactions,
 };
 pub(crate) use self::{
     clients::{Reader, value_of},
+    ledger::Entry,
     transactions::{AttemptId, Wrote},
 };
 
@@ -51,6 +54,8 @@ pub(crate) struct Truth {
     streams: StreamsGroup,
     clients: Clients,
     table: Table,
+    orders: Orders,
+    ledger: Ledger,
     shares: BTreeMap<TopicPartition, Shared>,
     violation: Option<Violation>,
     /// Records for which a producer got its receipt.
@@ -68,11 +73,27 @@ pub(crate) struct Topics {
     pub(crate) groups: TopicId,
     /// Compacted, with one partition.
     pub(crate) table: TopicId,
+    /// Compacted, with one partition and idempotency keys.
+    pub(crate) orders: TopicId,
+    /// With one partition, and conditional appends alone.
+    pub(crate) ledger: TopicId,
 }
 
 impl Topics {
     pub(crate) fn table(&self) -> TopicPartition {
         TopicPartition { topic: self.table, partition: PartitionIndex(0) }
+    }
+
+    pub(crate) fn orders(&self) -> TopicPartition {
+        TopicPartition { topic: self.orders, partition: PartitionIndex(0) }
+    }
+
+    pub(crate) fn ledger(&self) -> TopicPartition {
+        TopicPartition { topic: self.ledger, partition: PartitionIndex(0) }
+    }
+
+    pub(crate) fn is_compacted(&self, topic: TopicId) -> bool {
+        topic == self.table || topic == self.orders
     }
 }
 
@@ -84,6 +105,8 @@ impl Default for Topics {
             transactions: TopicId::ZERO,
             groups: TopicId::ZERO,
             table: TopicId::ZERO,
+            orders: TopicId::ZERO,
+            ledger: TopicId::ZERO,
         }
     }
 }
@@ -140,14 +163,24 @@ impl Truth {
     /// Invariant 2: below the high watermark all replicas hold the same, and it never changes. Invariant 4: each producer's
     /// sequences are there once and in order.
     ///
-    /// `under` is the leadership that the replica obeys.
-    pub(crate) fn committed(&mut self, id: TopicPartition, by: BrokerId, under: LeaderEpoch, batch: &Batch) {
+    /// `under` is the leadership that the replica obeys; `now` is by a clock that nobody sets.
+    pub(crate) fn committed(
+        &mut self,
+        id: TopicPartition,
+        by: BrokerId,
+        under: LeaderEpoch,
+        batch: &Batch,
+        now: Timestamp,
+    ) {
         let header = &batch.header;
         let known = self.partitions.entry(id).or_default();
         let seen = Known::of(header);
         let end = known.batches.last().map_or(Offset::ZERO, |last| last.next_offset);
         if seen.base_offset < end && id.topic == self.topics.table {
             return self.look_at_compacted(by, batch);
+        }
+        if seen.base_offset < end && id.topic == self.topics.orders {
+            return self.look_at_compacted_orders(by, batch);
         }
         if seen.base_offset < end {
             let at = known.batches.partition_point(|batch| batch.base_offset < seen.base_offset);
@@ -171,7 +204,11 @@ impl Truth {
                 self.fail("9: a superseded owner's appends never enter a shard", Some(id), seen);
             }
         }
-        if header.attributes.is_transactional()
+        if id.topic == self.topics.orders {
+            self.look_at_orders(batch, now);
+        } else if id.topic == self.topics.ledger {
+            self.look_at_entry(batch);
+        } else if header.attributes.is_transactional()
             || header.attributes.is_control()
             || id.topic == self.topics.transactions
         {
@@ -189,7 +226,8 @@ impl Truth {
         let Some(known) = self.partitions.get_mut(&id) else { return };
         let key = (header.producer_id, header.producer_epoch);
         let expected = known.next.get(&key).copied().unwrap_or(Sequence(0));
-        known.next.insert(key, header.base_sequence.plus(header.record_count));
+        // Duplicates leave holes, which count.
+        known.next.insert(key, header.base_sequence.plus(header.last_offset_delta + 1));
         if header.base_sequence != expected {
             let seen = format!("broker {by} committed {seen:?}, sequence {expected} was next");
             self.fail("4: each sequence is in the log once, in order", Some(id), seen);
