@@ -9,7 +9,7 @@ import time
 
 from packagelib import chart as packaged_chart
 
-from . import access, chart, secrets
+from . import access, chart, orders, secrets
 from .cluster import Cluster
 from .load import Load
 from .tools import fail
@@ -103,6 +103,7 @@ def short(found):
         semel(found, "topic", "create", "kept")
         check_routed(found)
         refused(found, "pod by pod", *secrets.SETTINGS)
+        orders.check(found)
         # Helm leaves the pod of its test behind.
         found.kubectl("delete", "pod", "semel-exactly-once")
         uninstall(found)

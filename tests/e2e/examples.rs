@@ -1,5 +1,7 @@
 //! The gRPC examples of other languages, with stubs that their own tools make from `proto/`.
 
+mod orders;
+
 use std::process::Command;
 use std::time::Duration;
 

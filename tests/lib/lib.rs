@@ -10,6 +10,7 @@
 //! Start reading at [`node::Dev`], then `e2e/main.rs`. With `SEMEL_TEST_PEER=kafka` the same tests run against Apache
 //! Kafka, which is how they are calibrated.
 
+pub mod balancer;
 pub mod batch;
 pub mod clock;
 pub mod cluster;

@@ -28,6 +28,7 @@ macro_rules! scripts {
 scripts! {
     the_kcat_tour_and_its_sequels_with_java_tools: "tour.sh",
     long_the_readmes_bank: "bank.sh",
+    long_grpcurl_publishes_once: "grpcurl.sh",
     a_cluster_on_one_machine: "operations.sh",
     kcat_logs_in_over_tls: "logins.sh",
     kcat_logs_in_and_sees_what_acls_allow: "security.sh",
