@@ -3,6 +3,7 @@ import json
 import statistics
 import time
 
+from .once import compare as once
 from .servers import ROOT
 from .workload import summary as workload
 
@@ -110,6 +111,8 @@ def summarize(results):
     for name, result in results["workloads"].items():
         result["summary"] = workload.summarize(result)
         results["targets"] += workload.targets(name, result)
+    for result in results["once"].values():
+        results["targets"] += result["targets"]
 
 
 def targets(scenarios):
@@ -199,6 +202,7 @@ def show(results):
             print(f"{name:28} FAILED on {server}: {error}")
     if results["workloads"]:
         show_workloads(results["workloads"])
+    once.show(results["once"])
     if results["targets"]:
         print("\ntargets")
     for t in results["targets"]:

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from . import clients, failover
 from .cluster import KafkaCluster, SemelCluster
+from .once import compare as once
 from .servers import ROOT, Broker, Controller, Kafka, Semel, binary, free_port
 from .workload import rounds as workload
 
@@ -41,7 +42,7 @@ def prepare(options, chosen):
         subprocess.run(["cargo", "build", "--release", "--quiet", "-p", "semel-tests", *loads], cwd=ROOT, check=True)
         packages = [a for name in ("semel", "semel-broker", "semel-controller") for a in ("-p", name)]
         subprocess.run(["cargo", "build", "--release", "--quiet", *packages], cwd=ROOT, check=True)
-    tools = [] if options.semel_only or all(s.fleet == "clients" for s in chosen) else ["java"]
+    tools = [] if options.semel_only or all(s.fleet in ("clients", "once") for s in chosen) else ["java"]
     if any(s.kind.startswith(("rdkafka", "client")) for s in chosen):
         tools.append("rdkafka")
     if any(s.kind == "rebalance" for s in chosen):
@@ -50,6 +51,8 @@ def prepare(options, chosen):
         tools.append("goload")
     if any(s.kind == "workload" and s.fleet.sync_ms for s in chosen):
         tools.append("slowsync")
+    if any(s.kind == "once" for s in chosen):
+        tools.append("grpcload")
     if tools:
         subprocess.run([ROOT / "scripts/tools", *tools], check=True)
 
@@ -362,7 +365,7 @@ def everything(chosen, options):
     commit = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, capture_output=True, text=True)
     results = {"at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "quick": options.quick, "rounds": rounds,
                "machine": machine(), "commit": commit.stdout.strip(), "versions": {}, "scenarios": {},
-               "workloads": {}, "baseline": options.baseline and str(options.baseline)}
+               "workloads": {}, "once": {}, "baseline": options.baseline and str(options.baseline)}
     # Not /tmp, which may be memory: an fsync must reach a disk.
     base = ROOT / "bench-results"
     base.mkdir(exist_ok=True)
@@ -373,6 +376,8 @@ def everything(chosen, options):
         for fleet, scenarios in itertools.groupby(chosen, lambda scenario: scenario.fleet):
             if fleet in FLEETS:
                 run_fleet(fleet, scenarios, Run(options, rounds, work / fleet, memory), results)
+            elif fleet == "once":
+                once.run_all(scenarios, Run(options, rounds, work / fleet, memory), results)
             else:
                 workload.run_fleet(fleet, scenarios, Run(options, rounds, work / "workload", memory), results)
     except KeyboardInterrupt:

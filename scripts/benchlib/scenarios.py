@@ -1,6 +1,7 @@
 """What is measured: each scenario's load, in full and quick size."""
 from dataclasses import dataclass, replace
 
+from .once import measures as once
 from .workload import measures
 
 MB = 1_000_000
@@ -153,7 +154,7 @@ def _clusters():
 
 
 def choose(options):
-    chosen = _all() + measures.ALL
+    chosen = _all() + measures.ALL + ([] if options.baseline or options.kafka_only else once.ALL)
     if options.only:
         names = {s.name for s in chosen}
         # A whole name means that measure alone, and not those whose names go on from there; a part of one means those

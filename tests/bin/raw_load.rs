@@ -14,6 +14,7 @@ use clap::{Args, Parser, Subcommand};
 use hdrhistogram::Histogram;
 use semel_tests::batch::{self, Batch, KeyValue};
 use semel_tests::clock;
+use semel_tests::load::keyed_request::KeyedRequest;
 use semel_tests::routed::{Place, Routed};
 use semel_tests::wire::{self, Conn, Reader, code};
 use serde_json::{Value, json};
@@ -62,6 +63,26 @@ enum Task {
         /// Partitions in each request, one batch each.
         #[arg(long, default_value_t = 1)]
         per_request: i32,
+    },
+    /// Sends numbered batches whose records each have an idempotency key of their own.
+    Keyed {
+        #[command(flatten)]
+        target: Target,
+        /// Bytes of each record's value.
+        #[arg(long, default_value_t = 1024)]
+        record: usize,
+        /// Records in each batch.
+        #[arg(long)]
+        records: usize,
+        /// The number of the first batch. The same number gives the same keys and partition.
+        #[arg(long, default_value_t = 0)]
+        first: u64,
+        /// How many batches.
+        #[arg(long)]
+        batches: u64,
+        /// Gives the header another name, so that it is no key.
+        #[arg(long)]
+        no_keys: bool,
     },
     /// Reads all partitions from their start until `--bytes` have come or all is read.
     Fetch {
@@ -139,6 +160,13 @@ fn main() -> Result<()> {
         }
         Task::Produce { target, record, batch, bytes, acks, inflight, per_request } => {
             produce(&target, Produce { record, batch, bytes, acks, inflight, per_request })?
+        }
+        Task::Keyed { target, record, records, first, batches, no_keys } => {
+            let mut request = KeyedRequest::new(&target.topic, records, record, !no_keys);
+            let (mut conn, start) = (target.leader()?, clock::now());
+            request.send(&mut conn, target.partitions.try_into()?, first..first + batches)?;
+            let records = batches * records as u64;
+            json!({ "seconds": start.elapsed().as_secs_f64(), "records": records, "bytes": records * record as u64 })
         }
         Task::Fetch { target, bytes, max, partition_max, committed } => {
             fetch(&target, Fetch { bytes, max, partition_max, committed })?

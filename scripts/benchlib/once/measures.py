@@ -1,0 +1,22 @@
+"""The list of comparisons."""
+from functools import partial
+
+from . import keys, messaging
+from .compare import Bound, Comparison
+
+THROUGHPUT = (Bound("keys", "mb_per_s", 0.7, is_upper=False),)
+
+ALL = [
+    Comparison("once-keys-16k", "1 KiB records without a key, with one that the topic ignores, and with one that it checks; "
+               "16 to a batch, 10 partitions, fsync", partial(keys.throughput, records=16, partitions=10, durability="fsync"), THROUGHPUT),
+    Comparison("once-keys-1m", "the same with 900 to a batch, and one partition",
+               partial(keys.throughput, records=900, partitions=1, durability="fsync"), THROUGHPUT),
+    Comparison("once-keys-16k-os", "as once-keys-16k, into the page cache",
+               partial(keys.throughput, records=16, partitions=10, durability="os"), THROUGHPUT),
+    Comparison("once-keys-1m-os", "as once-keys-1m, into the page cache",
+               partial(keys.throughput, records=900, partitions=1, durability="os"), THROUGHPUT),
+    Comparison("once-many-keys", f"{keys.MANY_KEYS:,} keys in one partition, against a partition without; kill -9 of the leader",
+               keys.many, (Bound("keys", "peak_rss_mib", 256, is_upper=True, is_ratio=False),), quick=False),
+    Comparison("once-publish", "a Go client: Produce to the leader, and Publish at the leader and at another broker", messaging.publish),
+    Comparison("once-subscribe", "a Go client: Fetch from the leader, and Subscribe there and at another broker", messaging.subscribe),
+]
