@@ -94,6 +94,16 @@ impl Rejection {
         }
     }
 
+    /// The offset that a refused conditional append named. If that is
+    /// [beyond this log](crate::Replica::may_lie_with_a_successor), only a confirmed leader may refuse it.
+    #[must_use]
+    pub const fn expected_offset(&self) -> Option<Offset> {
+        match self {
+            Self::UnexpectedOffset { placement: Placement::At(offset), .. } => Some(*offset),
+            _ => None,
+        }
+    }
+
     /// The high watermark from which on it is final. Until then a change of leaders can remove the records that it rests on, and
     /// the next leader may hold an earlier attempt of this very batch.
     #[must_use]

@@ -6,6 +6,7 @@ use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use semel_broker_membership::Membership;
 use semel_broker_replicas::{
     Acks, Append, Appended, Asked, Claim, DeferredWakeups, Demands, Failure, Watermarks, appended,
 };
@@ -14,7 +15,7 @@ use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 use semel_service::access::Rights;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
 use crate::context::RequestContext;
@@ -37,10 +38,17 @@ pub struct Produce<'a> {
 }
 
 /// A batch that was accepted.
-pub struct PendingAppend(Append);
+pub struct PendingAppend {
+    append: Append,
+    /// For a refusal that may need the read index; `None` for a batch that is stored.
+    membership: Option<Arc<Membership>>,
+}
 
 /// A batch on which the leader has decided.
-pub struct PendingAck(Appended);
+pub struct PendingAck {
+    appended: Appended,
+    membership: Option<Arc<Membership>>,
+}
 
 impl Records {
     /// Begins a request; `transaction` is the one that it names.
@@ -136,7 +144,8 @@ impl Produce<'_> {
         if let Append::Waiting { asked, .. } = &mut append {
             self.unverified.extend(asked.take());
         }
-        Ok(PendingAppend(append))
+        let is_stored = matches!(append, Append::Done(Appended { answer: Ok(_), .. }));
+        Ok(PendingAppend { append, membership: (!is_stored).then(|| self.records.membership.clone()) })
     }
 }
 
@@ -162,8 +171,8 @@ impl PendingAppend {
     /// The receipt, if nothing is left to wait for.
     #[must_use]
     pub fn acknowledged(&self) -> Option<Receipt> {
-        match &self.0 {
-            Append::Done(Appended { answer: Ok(receipt), ack: None }) => Some(receipt.clone()),
+        match &self.append {
+            Append::Done(Appended { answer: Ok(receipt), ack: None, .. }) => Some(receipt.clone()),
             Append::Done(_) | Append::Waiting { .. } => None,
         }
     }
@@ -171,15 +180,16 @@ impl PendingAppend {
     /// Whether it waits for its transaction's coordinator, and so is still in memory.
     #[must_use]
     pub const fn awaits_coordinator(&self) -> bool {
-        matches!(self.0, Append::Waiting { .. })
+        matches!(self.append, Append::Waiting { .. })
     }
 
     /// Waits until it is in the log. The coordinator's time is bounded by itself.
     pub async fn appended(self) -> Result<PendingAck, Failure> {
-        match self.0 {
-            Append::Done(appended) => Ok(PendingAck(appended)),
-            Append::Waiting { outcome, .. } => appended(outcome).await.map(PendingAck),
-        }
+        let appended = match self.append {
+            Append::Done(appended) => appended,
+            Append::Waiting { outcome, .. } => appended(outcome).await?,
+        };
+        Ok(PendingAck { appended, membership: self.membership })
     }
 }
 
@@ -187,7 +197,7 @@ impl PendingAck {
     /// Waits until what the answer rests on is replicated. Errors: REQUEST_TIMED_OUT at `deadline`, and what was appended stays in
     /// the log; a refusal for the batch's conditions.
     pub async fn acknowledged(self, deadline: Instant) -> Result<Receipt, Failure> {
-        let Appended { answer, ack } = self.0;
+        let Appended { answer, ack, unconfirmed } = self.appended;
         if let Some(ack) = ack
             && !ack.acknowledged_by(deadline).await?
         {
@@ -200,6 +210,13 @@ impl PendingAck {
                 }
             };
             return Err(Failure::new(ErrorCode::RequestTimedOut, why));
+        }
+        if let Some(((partition, leader_epoch), membership)) = unconfirmed.zip(self.membership) {
+            let is_current = timeout_at(deadline, membership.reach_read_index()).await == Ok(true);
+            if !is_current || partition.leadership() != Ok(leader_epoch) {
+                let why = "not appended; the expected offset is beyond this log, and another broker may lead by now";
+                return Err(Failure::new(ErrorCode::NotLeaderOrFollower, why));
+            }
         }
         answer
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use semel_kafka_wire::ErrorCode;
 use semel_log::ReadError;
-use semel_model::{Offset, Timestamp};
+use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::Acks;
 use semel_record::{
     Batch,
@@ -62,6 +62,8 @@ pub struct Appended {
     pub answer: Result<Stored, Failure>,
     /// Until the high watermark has passed what the answer rests on; `None` if it has, or nobody waits.
     pub ack: Option<AckWait>,
+    /// Set for a refusal that a replaced leader must not give: it holds if the partition has this leadership at the read index.
+    pub unconfirmed: Option<(Arc<Partition>, LeaderEpoch)>,
 }
 
 /// What became of a batch.
@@ -83,22 +85,26 @@ struct NotAppended {
     failure: Failure,
     /// The high watermark from which on the refusal is final.
     final_at: Offset,
+    /// The offset that a conditional append named.
+    expected_offset: Option<Offset>,
     /// Set if the key index or the log could not be read.
     unread: Option<Arc<ReadError>>,
 }
 
 impl From<Failure> for NotAppended {
     fn from(failure: Failure) -> Self {
-        Self { failure, final_at: Offset::ZERO, unread: None }
+        Self { failure, final_at: Offset::ZERO, expected_offset: None, unread: None }
     }
 }
 
 impl From<Refusal> for NotAppended {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Rejected(rejection) => {
-                Self { final_at: rejection.final_at(), ..Failure::from(rejection).into() }
-            }
+            Refusal::Rejected(rejection) => Self {
+                final_at: rejection.final_at(),
+                expected_offset: rejection.expected_offset(),
+                ..Failure::from(rejection).into()
+            },
             Refusal::Read(error) => {
                 let failure = Failure::new(ErrorCode::KafkaStorageError, one_line(&error));
                 Self { unread: Some(Arc::new(error)), ..failure.into() }
@@ -229,27 +235,17 @@ impl Partition {
 
     /// What the producer is told, and what it waits for; under the lock.
     fn answer(
-        &self,
+        self: &Arc<Self>,
         state: &mut State,
         outcome: Result<produced::Appended, NotAppended>,
         acks: Acks,
         settings: &TopicSettings,
     ) -> Result<Appended, Failure> {
-        let high_watermark = state.store.replica.high_watermark();
-        let wait_for = |offset| (high_watermark < offset).then(|| self.waiters.until_high_watermark(offset));
         let appended = match outcome {
             Ok(appended) => appended,
-            Err(NotAppended { failure, final_at, .. }) if acks == Acks::All && high_watermark < final_at => {
-                return Ok(Appended { answer: Err(failure), ack: wait_for(final_at) });
-            }
-            Err(NotAppended { failure, unread, .. }) => {
-                if let Some(error) = unread {
-                    self.read_failed(&error);
-                }
-                return Err(failure);
-            }
+            Err(refused) => return self.refuse(state, refused, acks),
         };
-        let ack = wait_for(appended.acknowledged_at(acks));
+        let ack = self.wait_for(state, appended.acknowledged_at(acks));
         let produced::Appended { base_offset, append_time, is_duplicate, duplicates, .. } = appended;
         if is_duplicate {
             self.metrics.duplicates.inc();
@@ -263,7 +259,35 @@ impl Partition {
             log_start_offset: state.store.replica.log_start_offset(),
             duplicates,
         };
-        Ok(Appended { answer: Ok(stored), ack })
+        Ok(Appended { answer: Ok(stored), ack, unconfirmed: None })
+    }
+
+    /// With acks=all a refusal is held back until no other leader can answer otherwise; under the lock.
+    fn refuse(
+        self: &Arc<Self>,
+        state: &State,
+        refused: NotAppended,
+        acks: Acks,
+    ) -> Result<Appended, Failure> {
+        let NotAppended { failure, final_at, expected_offset, unread } = refused;
+        if let Some(error) = unread {
+            self.read_failed(&error);
+        }
+        if acks != Acks::All {
+            return Err(failure);
+        }
+        let replica = &state.store.replica;
+        let is_doubtful = expected_offset.is_some_and(|offset| replica.may_lie_with_a_successor(offset));
+        let unconfirmed = is_doubtful.then(|| (self.clone(), replica.leader_epoch()));
+        match (self.wait_for(state, final_at), unconfirmed) {
+            (None, None) => Err(failure),
+            (ack, unconfirmed) => Ok(Appended { answer: Err(failure), ack, unconfirmed }),
+        }
+    }
+
+    fn wait_for(&self, state: &State, high_watermark: Offset) -> Option<AckWait> {
+        let is_behind = state.store.replica.high_watermark() < high_watermark;
+        is_behind.then(|| self.waiters.until_high_watermark(high_watermark))
     }
 
     /// One write to the log and the replica's note of it; under the lock.
