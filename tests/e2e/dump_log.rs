@@ -32,7 +32,7 @@ fn dump(files: &[PathBuf], options: &[&str]) -> Result<String> {
 }
 
 /// Checks one partition's folder and gives the number of its segments and of their records.
-fn check(dir: &Path, compacted: bool) -> Result<(usize, usize)> {
+pub(crate) fn check(dir: &Path, compacted: bool) -> Result<(usize, usize)> {
     let logs = files(dir, "log")?;
     let shown = dump(&logs, &["--deep-iteration"])?;
     let bad: Vec<_> = shown

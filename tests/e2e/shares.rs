@@ -207,6 +207,31 @@ fn a_group_that_reads_committed_records_gets_no_others() -> Result<()> {
 }
 
 #[test]
+fn semel_hands_out_the_holes_of_dropped_duplicates_as_gaps() -> Result<()> {
+    const GAP: i8 = 0;
+    let mut node = Dev::start()?;
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("t", 1, &[("semel.idempotency.keys", "true")])?;
+    let (producer, mut client) = (conn.init_producer_id()?, Client::open(node.kafka())?);
+    client.set_configs(32, GROUP, &[("share.auto.offset.reset", "earliest")])?;
+    for (sequence, keys) in [(0, "a"), (1, "ab"), (3, "a"), (4, "c")] {
+        let record = |key| ((None, Some(&b"job"[..])), vec![("idempotency-key", Some(key))]);
+        let records: Vec<_> = keys.as_bytes().chunks(1).map(record).collect();
+        let batch = Batch::with_headers(clock::unix_ms(), &records).by(producer, sequence);
+        ensure!(client.produce_batch(9, None, "t", 0, &batch)?.0 == E::None);
+    }
+    let mut worker = Worker::join("a", node.kafka())?;
+    let taken = wait::until("records", wire::LIMIT, || {
+        Ok(Some(worker.ask(&[], 9)?.acquired_records).filter(|ranges| !ranges.is_empty()))
+    })?;
+    // As after compaction: a batch without records is passed over.
+    ensure!(taken.iter().flat_map(|one| one.first_offset..=one.last_offset).eq([0, 1, 2, 4]), "{taken:?}");
+    ensure!(worker.say(&[(0, ACCEPT), (1, GAP), (2, ACCEPT), (4, RELEASE)])? == E::None);
+    ensure!(worker.take(9)? == [(4, 2)]);
+    node.stop()
+}
+
+#[test]
 fn what_was_accepted_outlives_leaders_and_coordinators() -> Result<()> {
     let mut cluster = Cluster::of(1, 3, &[])?;
     let mut coordinator = cluster.add(Kind::Group)?;
