@@ -4,6 +4,7 @@ use semel_env::DescriptorUse;
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
+use semel_metadata::config::broker::SEMEL_IDEMPOTENCY_DISK_BYTES;
 use semel_service::metrics::Registry;
 
 use crate::partitions::Partitions;
@@ -55,6 +56,19 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         "log_index_memory_bytes",
         "Memory of the indexes of active segments, which semel.index.memory.bytes bounds",
     );
+    let keys = registry.gauge(
+        "idempotency_keys",
+        "Idempotency keys of the replicas here, with those that have expired and were not removed yet",
+    );
+    let key_memory = registry.gauge(
+        "idempotency_memory_bytes",
+        "Memory of idempotency keys, which semel.idempotency.memory.bytes bounds",
+    );
+    let key_disk = registry.gauge(
+        "idempotency_disk_bytes",
+        "Disk space of idempotency keys, which semel.idempotency.disk.bytes bounds",
+    );
+    let key_disk_max = registry.gauge("idempotency_disk_max_bytes", "semel.idempotency.disk.bytes");
     let index = registry.gauge("metadata_index", "Index of the metadata applied by this broker");
     let (me, metadata, replicas) = (membership.id, membership.metadata.clone(), Arc::downgrade(replicas));
     registry.on_scrape(move || {
@@ -83,6 +97,11 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         }
         let indexes: usize = partitions.iter().map(|partition| partition.index_memory_bytes()).sum();
         index_memory.set(i64::try_from(indexes).unwrap_or(i64::MAX));
+        let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+        keys.set(signed(replicas.keyed().iter().map(|(_, index)| index.stats().keys).sum()));
+        key_memory.set(signed(replicas.keys.budget.memory_bytes()));
+        key_disk.set(signed(replicas.keys.budget.disk_bytes()));
+        key_disk_max.set(replicas.settings.value(SEMEL_IDEMPOTENCY_DISK_BYTES));
         let descriptors = DescriptorUse::now();
         files_open.set(i64::try_from(descriptors.open).unwrap_or(i64::MAX));
         files_max.set(i64::try_from(descriptors.budget).unwrap_or(i64::MAX));
@@ -95,7 +114,6 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
             // One that doesn't say has failed, and is counted below.
             let Ok(space) = directory.dir.space() else { continue };
             let path = directory.dir.path().display().to_string();
-            let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
             total.with_label_values(&[&path]).set(signed(space.total));
             usable.with_label_values(&[&path]).set(signed(space.free));
         }

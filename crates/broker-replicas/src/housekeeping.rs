@@ -16,6 +16,7 @@ use semel_partition::RoleKind;
 use crate::{
     directory::{Call, Directory},
     flusher::Flush as _,
+    key_upkeep::KeyUpkeep,
     metrics::PartitionMetrics,
     partition::Partition,
     partitions::Partitions,
@@ -65,12 +66,13 @@ impl Periodic {
 pub struct Housekeeping {
     partitions: Arc<Partitions>,
     threads: Vec<JoinHandle<()>>,
+    keys: KeyUpkeep,
 }
 
 impl Housekeeping {
     /// Errors: the system refused a thread.
     pub fn start(partitions: Arc<Partitions>) -> io::Result<Self> {
-        let mut started = Self { partitions, threads: Vec::new() };
+        let mut started = Self { partitions, threads: Vec::new(), keys: KeyUpkeep::default() };
         match started.spawn() {
             Ok(()) => Ok(started),
             Err(error) => {
@@ -88,13 +90,14 @@ impl Housekeeping {
             self.threads
                 .push(named(format!("upkeep-{number}")).spawn(move || run_directory(&all, &directory))?);
         }
-        Ok(())
+        self.keys.spawn(&self.partitions)
     }
 
     /// Ends the threads after the jobs they are at.
     pub fn stop(self) {
         self.partitions.attention.call(Call::Stop);
         self.partitions.directories().iter().for_each(|directory| directory.upkeep.call(Call::Stop));
+        self.keys.stop();
         for thread in self.threads {
             if thread.join().is_err() {
                 tracing::error!("a housekeeping thread had panicked");

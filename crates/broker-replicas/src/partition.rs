@@ -10,6 +10,8 @@ mod append;
 mod coordinated;
 mod deleted;
 mod durable;
+mod keys;
+mod key_snapshot;
 mod offsets;
 mod relocated;
 mod replicated;
@@ -44,12 +46,14 @@ use crate::{
     waiters::Waiters,
 };
 
+pub use self::key_snapshot::{KeyExport, KeyImport};
 pub use semel_log::AbortedTransaction as Aborted;
 pub use semel_partition::{Acks, Isolation, ServedBy};
 pub use semel_store::read::ReadSpec;
 
-pub use self::append::{Append, Appended, Asked, Claim, Protocol, appended};
+pub use self::append::{Append, Appended, Asked, Claim, Demands, Duplicate, Protocol, Stored, appended};
 pub use self::coordinated::{Coordinated, Ending, Written};
+pub(crate) use self::keys::KeyIndex;
 pub use self::offsets::{Found, Position};
 
 /// Whole batches in a file, for `sendfile`.
@@ -95,6 +99,8 @@ struct State {
     store: DiskStore,
     /// Batches whose transaction has yet to be confirmed by its coordinator.
     verifications: Verifications<Work<Waiter>>,
+    /// Records that were dropped for their idempotency keys since the replica was opened.
+    duplicates_dropped: u64,
     starts: deleted::DurableStarts,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
@@ -144,6 +150,7 @@ impl Partition {
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,
                 verifications: Verifications::default(),
+                duplicates_dropped: 0,
                 unflushed_from: None,
                 retired: false,
             }),

@@ -7,6 +7,7 @@ mod checkpoint;
 mod damaged;
 mod describe;
 mod hosted;
+mod keys;
 mod offline;
 mod open;
 mod removal;
@@ -33,7 +34,7 @@ use semel_log::{LogDir, LogDirError, Opened, PartitionName};
 use semel_metadata::{ClusterImage, Topic};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
-use self::hosted::Hosted;
+use self::{hosted::Hosted, keys::KeyIndexes};
 use crate::{
     directory::{Attention, Directory},
     disk_monitor::DiskMonitor,
@@ -60,6 +61,7 @@ pub struct Partitions {
     pub(crate) attention: Arc<Attention>,
     metadata: Arc<MetadataCache>,
     pub(crate) metrics: Arc<PartitionMetrics>,
+    pub(crate) keys: KeyIndexes,
     directories: Vec<Arc<Directory>>,
     pub(crate) settings: Arc<LiveSettings>,
     registration: Registration,
@@ -164,6 +166,7 @@ impl Partitions {
         Ok(Self {
             me: membership.id,
             attention,
+            keys: KeyIndexes::new(&membership.settings, parts.entropy.next_u64()),
             clock: parts.clock,
             entropy: parts.entropy,
 

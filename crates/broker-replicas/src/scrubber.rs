@@ -94,6 +94,10 @@ fn pass(partitions: &Partitions, seed: u64, pace: &mut Pace) {
                 tracing::error!(partition = partition.name(), segment = %base, error = one_line(&error), "cannot read segment");
             }
         }
+        let go_on = &mut |bytes| interval(partitions).is_some() && pace.allows(bytes);
+        if let Some(Err(error)) = partition.keys().map(|keys| keys.scrub(go_on)) {
+            partition.directory().trouble(&error);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::{io::IoSlice, sync::atomic::Ordering};
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile};
 use semel_model::{LeaderEpoch, Offset, Timestamp};
-use semel_record::{Batch, BatchError, BatchHeader, Batches};
+use semel_record::{Batch, BatchError, BatchHeader, Batches, idempotency::KeyedRecord};
 
 use crate::{
     error::{AppendError, StorageError},
@@ -43,6 +43,19 @@ impl<D: Disk> PartitionLog<D> {
         now: Timestamp,
         producers: ProducersNow<'_>,
     ) -> Result<Appended, AppendError> {
+        self.append_keyed(batch, None, base_offset, leader_epoch, now, producers)
+    }
+
+    /// As [`append`](Self::append). `keys` are the batch's keyed records, if the caller has their digests already.
+    pub fn append_keyed(
+        &mut self,
+        batch: &Batch,
+        keys: Option<&[KeyedRecord]>,
+        base_offset: Offset,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+        producers: ProducersNow<'_>,
+    ) -> Result<Appended, AppendError> {
         let log_end_offset = self.log_end_offset();
         if base_offset != log_end_offset {
             return Err(AppendError::Discontiguous { log_end_offset, found: base_offset });
@@ -51,6 +64,7 @@ impl<D: Disk> PartitionLog<D> {
         self.prepare(&header, now, producers)?;
         let head = batch.stamped_head(base_offset, leader_epoch);
         self.write(&mut [IoSlice::new(&head), IoSlice::new(&batch.bytes[head.len()..])])?;
+        self.keys_after_append(batch, &header, keys, now);
         Ok(self.written(&header))
     }
 
@@ -76,6 +90,7 @@ impl<D: Disk> PartitionLog<D> {
             }
             self.prepare(&batch.header, now, producers)?;
             self.write(&mut [IoSlice::new(&batch.bytes)])?;
+            self.keys_after_append(&batch, &batch.header, None, now);
             let appended = self.written(&batch.header);
             applied(&batch, appended);
         }
@@ -122,6 +137,7 @@ impl<D: Disk> PartitionLog<D> {
         if header.leader_epoch < latest {
             return Err(AppendError::FencedLeaderEpoch { latest, found: header.leader_epoch });
         }
+        self.keys_before_append(now)?;
         if self.must_roll(header, size, now) {
             self.roll(now, producers)?;
         }

@@ -45,7 +45,7 @@ impl StorageError {
         }
         match self.cause.kind() {
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => Reach::Log,
-            io::ErrorKind::OutOfMemory => Reach::Operation,
+            io::ErrorKind::OutOfMemory | io::ErrorKind::Interrupted => Reach::Operation,
             _ => match self.cause.raw_os_error() {
                 Some(ENFILE | EMFILE | ENOMEM) => Reach::Operation,
                 _ => Reach::Directory,
@@ -72,7 +72,7 @@ impl StorageError {
 /// What a [`StorageError`] spoils.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
-    /// This operation; the process was short of descriptors or memory, and the disk is not to blame.
+    /// This operation; it was overtaken, or the process was short of descriptors or memory, and the disk is not to blame.
     Operation,
     /// Appends, until there is room again.
     DiskFull,

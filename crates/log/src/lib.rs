@@ -21,6 +21,7 @@
 //!     semel-corrupt-ranges     offsets that are damaged; only if there are any       partition
 //!     semel-truncated          how far below old recovery points it was cut on purpose   truncate
 //!     semel-set-aside          its start and recovery point when it was last set aside   aside
+//!     semel-keys  <id>.keys    idempotency keys; only if its topic checks them         keys
 //!     semel-compaction-swap    only while compaction swaps segments                  cleaner
 //! ```
 //!
@@ -51,6 +52,7 @@ mod error;
 mod flush;
 mod index;
 mod journal;
+pub mod keys;
 mod log_dir;
 mod lookup;
 mod names;

@@ -29,6 +29,10 @@ pub(crate) const TRUNCATED: &str = "semel-truncated";
 pub(crate) const SET_ASIDE: &str = "semel-set-aside";
 /// Semel's own, there only while compaction swaps segments: which ones are replaced.
 pub(crate) const SWAP: &str = "semel-compaction-swap";
+/// Semel's own, of a topic that checks idempotency keys: the manifest of their index.
+pub(crate) const KEY_MANIFEST: &str = "semel-keys";
+/// Ends the names of that index's runs.
+pub(crate) const KEY_RUN: &str = ".keys";
 
 /// `<offset, 20 digits>.<kind>`: Kafka's name of a segment's files and of producer snapshots.
 pub(crate) fn segment_file(dir: &Path, base_offset: Offset, kind: &str) -> PathBuf {

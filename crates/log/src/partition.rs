@@ -23,6 +23,7 @@ use crate::{
     flush::Unsynced,
     index::{Growing, OffsetEntry, TimeEntry},
     journal::{DurableEnd, Link},
+    keys::Keys,
     names::{self, CORRUPT_RANGES, DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX},
     scan::{MaxTimestamp, Tally},
     snapshot,
@@ -49,6 +50,7 @@ pub struct PartitionLog<D: Disk> {
     pub(crate) active: Active<D>,
     pub(crate) epochs: LeaderEpochs,
     pub(crate) snapshots: BTreeSet<Offset>,
+    pub(crate) keys: Keys<D>,
     /// Offsets whose bytes are damaged. Behind a lock, as reads find them too.
     pub(crate) corrupt: Mutex<Vec<OffsetRange>>,
     // In memory; the owner writes them to the directory's checkpoints.
@@ -497,7 +499,8 @@ impl<D: Disk> PartitionLog<D> {
         if self.epoch_file.is_behind() {
             self.write_epochs()?;
         }
-        self.flush()
+        self.flush()?;
+        self.seal_keys_to_close()
     }
 }
 

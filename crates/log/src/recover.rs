@@ -23,6 +23,7 @@ use crate::{
     error::{Doing, ReadError, StorageError},
     index::{self, Growing, OffsetEntry, TimeEntry},
     journal::DurableEnd,
+    keys::{Keys, is_key_file},
     names::{self, CLEANED, DELETED, INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::{Active, Closed, PartitionLog, add_range, read_corrupt, write_corrupt},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop, crc_matches},
@@ -589,6 +590,7 @@ impl<D: Disk> Opening<D> {
                 .iter()
                 .filter_map(|name| names::parse_segment_file(name, SNAPSHOT))
                 .collect(),
+            keys: if self.names.iter().any(|name| is_key_file(name)) { Keys::Found } else { Keys::Off },
             corrupt: Mutex::new(std::mem::take(&mut self.corrupt)),
             log_start_offset: self.known.log_start_offset.max(first_base),
             flushed_end: log_end,

@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
-    sync::atomic::Ordering,
+    sync::{Arc, atomic::Ordering},
 };
 
 use semel_env::{Disk, DiskFile, Open};
@@ -22,8 +22,9 @@ use semel_record::ProducerSnapshotEntry;
 
 use crate::{
     error::{Doing, Reach, ReadError, StorageError},
+    keys::Keys,
     log_dir::{LogDir, NAME_BYTES_MAX, Opened, PartitionDir, read_topic_id},
-    names::{self, DELETED, INDEX, LOG, PartitionName, SNAPSHOT, TIME_INDEX, TXN_INDEX},
+    names::{self, DELETED, INDEX, LOG, PartitionName, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::PartitionLog,
     recover::Known,
 };
@@ -41,6 +42,8 @@ pub struct Segments {
     closed: Vec<Offset>,
     /// With its size.
     active: (Offset, u32),
+    /// The files of its sealed idempotency keys.
+    key_runs: Vec<PathBuf>,
 }
 
 /// The copy of a log that is being made in another directory.
@@ -79,6 +82,7 @@ impl<D: Disk> PartitionLog<D> {
             truncations: self.truncations,
             closed: self.closed.keys().copied().collect(),
             active: (self.active.base_offset, self.active.size),
+            key_runs: self.keys().map(|keys| keys.run_paths()).unwrap_or_default(),
         }
     }
 }
@@ -124,13 +128,14 @@ impl<'a, D: Disk> Relocation<'a, D> {
             self.truncations = Some(segments.truncations);
         }
         let mut bytes = 0;
-        for base in &segments.closed {
-            for kind in [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT] {
-                let from = names::segment_file(&segments.dir, *base, kind);
-                if !self.sealed.contains(&from) {
-                    bytes += self.copy_if_there(&from, u64::MAX, go_on)?;
-                    self.sealed.insert(from);
-                }
+        let closed = segments.closed.iter().flat_map(|base| {
+            [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT]
+                .map(|kind| names::segment_file(&segments.dir, *base, kind))
+        });
+        for from in closed.chain(segments.key_runs.iter().cloned()) {
+            if !self.sealed.contains(&from) {
+                bytes += self.copy_if_there(&from, u64::MAX, go_on)?;
+                self.sealed.insert(from);
             }
         }
         let (base, size) = segments.active;
@@ -149,7 +154,10 @@ impl<'a, D: Disk> Relocation<'a, D> {
         unique: u128,
         now: Timestamp,
     ) -> Result<PathBuf, SwitchError> {
-        let is_closed = self.finish(log, producers).map_err(SwitchError::Stayed)?;
+        let is_closed = self.finish(log, producers).map_err(|error| {
+            log.keys().inspect(|keys| keys.set_closed(false));
+            SwitchError::Stayed(error)
+        })?;
         // Whatever comes of it, nothing more is written here.
         log.failed = true;
         let doomed = from.doom_partition(&self.name, unique).map_err(SwitchError::Leaving)?;
@@ -181,6 +189,10 @@ impl<'a, D: Disk> Relocation<'a, D> {
         if log.log_end_offset() != end {
             return Err(StorageError::invalid("open", &log.dir, "the copy ends elsewhere").into());
         }
+        if let Some(keys) = old.keys() {
+            keys.move_to(&log.dir)?;
+            log.keys = Keys::Open(Arc::clone(keys));
+        }
         (log.cleaned_to, log.awaits_checkpoint) = (old.cleaned_to, true);
         if let Some(id) = old.journal.as_ref().map(Link::id) {
             log.attach(self.to.journal(), id);
@@ -208,12 +220,13 @@ impl<'a, D: Disk> Relocation<'a, D> {
             Err(error) if error.reach() == Reach::DiskFull && !log.failed => log.flush().map(|()| false),
             closed => closed.map(|()| true),
         }?;
+        log.close_keys();
         self.copy(&log.segments_to_copy(), &mut |_| true)?;
         let (disk, path) = (self.to.disk(), self.path(ARRIVING));
         let mut names = BTreeSet::new();
         for entry in log.disk.read_dir(&log.dir).doing("list", &log.dir)? {
             let from = log.dir.join(&entry.name);
-            if entry.is_dir || entry.name.ends_with(DELETED) {
+            if entry.is_dir || [DELETED, TEMPORARY].iter().any(|end| entry.name.ends_with(end)) {
                 continue;
             }
             // A closed segment's index may have been built since it was looked for.

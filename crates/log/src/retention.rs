@@ -58,6 +58,7 @@ impl<D: Disk> PartitionLog<D> {
         if offset <= self.log_start_offset {
             return Ok(false);
         }
+        self.seal_keys_below(offset)?;
         self.move_start(offset);
         Ok(true)
     }
@@ -69,6 +70,7 @@ impl<D: Disk> PartitionLog<D> {
         // would make every DeleteRecords wait for the disk.
         self.epochs.truncate_from_start(self.log_start_offset);
         self.trim_corrupt();
+        self.keys_after_start_moved();
     }
 
     /// The segments that may go: below the log's start; or, if `cleanup.policy` has `delete`, too old or too much.
@@ -140,6 +142,13 @@ impl<D: Disk> PartitionLog<D> {
         producers: ProducersNow<'_>,
     ) -> Result<Deleted, RetentionError> {
         let mut expired = self.expired_segments(now, high_watermark)?;
+        let last = expired.active_too.then_some(self.active.base_offset).or(expired.segments.last().copied());
+        if let Some(end) = last.map(|last| self.segment_end(last))
+            && let bound = self.deletable_end(end)
+            && bound < end
+        {
+            expired = self.expired_segments(now, bound)?;
+        }
         if expired.active_too {
             expired.segments.push(self.active.base_offset);
             self.roll(now, producers)?;

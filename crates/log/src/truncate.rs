@@ -101,7 +101,7 @@ impl<D: Disk> PartitionLog<D> {
         if offset < self.log_start_offset {
             return Err(TruncateError::BelowLogStart { offset, log_start_offset: self.log_start_offset });
         }
-        let cut = self.cut_to(offset, now);
+        let cut = self.cut_to(offset, now).and_then(|()| Ok(self.keys_after_truncation()?));
         if cut.is_err() {
             self.failed = true;
         }
@@ -240,11 +240,17 @@ impl<D: Disk> PartitionLog<D> {
         offset: Offset,
         now: Timestamp,
     ) -> Result<(), StorageError> {
-        let restarted = self.restart_at(offset, now);
-        if restarted.is_err() {
-            self.failed = true;
-        }
-        restarted
+        let restarted = self.restart_at(offset, now).and_then(|()| self.keys_after_start_over());
+        restarted.inspect_err(|_| self.failed = true)
+    }
+
+    /// As [`truncate_fully_and_start_at`](Self::truncate_fully_and_start_at), but its idempotency keys stay: they are the leader's,
+    /// and reach to `offset` or beyond.
+    pub fn start_over_with_keys(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.keys().map_or(Ok(()), |keys| self.keys_before_removal(keys.end()))?;
+        self.restart_at(offset, now).inspect_err(|_| self.failed = true)?;
+        self.keys_after_start_moved();
+        Ok(())
     }
 
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
@@ -288,6 +294,7 @@ impl<D: Disk> PartitionLog<D> {
         self.cache().clear();
         if self.closed.is_empty() {
             self.log_start_offset = self.log_start_offset.max(offset);
+            self.keys_after_start_moved();
         }
         self.doom_segment(old.base_offset, now)
     }

@@ -44,6 +44,12 @@ pub enum FollowError {
     /// What the leader has deleted could not be deleted here.
     #[error("cannot delete what the leader has deleted")]
     Delete(#[from] RetentionError),
+    /// A snapshot of idempotency keys could not be written.
+    #[error("cannot store the leader's idempotency keys")]
+    Keys(#[source] StorageError),
+    /// The leader's snapshot of idempotency keys ended early.
+    #[error("the leader's idempotency keys are incomplete")]
+    KeysIncomplete,
 }
 
 impl FollowError {
@@ -51,11 +57,12 @@ impl FollowError {
     #[must_use]
     pub fn storage(&self) -> Option<&StorageError> {
         match self {
-            Self::Refused(_) | Self::Batch(_) => None,
+            Self::Refused(_) | Self::Batch(_) | Self::KeysIncomplete => None,
             Self::Write(WriteError::Append(AppendError::Storage(cause)) | WriteError::Aborted(cause))
             | Self::Cut(TruncateError::Storage(cause) | TruncateError::Read(ReadError::Storage(cause)))
             | Self::Read(ReadError::Storage(cause))
             | Self::StartOver(cause)
+            | Self::Keys(cause)
             | Self::Delete(RetentionError::Storage(cause)) => Some(cause),
             Self::Write(WriteError::Append(_)) | Self::Cut(_) | Self::Read(_) | Self::Delete(_) => None,
         }
@@ -84,6 +91,7 @@ impl<D: Disk> Store<D> {
             flushed_end: self.replica.flushed_end(),
             durable_log_start,
             counts_synced: self.replica.config().durability == Durability::Fsync,
+            keys_end: self.keys_end(),
         })
     }
 
@@ -153,12 +161,18 @@ impl<D: Disk> Store<D> {
         self.log.truncate_to(to, now)?;
         self.replica.truncated(self.log.log_end_offset());
         self.remember_producers(now)?;
-        Ok(())
+        self.reopen_key_transactions().map_err(|cause| TruncateError::Storage(cause).into())
     }
 
     /// A follower drops all it has and goes on at `offset`, where its leader's log starts. Durable when it returns.
     pub fn start_over(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
-        self.log.truncate_fully_and_start_at(offset, now).map_err(FollowError::StartOver)?;
+        // Else a large copy of the keys might never be of use: the leader's retention goes on while it is made.
+        let restarted = if self.has_imported_keys(offset) {
+            self.log.start_over_with_keys(offset, now)
+        } else {
+            self.log.truncate_fully_and_start_at(offset, now)
+        };
+        restarted.map_err(FollowError::StartOver)?;
         self.replica.truncated(offset);
         self.replica.log_start_moved(offset);
         self.remember_producers(now)?;
@@ -172,6 +186,7 @@ impl<D: Disk> Store<D> {
         if !batches.is_empty() {
             self.replica.check_replicated(&BatchHeader::parse(batches)?)?;
         }
+        self.align_keys().map_err(|cause| WriteError::Append(cause.into()))?;
         let current = self.replica.leader_epoch();
         // Before anything is appended: what a marker says must be known when it is applied.
         let (mut markers, mut end) = (Vec::new(), 0);
@@ -233,7 +248,7 @@ impl<D: Disk> Store<D> {
         // Not beyond what is known to be committed here: the rest goes when the high watermark has come.
         let start = log_start_offset.min(self.replica.high_watermark());
         if start > self.log.log_start_offset() {
-            self.log.delete_before(start, self.replica.high_watermark())?;
+            self.log.delete_before(self.log.deletable_end(start), self.replica.high_watermark())?;
             self.replica.log_start_moved(self.log.log_start_offset());
         }
         Ok(moved)

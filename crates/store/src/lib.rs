@@ -25,7 +25,10 @@ mod feed;
 pub mod first_copy;
 mod follow;
 pub mod invariants;
+mod keys;
+mod key_snapshot;
 mod lifecycle;
+mod once;
 pub mod produced;
 pub mod read;
 #[cfg(test)]
@@ -40,7 +43,7 @@ use semel_log::{
 };
 use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
-use semel_record::{Batch, ControlRecord, EndTransactionMarker};
+use semel_record::{Batch, ControlRecord, EndTransactionMarker, idempotency::KeyedRecord};
 
 pub use checkpoints::Checkpoints;
 pub use closed::{ClosedLog, OpenError, Opening};
@@ -182,10 +185,35 @@ impl<D: Disk> Store<D> {
         leader_epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<Written, WriteError> {
+        self.append(batch, None, marker, base_offset, leader_epoch, now)
+    }
+
+    /// As [`write`](Self::write), for a batch of records whose idempotency `keys` the caller has hashed already.
+    pub fn write_keyed(
+        &mut self,
+        batch: &Batch,
+        keys: &[KeyedRecord],
+        base_offset: Offset,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Written, WriteError> {
+        self.append(batch, Some(keys), None, base_offset, leader_epoch, now)
+    }
+
+    fn append(
+        &mut self,
+        batch: &Batch,
+        keys: Option<&[KeyedRecord]>,
+        marker: Option<&EndTransactionMarker>,
+        base_offset: Offset,
+        leader_epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<Written, WriteError> {
         self.enforce(self.check_before_write(base_offset)).map_err(|_| AppendError::LogFailed)?;
+        self.align_keys().map_err(AppendError::from)?;
         let Self { replica, log } = self;
         let producers = || replica.snapshot_producers();
-        let appended = log.append(batch, base_offset, leader_epoch, now, &producers)?;
+        let appended = log.append_keyed(batch, keys, base_offset, leader_epoch, now, &producers)?;
         let applied = replica.apply(&batch.header.stamped(base_offset, leader_epoch), marker, now);
         self.note_aborted(&applied)?;
         self.enforce_invariants().map_err(|_| AppendError::LogFailed)?;

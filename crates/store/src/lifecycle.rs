@@ -73,6 +73,7 @@ impl<D: Disk> Store<D> {
     /// Refuses everything from now on, and sends clients to another broker.
     pub fn retire(&mut self) {
         self.log.mark_failed();
+        self.log.close_keys();
         self.replica.retire();
     }
 

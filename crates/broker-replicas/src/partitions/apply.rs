@@ -63,6 +63,11 @@ impl Partitions {
                 Step::TakeRole(id) => self.take_role(id, after),
             }
         }
+        if before.metadata_version() < version::IDEMPOTENCY_KEYS
+            && after.metadata_version() >= version::IDEMPOTENCY_KEYS
+        {
+            self.enable_keys(after);
+        }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.
         let current = after.has_registration(self.me, self.registration.epoch());
@@ -79,11 +84,23 @@ impl Partitions {
         if is_first {
             self.sweep_trash(after);
             self.drop_strays(after);
+            self.keyed().iter().for_each(|(partition, _)| self.reconfigure_keys(partition));
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
                 self.take_role(waiting.id, after);
             }
         }
         *obeyed = after.clone();
+    }
+
+    /// For the topics whose setting, or its default, has been waiting for the level of the metadata.
+    fn enable_keys(&self, image: &ClusterImage) {
+        let waiting = self.all().into_iter().filter(|one| one.settings().idempotency_window.is_none());
+        let topics: BTreeSet<TopicId> = waiting.map(|one| one.id.topic).collect();
+        for topic in topics.into_iter().filter_map(|id| image.topic(id)) {
+            if self.settings(image, topic).idempotency_window.is_some() {
+                self.reconfigure(topic.id, image);
+            }
+        }
     }
 
     fn enable_journals(&self) {
@@ -126,6 +143,7 @@ impl Partitions {
         let hosted = self.hosted.load();
         for partition in hosted.of_topic(topic) {
             partition.reconfigure(settings.clone(), config);
+            self.reconfigure_keys(partition);
             // What waited for a sync under the old durability must not wait for the next append.
             partition.directory().flusher.enqueue(partition);
         }

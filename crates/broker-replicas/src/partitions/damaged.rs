@@ -22,19 +22,27 @@ impl Partitions {
     }
 
     pub(super) fn count_damaged(&self) {
-        let count = self.all().iter().filter(|partition| !partition.damaged().is_empty()).count();
+        let is_damaged = |one: &&Arc<Partition>| !one.damaged().is_empty() || one.has_damaged_keys();
+        let count = self.all().iter().filter(is_damaged).count();
         self.damaged.store(count, Ordering::Relaxed);
     }
 
     /// Whether a replica is to be given up now, for damage.
     pub(super) fn is_to_step_out(&self, partition: &Arc<Partition>, image: &ClusterImage) -> bool {
-        let damaged = partition.damaged();
-        let Some(state) = image.partition(partition.id).filter(|_| !damaged.is_empty()) else { return false };
+        let (damaged, has_damaged_keys) = (partition.damaged(), partition.has_damaged_keys());
+        let state = image.partition(partition.id).filter(|_| has_damaged_keys || !damaged.is_empty());
+        let Some(state) = state else { return false };
         let others = state.isr.iter().filter(|id| **id != self.me && image.is_alive(**id)).count();
+        if has_damaged_keys {
+            self.mend_keys(partition, others);
+        }
         let decided = partition.tend(|replica, log| {
             let (role, minimum) = (replica.role(), replica.config().min_insync_replicas);
-            matches!(role, RoleKind::Leader | RoleKind::Follower)
-                && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
+            // A follower gets its leader's keys as it is.
+            let needs_keys = has_damaged_keys && role == RoleKind::Leader && others > 0;
+            needs_keys
+                || matches!(role, RoleKind::Leader | RoleKind::Follower)
+                    && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
         });
         let (now, mut recent) = (self.clock.monotonic(), self.stepped_out.lock());
         recent.retain(|_, at| now < *at + PAUSE);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use semel_env::Disk as _;
-use semel_log::{LogDirError, PartitionName};
+use semel_log::{LogDirError, PartitionName, ReadError};
 use semel_metadata::{
     ClusterImage, Topic,
     config::{broker, resolve_topic},
@@ -176,6 +176,11 @@ impl Partitions {
         if recovery.rebuilt_indexes > 0 {
             tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
         }
+        self.set_key_window(id, &mut store, settings.idempotency_window).inspect_err(|error| {
+            if let ReadError::Storage(cause) = error {
+                directory.trouble(cause);
+            }
+        })?;
 
         if is_back {
             store.replica.doubt_open_transactions();

@@ -51,6 +51,8 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn swap(&mut self, groups: &[Group]) -> Result<(), StorageError> {
+        let ends = groups.iter().map(|group| self.segment_end(group.last_base_offset));
+        self.keys_before_removal(ends.max().unwrap_or(Offset::ZERO))?;
         self.sync_snapshots()?;
         self.leave_journal()?;
         if self.durable.place.is_some_and(|(segment, _)| segment != self.active.base_offset) {

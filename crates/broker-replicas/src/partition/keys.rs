@@ -1,0 +1,57 @@
+//! A partition's index of idempotency keys.
+
+use std::sync::Arc;
+
+use semel_env::RealDisk;
+use semel_log::ReadError;
+use semel_model::causes::one_line;
+
+use super::{DiskStore, Partition};
+use crate::directory::Call;
+
+/// The idempotency keys of a replica on a real disk.
+pub(crate) type KeyIndex = semel_log::keys::KeyIndex<RealDisk>;
+
+impl Partition {
+    /// How many idempotency keys its index holds, with those that have expired and were not removed yet.
+    pub fn idempotency_keys(&self) -> u64 {
+        self.keys().map_or(0, |keys| keys.stats().keys)
+    }
+
+    /// Its index, which works without the partition's lock.
+    pub(crate) fn keys(&self) -> Option<Arc<KeyIndex>> {
+        self.lock_untimed().store.log.keys().cloned()
+    }
+
+    pub(crate) fn has_damaged_keys(&self) -> bool {
+        self.keys().is_some_and(|keys| keys.is_damaged())
+    }
+
+    /// Runs an operation that may open, replace or drop the index. After an error the log is opened again.
+    pub(crate) fn change_keys(&self, change: impl FnOnce(&mut DiskStore) -> Result<(), ReadError>) {
+        let changed = self.with_store(|store| {
+            let before = store.keys_end();
+            let outcome = if store.log.has_failed() { Ok(()) } else { change(store) };
+            (outcome, store.keys_end() != before)
+        });
+        let Some((outcome, has_changed)) = changed else { return };
+        if let Err(error) = outcome {
+            tracing::warn!(
+                partition = self.name(),
+                error = one_line(&error),
+                "cannot update the idempotency keys"
+            );
+            self.read_failed(&error);
+            self.directory().attention.call(Call::Heal);
+        }
+        if has_changed {
+            self.subscribers.tell();
+        }
+    }
+
+    /// Has its leader told that this follower needs the keys again, and housekeeping look at it.
+    pub(crate) fn found_damaged_keys(&self) {
+        self.subscribers.tell();
+        self.found_damage();
+    }
+}

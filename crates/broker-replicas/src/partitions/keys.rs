@@ -1,0 +1,96 @@
+//! The key indexes of this broker: their budget, and which partitions have one.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak, atomic::Ordering},
+};
+
+use parking_lot::Mutex;
+use semel_broker_membership::LiveSettings;
+use semel_log::{
+    ReadError,
+    keys::{KeyBudget, KeyLimits},
+};
+use semel_metadata::config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOTENCY_MEMORY_BYTES};
+use semel_model::{Millis, TopicPartition};
+
+use super::Partitions;
+use crate::partition::{DiskStore, KeyIndex, Partition};
+
+/// The indexes, listed apart from the partitions so that those without keys are never looked at.
+pub(crate) struct KeyIndexes {
+    pub(crate) budget: Arc<KeyBudget>,
+    indexes: Mutex<BTreeMap<TopicPartition, Weak<KeyIndex>>>,
+}
+
+impl KeyIndexes {
+    pub(super) fn new(settings: &LiveSettings, hash_seed: u64) -> Self {
+        Self { budget: Arc::new(KeyBudget::new(limits(settings), hash_seed)), indexes: Mutex::default() }
+    }
+
+    pub(crate) fn follow_settings(&self, settings: &LiveSettings) {
+        self.budget.set_limits(limits(settings));
+    }
+}
+
+fn limits(settings: &LiveSettings) -> KeyLimits {
+    KeyLimits {
+        memory_bytes: settings.value(SEMEL_IDEMPOTENCY_MEMORY_BYTES).unsigned_abs(),
+        disk_bytes: settings.value(SEMEL_IDEMPOTENCY_DISK_BYTES).unsigned_abs(),
+    }
+}
+
+impl Partitions {
+    /// The partitions that have an index, each with it.
+    pub(crate) fn keyed(&self) -> Vec<(Arc<Partition>, Arc<KeyIndex>)> {
+        let (hosted, mut indexes) = (self.hosted.load(), self.keys.indexes.lock());
+        indexes.retain(|_, index| index.strong_count() > 0);
+        indexes.iter().filter_map(|(id, index)| Some((hosted.get(*id)?.clone(), index.upgrade()?))).collect()
+    }
+
+    /// Whether the metadata makes this broker the leader of a partition.
+    pub(crate) fn is_leader_of(&self, id: TopicPartition) -> bool {
+        self.metadata.image().partition(id).is_some_and(|state| state.leader == Some(self.me))
+    }
+
+    /// Puts the topic's `window` in force for a replica; `None` if it does not check keys.
+    pub(super) fn set_key_window(
+        &self,
+        id: TopicPartition,
+        store: &mut DiskStore,
+        window: Option<Millis>,
+    ) -> Result<(), ReadError> {
+        let (budget, now) = (&self.keys.budget, self.clock.now());
+        match window {
+            Some(window) => store.keep_keys(window, budget, now)?,
+            None if self.is_up_to_date.load(Ordering::Relaxed) => store.drop_keys()?,
+            // A controller that lags behind may not know yet that keys were turned on.
+            None => store.resume_keys(budget, now)?,
+        }
+        let mut indexes = self.keys.indexes.lock();
+        match store.log.keys() {
+            Some(index) => indexes.insert(id, Arc::downgrade(index)),
+            None => indexes.remove(&id),
+        };
+        Ok(())
+    }
+
+    /// Brings a partition's index in line with its settings.
+    pub(super) fn reconfigure_keys(&self, partition: &Partition) {
+        let window = partition.settings().idempotency_window;
+        partition.change_keys(|store| self.set_key_window(partition.id, store, window));
+    }
+
+    /// Records that a replica's keys are damaged. If none of the `others` in sync can send theirs, builds them again from the log as far as
+    /// that can be done, while the partition stands still.
+    pub(super) fn mend_keys(&self, partition: &Partition, others: usize) {
+        partition.found_damaged_keys();
+        partition.change_keys(|store| {
+            store.log.keys().map_or(Ok(()), |keys| keys.record_damage())?;
+            if others == 0 && store.repair_keys(self.clock.now())? {
+                tracing::info!(partition = partition.name(), "rebuilt damaged idempotency keys from the log");
+            }
+            Ok(())
+        });
+    }
+}

@@ -1,0 +1,108 @@
+//! Damage is never taken for a key that is not there.
+
+use semel_partition::fetcher::KeysEnd;
+
+use super::*;
+
+const KEYS: u64 = 600;
+
+/// Three runs of one page of filter and three of entries, and ways to damage what is on disk.
+const DAMAGES: [fn(&Node); 5] = [
+    |node| node.disk.rot(&node.runs()[1], 100, 0xff).unwrap(),
+    |node| node.disk.rot(&node.runs()[1], 2 * 4096 + 3, 1).unwrap(),
+    |node| node.disk.remove_file(&node.runs()[1]).unwrap(),
+    |node| {
+        node.disk.write_atomic(&node.runs()[1], &node.disk.read(&node.runs()[0], 1 << 20).unwrap()).unwrap()
+    },
+    |node| node.disk.rot(&node.store.log.dir().join("semel-keys"), 20, 1).unwrap(),
+];
+
+fn damaged(damage: fn(&Node), has_records: bool) -> Node {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.fill(3, KEYS / 3);
+    if !has_records {
+        node.store.log.roll(node.now, &Vec::new).unwrap();
+        node.delete_all_records();
+        node.store.log.enforce_retention(node.now, node.end(), &Vec::new).unwrap();
+    }
+    node.store.close().unwrap();
+    damage(&node);
+    node.disk.sync_dir(DIR.as_ref()).unwrap();
+    node.power_cut();
+    node
+}
+
+#[test]
+fn a_lookup_finds_the_key_or_fails() {
+    for (number, damage) in DAMAGES.into_iter().enumerate() {
+        let mut node = damaged(damage, false);
+        let found = (0..KEYS).filter_map(|key| node.store.find_keys(&[keyed(key)], node.now).ok());
+        assert!(
+            found.inspect(|originals| assert_eq!(originals.len(), 1, "damage {number}")).count() > 0
+                || number == 4
+        );
+        assert_eq!(node.store.keys_end(), KeysEnd::Missing, "damage {number}");
+        assert!(!node.store.repair_keys(node.now).unwrap());
+
+        node.keys().record_damage().unwrap();
+        node.power_cut();
+        assert!(node.keys().is_damaged());
+        node.now = node.now.plus(DAY);
+        assert_eq!(node.find([250]), [None]);
+        node.keys().expire(node.now).unwrap();
+        assert_eq!(node.store.keys_end(), KeysEnd::At(node.end()));
+    }
+}
+
+#[test]
+fn a_scrub_finds_damage_and_the_log_mends_it() {
+    for (number, damage) in DAMAGES.into_iter().enumerate() {
+        let mut node = damaged(damage, true);
+        let _ = node.keys().scrub(&mut |_| true);
+        assert!(node.keys().is_damaged(), "damage {number}");
+        assert!(node.store.repair_keys(node.now).unwrap());
+        node.restart();
+        node.keys().scrub(&mut |_| true).unwrap();
+        assert_eq!(node.store.keys_end(), KeysEnd::At(node.end()));
+        node.assert_has_exactly(KEYS);
+    }
+}
+
+#[test]
+fn a_run_that_begins_inside_a_batch_is_mended() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.append([7, 7, 8]);
+    node.keys().seal(node.now).unwrap();
+    node.disk.rot(&node.runs()[0], 4096, 1).unwrap();
+    assert!(node.store.find_keys(&[keyed(8)], node.now).is_err());
+    assert!(node.store.repair_keys(node.now).unwrap());
+    assert_eq!(node.find([7, 8]), [Some(1), Some(2)]);
+}
+
+#[test]
+fn a_merge_does_not_hide_damage() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.fill(5, 200);
+    node.disk.rot(&node.runs()[1], 2 * 4096, 1).unwrap();
+    assert!(node.keys().merge(node.now, &mut || true).is_err());
+    assert!(node.keys().is_damaged() && node.runs().len() == 5);
+}
+
+/// An index that an earlier build wrote must be read the same.
+#[test]
+fn the_format_does_not_change() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.fill(1, 100);
+    for (producer, outcome) in [(7, None), (8, Some(Outcome::Abort))] {
+        node.copy(batch([producer + 100], Some(ProducerId(producer.cast_signed())), node.now)).unwrap();
+        node.keys().seal(node.now).unwrap();
+        outcome.inspect(|outcome| node.copy(marker(ProducerId(8), *outcome, node.now)).unwrap());
+    }
+    node.keys().seal(node.now).unwrap();
+    let files = node.runs().into_iter().chain([node.store.log.dir().join("semel-keys")]);
+    let bytes: Vec<u8> = files.flat_map(|path| node.disk.read(&path, 1 << 20).unwrap()).collect();
+    assert_eq!(
+        (bytes.len(), key_digest(&bytes)),
+        (29_044, 44_721_278_976_308_397_544_329_824_896_506_412_876)
+    );
+}

@@ -1,0 +1,81 @@
+//! The broker's bounds on the memory and the disk space of keys, and keys that are damaged on disk.
+
+use std::fs;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, ensure};
+use semel_tests::node::Dev;
+use semel_tests::typed::Client;
+use semel_tests::wire::{Conn, LIMIT};
+use semel_tests::{http, wait};
+
+use super::{KEYS_ON, start, writer::Writer};
+
+fn words(keys: Range<u32>) -> String {
+    keys.map(|key| format!("{key}=v")).collect::<Vec<_>>().join(" ")
+}
+
+/// The files of the sealed keys of `keyed`.
+fn runs(node: &Dev) -> Result<Vec<PathBuf>> {
+    let files = fs::read_dir(node.partition_dir("keyed", 0)?)?.map(|entry| Ok(entry?.path()));
+    let mut files = files.collect::<Result<Vec<_>>>()?;
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "keys"));
+    Ok(files)
+}
+
+#[test]
+fn semel_keeps_keys_beyond_its_memory_on_disk() -> Result<()> {
+    const KEYS: u32 = 40_000;
+    let mut node = Dev::set(&["semel.idempotency.memory.bytes=65536"])?;
+    Conn::open(node.kafka())?.create_topic("keyed", 1, &[KEYS_ON])?;
+    let (mut writer, http) = (Writer::anonymous(node.kafka(), "keyed")?, node.addresses().http);
+    // Each batch is more than the memory, and the second time it is answered with the offset of the first.
+    for _ in 0..2 {
+        for first in (0..KEYS).step_by(1000) {
+            assert_eq!(writer.send(&words(first..first + 1000))?, first.to_string());
+        }
+    }
+    wait::until("sealed and merged keys", LIMIT, || {
+        let memory = http::metric(http, "semel_idempotency_memory_bytes")?;
+        Ok((memory <= 65536.0 && runs(&node)?.len() < 15).then_some(()))
+    })?;
+    ensure!(http::metric(http, "semel_idempotency_keys")? == f64::from(KEYS));
+    ensure!(http::metric(http, "semel_idempotency_disk_bytes")? >= f64::from(KEYS * 50));
+    assert_eq!(writer.send(&words(KEYS..KEYS + 1))?, KEYS.to_string());
+    node.stop()
+}
+
+#[test]
+fn semel_refuses_new_keys_rather_than_forget_one() -> Result<()> {
+    let mut node = Dev::set(&["semel.idempotency.disk.bytes=65536"])?;
+    Conn::open(node.kafka())?.create_topic("keyed", 1, &[KEYS_ON])?;
+    let mut writer = Writer::anonymous(node.kafka(), "keyed")?;
+    assert_eq!(writer.send(&words(0..1400))?, "0");
+    assert_eq!(writer.send("new=v")?, "NotEnoughReplicas IDEMPOTENCY_KEYS_FULL");
+    ensure!(writer.message.contains("semel.idempotency.disk.bytes of 65536"), "{}", writer.message);
+    assert_eq!((writer.send("7=v")?.as_str(), writer.send("=v")?.as_str()), ("7", "1400"));
+    Client::open(node.kafka())?.set_configs(4, "", &[("semel.idempotency.disk.bytes", "1000000")])?;
+    wait::until("room for a new key", LIMIT, || Ok((writer.send("new=v")? == "1401").then_some(())))?;
+    node.stop()
+}
+
+#[test]
+fn semel_rebuilds_damaged_keys_from_the_log() -> Result<()> {
+    let mut node = start()?;
+    assert_eq!(Writer::anonymous(node.kafka(), "keyed")?.send("=v a=1 b=1")?, "0");
+    node.stop()?;
+    let run = runs(&node)?.pop().context("a stop seals the keys")?;
+    let mut bytes = fs::read(&run)?;
+    bytes[4096] ^= 1;
+    fs::write(&run, bytes)?;
+    node.launch()?;
+    Conn::open(node.kafka())?.await_topic("keyed", 1)?;
+    let mut writer = Writer::anonymous(node.kafka(), "keyed")?;
+    let answer = wait::until("the keys to be rebuilt", LIMIT, || {
+        Ok(Some(writer.send("b=1")?).filter(|answer| !answer.starts_with("KafkaStorageError")))
+    })?;
+    assert_eq!((answer.as_str(), writer.read()?.as_str()), ("2", "0=v 1=1 2=1"));
+    ensure!(!run.exists());
+    node.stop()
+}
