@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use semel_tests::load::append::{Load, Plan};
+use semel_tests::load::{conditional, keyed};
 use semel_tests::node::{Dev, Kind};
 use semel_tests::typed::READ_COMMITTED;
 use semel_tests::wire::Conn;
@@ -43,5 +44,40 @@ fn reads_of_undecided_records_are_found() -> Result<()> {
     let verdict = load.finish()?.check(&[node.kafka()]);
     let found = verdict.err().map(|error| error.to_string()).unwrap_or_default();
     ensure!(found.contains("aborted read"), "found instead: {found}");
+    node.stop()
+}
+
+/// The same loads run twice: as they should, and with a fault that is certainly there.
+#[test]
+fn keys_and_conditions_hold_over_a_kill_and_their_absence_is_found() -> Result<()> {
+    if Kind::from_env() == Kind::Kafka {
+        return Ok(());
+    }
+    let mut node = Dev::start()?;
+    let brokers = [node.kafka()];
+    let mut conn = Conn::open(node.kafka())?;
+    conn.create_topic("orders", 1, keyed::KEYS_ON.split_once('=').as_slice())?;
+    for topic in ["orders-without-keys", "ledger", "ledger-without-conditions"] {
+        conn.create_topic(topic, 1, &[])?;
+    }
+    let services = ["orders", "orders-without-keys"].map(|topic| keyed::Load::start(&brokers, topic, 1));
+    let racers = [("ledger", conditional::HEADER), ("ledger-without-conditions", "another-header")]
+        .map(|(topic, header)| conditional::Load::start(&brokers, topic, 4, header));
+    for kills in [true, false] {
+        services.iter().try_for_each(|load| load.await_more(60, LIMIT))?;
+        racers.iter().try_for_each(|load| load.await_more(20, LIMIT))?;
+        if kills {
+            node.kill()?;
+            node.launch()?;
+        }
+    }
+    let [orders, doubled] = services.map(|load| load.finish()?.check(&brokers));
+    let [ledger, misplaced] = racers.map(|load| load.finish()?.check(&brokers));
+    let (orders, ledger) = (orders?, ledger?);
+    ensure!(orders.repeated > 0 && ledger.refused > 0, "nothing was shown: {orders}, {ledger}");
+    for (found, anomaly) in [(doubled.err(), "is stored again"), (misplaced.err(), "named offset")] {
+        let found = found.map(|error| error.to_string()).unwrap_or_default();
+        ensure!(found.contains(anomaly), "found instead of '{anomaly}': {found}");
+    }
     node.stop()
 }

@@ -11,7 +11,7 @@ use semel_kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_model::TopicId;
 use semel_tests::disk::SmallDisk;
-use semel_tests::load::{append, set};
+use semel_tests::load::{append, keyed, set};
 use semel_tests::programs::Programs;
 use semel_tests::rng::Rng;
 use semel_tests::routed::Place;
@@ -71,13 +71,16 @@ fn cut_power(shape: Shape, cuts: u32, prepare: fn(&Site) -> Result<()>) -> Resul
     for topic in plan.topics("lists").iter().map(String::as_str).chain(["plain"]) {
         site.create_topic(topic, plan.partitions, "")?;
     }
+    site.create_topic("orders", 1, &format!("--set {}", keyed::KEYS_ON))?;
     let brokers = site.kafka();
+    let services = keyed::Load::start(&brokers, "orders", cuts.into());
     let (writers, transactions) =
         (set::Load::start(&brokers, "plain", 2), append::Load::start(&brokers, "lists", plan));
     let (mut rng, mut made) = (Rng::new(cuts.into()), Vec::new());
     for cut in 0..=cuts {
         writers.await_more(20, LIMIT).with_context(|| format!("after {cut} cuts"))?;
         transactions.await_more(5, LIMIT).with_context(|| format!("after {cut} cuts"))?;
+        services.await_more(10, LIMIT).with_context(|| format!("after {cut} cuts"))?;
         check_topics(&site, &made).with_context(|| format!("after {cut} cuts"))?;
         if cut == cuts {
             break;
@@ -99,9 +102,10 @@ fn cut_power(shape: Shape, cuts: u32, prepare: fn(&Site) -> Result<()>) -> Resul
     }
     let (written, transacted) = (writers.finish()?, transactions.finish()?);
     println!(
-        "{} topics, {} records, {:?}",
+        "{} topics, {} records, {}, {:?}",
         made.len(),
         written.check(&brokers)?,
+        services.finish()?.check(&brokers)?,
         transacted.check(&brokers)?
     );
     site.stop()

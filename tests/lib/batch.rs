@@ -26,6 +26,9 @@ pub const NO_PRODUCER: Producer = Producer { id: -1, epoch: -1 };
 /// A key and a value, each of which may be null.
 pub type KeyValue<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
+/// A record header's name and value, which may be null.
+pub type Header<'a> = (&'a str, Option<&'a [u8]>);
+
 /// A batch to be encoded; the records are already bytes, so that they may be wrong.
 #[derive(Debug, Clone)]
 pub struct Batch {
@@ -49,9 +52,16 @@ impl Batch {
     /// A plain batch of records without producer, all at `timestamp`.
     #[must_use]
     pub fn of(timestamp: i64, records: &[KeyValue<'_>]) -> Self {
+        let records: Vec<_> = records.iter().map(|record| (*record, Vec::new())).collect();
+        Self::with_headers(timestamp, &records)
+    }
+
+    /// The same of records with headers.
+    #[must_use]
+    pub fn with_headers(timestamp: i64, records: &[(KeyValue<'_>, Vec<Header<'_>>)]) -> Self {
         let mut bytes = Vec::new();
-        for (delta, &(key, value)) in (0i64..).zip(records) {
-            record(&mut bytes, 0, delta, key, value);
+        for (delta, (record, headers)) in (0i64..).zip(records) {
+            record_with_headers(&mut bytes, 0, delta, *record, headers);
         }
         let count = i32::try_from(records.len()).unwrap_or(i32::MAX);
         Self {
@@ -113,16 +123,33 @@ pub fn record(
     key: Option<&[u8]>,
     value: Option<&[u8]>,
 ) {
+    record_with_headers(out, timestamp_delta, offset_delta, (key, value), &[]);
+}
+
+fn record_with_headers(
+    out: &mut Vec<u8>,
+    timestamp_delta: i64,
+    offset_delta: i64,
+    (key, value): KeyValue<'_>,
+    headers: &[Header<'_>],
+) {
     let mut body = vec![0];
     varint(&mut body, timestamp_delta);
     varint(&mut body, offset_delta);
-    for field in [key, value] {
-        varint(&mut body, field.map_or(-1, length));
-        body.extend_from_slice(field.unwrap_or_default());
+    write_field(&mut body, key);
+    write_field(&mut body, value);
+    varint(&mut body, i64::try_from(headers.len()).unwrap_or(i64::MAX));
+    for (name, value) in headers {
+        write_field(&mut body, Some(name.as_bytes()));
+        write_field(&mut body, *value);
     }
-    varint(&mut body, 0);
     varint(out, length(&body));
     out.extend_from_slice(&body);
+}
+
+fn write_field(out: &mut Vec<u8>, field: Option<&[u8]>) {
+    varint(out, field.map_or(-1, length));
+    out.extend_from_slice(field.unwrap_or_default());
 }
 
 fn length(bytes: &[u8]) -> i64 {
@@ -168,14 +195,20 @@ impl<'a> View<'a> {
 
     /// The records' keys and values, as [`View::values`].
     pub fn records(&self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
+        self.entries().map(|(_offset, key, value)| (key, value))
+    }
+
+    /// The records' offsets, keys and values, as [`View::values`].
+    pub fn entries(&self) -> impl Iterator<Item = (i64, &'a [u8], &'a [u8])> + use<'a> {
+        let base_offset = self.base_offset;
         let mut rest = self.bytes.get(HEADER..).unwrap_or_default();
         std::iter::from_fn(move || {
             let length = usize::try_from(read_varint(&mut rest)?).ok()?;
             let (mut record, next) = rest.split_at_checked(length)?;
             rest = next;
             record = record.get(1..)?;
-            let (_timestamp, _offset) = (read_varint(&mut record)?, read_varint(&mut record)?);
-            Some((read_field(&mut record)?, read_field(&mut record)?))
+            let (_timestamp, delta) = (read_varint(&mut record)?, read_varint(&mut record)?);
+            Some((base_offset + delta, read_field(&mut record)?, read_field(&mut record)?))
         })
     }
 }

@@ -3,4 +3,6 @@
 //! They are pure and know nothing of Kafka. Each has tests that plant every anomaly it is there to find.
 
 pub mod append;
+pub mod conditional;
+pub mod keyed;
 pub mod set;

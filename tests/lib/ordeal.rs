@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail};
 use crate::cluster::{Cluster, Kind, Node};
 use crate::disk::SmallDisk;
 use crate::history::append::Figures;
-use crate::load::{append, set};
+use crate::load::{append, conditional, keyed, set};
 use crate::net::{CLIENTS, Fault, Net};
 use crate::rng::Rng;
 use crate::typed::READ_COMMITTED;
@@ -24,6 +24,8 @@ const SMALL: usize = 2;
 const SMALL_MEBIBYTES: u32 = 512;
 /// Partitions of a round's plain topic.
 const PARTITIONS: i32 = 3;
+/// Writers that race conditional appends.
+const RACERS: usize = 3;
 
 /// Something that breaks and is mended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -152,6 +154,10 @@ pub struct Summary {
     pub records: u64,
     /// Transactions.
     pub transactions: Figures,
+    /// Records with idempotency keys.
+    pub keyed: keyed::Figures,
+    /// Conditional appends.
+    pub conditional: conditional::Figures,
 }
 
 impl Summary {
@@ -163,17 +169,21 @@ impl Summary {
         self.transactions.recovered += other.transactions.recovered;
         self.transactions.aborted += other.transactions.aborted;
         self.transactions.values += other.transactions.values;
+        self.keyed.stored += other.keyed.stored;
+        self.keyed.repeated += other.keyed.repeated;
+        self.conditional.stored += other.conditional.stored;
+        self.conditional.refused += other.conditional.refused;
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { troubles, records, transactions: Figures { committed, recovered, aborted, values } } =
-            self;
+        let Self { troubles, records, transactions, keyed, conditional } = self;
+        let Figures { committed, recovered, aborted, values } = transactions;
         write!(
             f,
             "{troubles} troubles, {records} records, {committed} transactions committed ({recovered} of them unknown \
-             to their client) and {aborted} not, {values} values in lists"
+             to their client) and {aborted} not, {values} values in lists, {keyed}, {conditional}"
         )
     }
 }
@@ -218,19 +228,30 @@ impl Ordeal {
         for topic in plan.topics(&lists) {
             self.cluster.create_topic(&topic, plan.partitions, 3)?;
         }
+        let (orders, ledger) = (format!("orders-{seed}"), format!("ledger-{seed}"));
+        let create = ["topic", "create", &orders, "-p", "1", "-r", "3", "--set", keyed::KEYS_ON];
+        self.cluster.semel(30, &create)?.ok()?;
+        self.cluster.create_topic(&ledger, 1, 3)?;
         let bootstrap = self.cluster.addresses();
+        let services = keyed::Load::start(&bootstrap, &orders, seed);
+        let racers = conditional::Load::start(&bootstrap, &ledger, RACERS, conditional::HEADER);
         let writers = set::Load::start(&bootstrap, &plain, PARTITIONS);
         let transactions = append::Load::start(&bootstrap, &lists, plan);
         let struck = (0..troubles).try_for_each(|number| {
             let what = self.suffer(&mut rng, number)?;
             writers.await_more(20, HEALING).with_context(|| format!("idempotent writers after {what}"))?;
+            services.await_more(10, HEALING).with_context(|| format!("writers with keys after {what}"))?;
+            racers.await_more(5, HEALING).with_context(|| format!("conditional writers after {what}"))?;
             transactions.await_more(10, HEALING).with_context(|| format!("transactions after {what}"))
         });
         // The clients know more about what went wrong than whoever waited for them.
-        let (written, transacted) = match (writers.finish(), transactions.finish(), struck) {
-            (Ok(written), Ok(transacted), Ok(())) => (written, transacted),
-            (written, transacted, struck) => {
-                let reasons = [struck.err(), written.err(), transacted.err()];
+        let ended = (writers.finish(), transactions.finish(), services.finish(), racers.finish(), struck);
+        let (written, transacted, ordered, raced) = match ended {
+            (Ok(written), Ok(transacted), Ok(ordered), Ok(raced), Ok(())) => {
+                (written, transacted, ordered, raced)
+            }
+            (written, transacted, ordered, raced, struck) => {
+                let reasons = [struck.err(), written.err(), transacted.err(), ordered.err(), raced.err()];
                 let reasons: Vec<_> = reasons.iter().flatten().map(|reason| format!("{reason:#}")).collect();
                 bail!("{}", reasons.join("; "));
             }
@@ -241,11 +262,12 @@ impl Ordeal {
             self.cluster.await_same_bytes(&plain, partition)?;
         }
         let transactions = transacted.check(&bootstrap)?;
+        let (keyed, conditional) = (ordered.check(&bootstrap)?, raced.check(&bootstrap)?);
         // The disks are not made for more than a few rounds.
-        for topic in plan.topics(&lists).into_iter().chain([plain]) {
+        for topic in plan.topics(&lists).into_iter().chain([plain, orders, ledger]) {
             self.cluster.semel(30, &["topic", "delete", &topic])?.ok()?;
         }
-        Ok(Summary { troubles, records, transactions })
+        Ok(Summary { troubles, records, transactions, keyed, conditional })
     }
 
     /// Something breaks, perhaps something else meanwhile, and both are mended. Gives what it was.

@@ -26,6 +26,15 @@ pub struct Client {
     waiting: VecDeque<i32>,
 }
 
+/// What [`Client::fetch_values`] has read.
+#[derive(Debug)]
+pub struct Values {
+    /// Each record's offset and value.
+    pub records: Vec<(i64, Vec<u8>)>,
+    /// Where to read on.
+    pub next: i64,
+}
+
 /// How a transaction's records are read.
 pub const READ_COMMITTED: i8 = 1;
 
@@ -325,6 +334,53 @@ impl Client {
         let partition = partition.context("a partition in the answer")?;
         ensure!(partition.error_code == ErrorCode::None, "ListOffsets: {:?}", partition.error_code);
         Ok(partition.offset)
+    }
+
+    /// `Fetch` v11 of what is committed from `offset` on, without waiting, of batches that are not compressed.
+    ///
+    /// # Errors
+    /// The connection failed; an error code is no error here.
+    pub fn fetch_values(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(ErrorCode, Values)> {
+        const BYTES: i32 = 8 << 20;
+        let partitions = vec![m::fetch::FetchPartition {
+            partition,
+            fetch_offset: offset,
+            partition_max_bytes: BYTES,
+            ..Default::default()
+        }];
+        let topics = vec![m::fetch::FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
+        let request = m::FetchRequest {
+            replica_id: -1,
+            max_bytes: BYTES,
+            session_epoch: -1,
+            topics,
+            ..Default::default()
+        };
+        let topics = self.ask(11, request)?.responses.into_iter();
+        let data = topics.flat_map(|topic| topic.partitions).next().context("a partition in the answer")?;
+        let mut values = Values { records: Vec::new(), next: offset };
+        if let semel_kafka_wire::Records::Bytes(bytes) = &data.records {
+            for batch in crate::batch::batches(bytes) {
+                let wanted =
+                    batch.entries().filter(|(at, ..)| *at >= offset && batch.attributes & CONTROL == 0);
+                values.records.extend(wanted.map(|(at, _, value)| (at, value.to_vec())));
+                values.next = batch.last_offset + 1;
+            }
+        }
+        Ok((data.error_code, values))
+    }
+
+    /// `DeleteRecords` v2 before `offset`, of which -1 is the high watermark; gives the log's start.
+    ///
+    /// # Errors
+    /// The connection failed; an error code is no error here.
+    pub fn delete_before(&mut self, topic: &str, partition: i32, offset: i64) -> Result<(ErrorCode, i64)> {
+        let partitions =
+            vec![m::delete_records::DeleteRecordsPartition { partition_index: partition, offset }];
+        let topics = vec![m::delete_records::DeleteRecordsTopic { name: topic.into(), partitions }];
+        let topics = self.ask(2, m::DeleteRecordsRequest { topics, timeout_ms: 3000 })?.topics.into_iter();
+        let result = topics.flat_map(|topic| topic.partitions).next().context("a partition in the answer")?;
+        Ok((result.error_code, result.low_watermark))
     }
 
     /// Waits until no transaction is open in a partition: the last stable offset has reached the high watermark.

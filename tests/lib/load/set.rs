@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail, ensure};
-use semel_kafka_wire::{ErrorCode, messages as m};
+use anyhow::{Result, anyhow, bail};
+use semel_kafka_wire::ErrorCode;
 
 use super::Signals;
-use crate::batch::{Batch, Producer, batches};
+use crate::batch::{Batch, batches};
 use crate::history::set::{self, Element, Written};
 use crate::routed::{Place, Routed};
 use crate::wire::Conn;
@@ -74,12 +74,7 @@ impl Load {
     /// # Errors
     /// They are not in `limit`, or a writer met an error that it may not repeat a batch for.
     pub fn await_more(&self, count: u64, limit: Duration) -> Result<()> {
-        let goal = self.signals.counted() + count;
-        wait::until(format!("{count} more batches"), limit, || {
-            // The reason is told by `finish`.
-            ensure!(!self.writers.iter().any(JoinHandle::is_finished), "a writer has ended");
-            Ok((self.signals.counted() >= goal).then_some(()))
-        })
+        super::await_more(&self.signals, &self.writers, (count, "batches"), limit)
     }
 
     /// Stops the writers once each knows of its last batch.
@@ -88,8 +83,7 @@ impl Load {
     /// One met an error that no client repeats a batch for.
     pub fn finish(self) -> Result<Record> {
         self.signals.stop();
-        let join = |writer: JoinHandle<_>| writer.join().map_err(|_| anyhow!("a writer panicked"))?;
-        let writers = self.writers.into_iter().map(join).collect::<Result<_>>()?;
+        let writers = self.writers.into_iter().map(super::join).collect::<Result<_>>()?;
         Ok(Record { topic: self.topic, partitions: self.partitions, writers })
     }
 }
@@ -118,10 +112,7 @@ impl Record {
             logs.insert(partition, values.collect());
         }
         let written: Vec<_> = self.writers.iter().map(|writer| writer.written).collect();
-        set::check(&written, &logs).map_err(|anomalies| {
-            let texts: Vec<_> = anomalies.iter().take(10).map(ToString::to_string).collect();
-            anyhow!("{} anomalies in {}:\n{}", anomalies.len(), self.topic, texts.join("\n"))
-        })
+        set::check(&written, &logs).map_err(|anomalies| super::verdict(&self.topic, &anomalies))
     }
 
     /// The longest time without an acknowledgement that a partition's writer met from about that moment on, in which its leader
@@ -157,13 +148,7 @@ impl Record {
 
 fn write(client: &mut Routed, signals: &Signals, acks: i16, topic: &str, partition: i32) -> Result<Writer> {
     let patient = || signals.is_patient();
-    let producer = client
-        .ask(&Place::Anyone, patient, |client| {
-            let request = m::InitProducerIdRequest { transactional_id: None, ..Default::default() };
-            let answer = client.ask(4, request)?;
-            Ok((answer.error_code, Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
-        })
-        .map_err(|refusal| anyhow!("InitProducerId: {refusal:?}"))?;
+    let producer = super::new_producer(client, signals)?;
     let leader = Place::Leader(topic.to_owned(), partition);
     let writer = usize::try_from(partition)?;
     let mut written = Written { partition, acknowledged: 0, sent: 0 };
