@@ -79,6 +79,13 @@ groups:
           summary: '{{ $labels.instance }} will soon refuse new producers'
           description: 'Find the clients that make a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
           runbook: docs/runbooks.md#semelproducerstatefillsup
+      - alert: SemelIdempotencyKeysFillUp
+        expr: semel_idempotency_disk_bytes / semel_idempotency_disk_max_bytes > 0.8
+        labels: {severity: ticket}
+        annotations:
+          summary: '{{ $labels.instance }} will soon refuse new idempotency keys'
+          description: 'Raise semel.idempotency.disk.bytes, or shorten semel.idempotency.window.ms of the topics with the most keys.'
+          runbook: docs/runbooks.md#semelidempotencykeysfillup
       - alert: SemelDiskFillsUp
         expr: semel_log_directory_usable_bytes / semel_log_directory_total_bytes < 0.15
         for: 10m

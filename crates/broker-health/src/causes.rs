@@ -258,7 +258,7 @@ impl Diagnosis<'_> {
         } else if slowest_ms >= SLOW_MS {
             add(kind::DISK_SLOW, format!("a recent write or sync took {}", span(slowest_ms)));
         }
-        let message = "logs have damaged batches, which this replica cannot serve";
+        let message = "logs have damaged batches or idempotency keys, which this replica cannot serve";
         self.add_if_any(kind::LOGS_DAMAGED, subject, message, directory.damaged.clone());
         if logs_set_aside > 0 {
             let message = format!(

@@ -107,7 +107,7 @@ fn inspect(directory: &Directory, partitions: &[Arc<Partition>], before: &Inspec
     let (mut damaged, mut open) = (Vec::new(), BTreeMap::new());
     for partition in partitions {
         health.timed(|| {
-            if !partition.damaged().is_empty() {
+            if !partition.damaged().is_empty() || partition.has_damaged_keys() {
                 damaged.push(partition);
             }
             open.extend(first_open(partition, before.open.get(&partition.id)).map(|one| (partition.id, one)));

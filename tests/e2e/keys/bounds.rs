@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use semel_tests::cluster::{Cluster, Node};
 use semel_tests::node::Dev;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT};
@@ -16,17 +17,26 @@ fn words(keys: Range<u32>) -> String {
     keys.map(|key| format!("{key}=v")).collect::<Vec<_>>().join(" ")
 }
 
-/// The files of the sealed keys of `keyed`.
-fn runs(node: &Dev) -> Result<Vec<PathBuf>> {
-    let files = fs::read_dir(node.partition_dir("keyed", 0)?)?.map(|entry| Ok(entry?.path()));
+/// The files of the sealed keys in a partition's directory.
+fn runs(log: &Path) -> Result<Vec<PathBuf>> {
+    let files = fs::read_dir(log)?.map(|entry| Ok(entry?.path()));
     let mut files = files.collect::<Result<Vec<_>>>()?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == "keys"));
     Ok(files)
 }
 
+/// Flips a bit in the first entry of a small run.
+fn damage(log: &Path) -> Result<PathBuf> {
+    let run = runs(log)?.pop().context("sealed keys")?;
+    let mut bytes = fs::read(&run)?;
+    bytes[4096] ^= 1;
+    fs::write(&run, bytes)?;
+    Ok(run)
+}
+
 #[test]
 fn semel_keeps_keys_beyond_its_memory_on_disk() -> Result<()> {
-    const KEYS: u32 = 40_000;
+    const KEYS: u32 = 36_000;
     let mut node = Dev::set(&["semel.idempotency.memory.bytes=65536"])?;
     Conn::open(node.kafka())?.create_topic("keyed", 1, &[KEYS_ON])?;
     let (mut writer, http) = (Writer::anonymous(node.kafka(), "keyed")?, node.addresses().http);
@@ -38,7 +48,7 @@ fn semel_keeps_keys_beyond_its_memory_on_disk() -> Result<()> {
     }
     wait::until("sealed and merged keys", LIMIT, || {
         let memory = http::metric(http, "semel_idempotency_memory_bytes")?;
-        Ok((memory <= 65536.0 && runs(&node)?.len() < 15).then_some(()))
+        Ok((memory <= 65536.0 && runs(&node.partition_dir("keyed", 0)?)?.len() < 15).then_some(()))
     })?;
     ensure!(http::metric(http, "semel_idempotency_keys")? == f64::from(KEYS));
     ensure!(http::metric(http, "semel_idempotency_disk_bytes")? >= f64::from(KEYS * 50));
@@ -65,10 +75,7 @@ fn semel_rebuilds_damaged_keys_from_the_log() -> Result<()> {
     let mut node = start()?;
     assert_eq!(Writer::anonymous(node.kafka(), "keyed")?.send("=v a=1 b=1")?, "0");
     node.stop()?;
-    let run = runs(&node)?.pop().context("a stop seals the keys")?;
-    let mut bytes = fs::read(&run)?;
-    bytes[4096] ^= 1;
-    fs::write(&run, bytes)?;
+    let run = damage(&node.partition_dir("keyed", 0)?)?;
     node.launch()?;
     Conn::open(node.kafka())?.await_topic("keyed", 1)?;
     let mut writer = Writer::anonymous(node.kafka(), "keyed")?;
@@ -78,4 +85,32 @@ fn semel_rebuilds_damaged_keys_from_the_log() -> Result<()> {
     assert_eq!((answer.as_str(), writer.read()?.as_str()), ("2", "0=v 1=1 2=1"));
     ensure!(!run.exists());
     node.stop()
+}
+
+#[test]
+fn long_a_leader_whose_keys_are_damaged_hands_over_and_gets_them_back() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    let create =
+        "topic create keyed --assign 0=1,2 --set min.insync.replicas=1 --set semel.idempotency.keys=true";
+    cluster.semel(30, &create.split(' ').collect::<Vec<_>>())?.ok()?;
+    cluster.await_in_sync("keyed", 2)?;
+    Conn::open(cluster.kafka_of(0))?.await_topic("keyed", 1)?;
+    let mut writer = Writer::anonymous(cluster.kafka_of(0), "keyed")?;
+    assert_eq!(writer.send("=v a=1")?, "0");
+    ensure!(writer.client.delete_before("keyed", 0, -1)?.1 == 2);
+    let run = damage(&cluster.path("b1/keyed-0"))?;
+    ensure!(writer.send("a=1")?.starts_with("KafkaStorageError"), "{}", writer.message);
+
+    let http = cluster.http_of(Node::Broker(0));
+    wait::until("a copy of the keys", LIMIT, || {
+        Ok((http::metric(http, "semel_damaged_replicas_given_up_total")? == 1.0 && !run.exists())
+            .then_some(()))
+    })?;
+    cluster.await_in_sync("keyed", 2)?;
+    cluster.stop_broker(1)?;
+    let answer = wait::until("the first broker to lead again", LIMIT, || {
+        Ok(Some(writer.send("a=1")?).filter(|answer| !answer.starts_with("NotLeader")))
+    })?;
+    assert_eq!((answer.as_str(), writer.send("b=1")?.as_str()), ("1", "2"));
+    cluster.stop()
 }

@@ -23,7 +23,8 @@ impl Partition {
         self.lock_untimed().store.log.keys().cloned()
     }
 
-    pub(crate) fn has_damaged_keys(&self) -> bool {
+    /// Whether its index is known to be damaged.
+    pub fn has_damaged_keys(&self) -> bool {
         self.keys().is_some_and(|keys| keys.is_damaged())
     }
 
