@@ -171,7 +171,7 @@ fn subscribe_over_tls_keeps_to_its_credit_and_commits_outputs_with_offsets() -> 
 
 #[test]
 fn a_partition_moves_when_its_records_are_acknowledged_and_a_stalled_member_is_fenced() -> Result<()> {
-    let node = Dev::start_with(&FEW_SHARDS)?;
+    let mut node = Dev::start_with(&FEW_SHARDS)?;
     let stubs = Stubs::new(node.addresses().grpc, None)?;
     stubs.create("in", (2, 1), &[])?;
     stubs.create("out", (1, 1), &[])?;
@@ -199,7 +199,61 @@ fn a_partition_moves_when_its_records_are_acknowledged_and_a_stalled_member_is_f
     ensure!(ended(second.failure()?, Code::Aborted)?.retriable);
     first.records[2..].iter().for_each(|one| first.ack(one, vec![record("out", text(one))]));
     first.close()?;
+
+    // A member that was replaced and does not know it.
+    pair("c")?;
+    let mut zombie = stubs.subscribe(subscription("g", "in"))?;
+    zombie.until_records(2)?;
+    stubs.remove_members("g")?;
+    zombie.ack(&zombie.records[0], vec![record("out", "fenced")]);
+    ended(zombie.failure()?, Code::Aborted)?;
     ensure!(stubs.values("out", 1)? == ["a0", "a1", "b0", "b1"]);
+
+    // The members of a broker do not outlast its restart.
+    let mut before = stubs.subscribe(subscription("g", "in"))?;
+    before.until_records(2)?;
+    node.kill()?;
+    node.launch()?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    let mut after = stubs.subscribe(subscription("g", "in"))?;
+    after.until_records(2)?;
+    ensure!(after.values().iter().all(|value| value.starts_with('c')), "{:?}", after.values());
+    stubs.delete("in")?;
+    ended(after.failure()?, Code::NotFound).map(drop)
+}
+
+/// Together they want more than the broker reads ahead for all streams.
+#[test]
+fn long_stalled_callers_take_bounded_memory_and_starve_nobody() -> Result<()> {
+    let mut node = Dev::start_with(&FEW_SHARDS)?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.create("in", (8, 1), &[])?;
+    for partition in 0..8 {
+        let large = PublishRecord { partition: Some(partition), ..record("in", "x".repeat(100_000)) };
+        stubs.publish(vec![large; 30], false)?;
+    }
+    let before = node.process()?.memory("VmHWM")?;
+    let stall =
+        |n| stubs.subscribe(Subscription { max_in_flight: 1, ..subscription(&format!("g{n}"), "in") });
+    let mut stalled = (0..100).map(stall).collect::<Result<Vec<_>, _>>()?;
+    stalled.iter_mut().try_for_each(|stream| stream.until_records(1))?;
+    ensure!(stubs.values("in", 8)?.len() == 240);
+    let grown = node.process()?.memory("VmHWM")? - before;
+    println!("the node has grown by {} MiB", grown >> 20);
+    // gRPC's buffers, on both sides of each fetch, come on top of the 128 MiB.
+    ensure!(grown < 640 << 20, "each stream has kept all that it may read ahead");
+
+    // What was given up is fetched again.
+    let stream = &mut stalled[0];
+    for count in 1..20 {
+        stream.ack(&stream.records[count - 1], vec![]);
+        stream.until_records(count + 1)?;
+    }
+    let mut next = [0; 8];
+    for position in stream.records.iter().filter_map(|record| record.position.as_ref()) {
+        ensure!(position.offset == next[position.partition as usize], "{position:?}");
+        next[position.partition as usize] += 1;
+    }
     Ok(())
 }
 
@@ -235,7 +289,8 @@ fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
 
     // The second batch waits for her quota. The first is stored and has no key, so the status invites no retry.
     let large = vec![record("out", "x".repeat(400_000)); 2];
-    let status = ann.publish_within(Duration::from_secs(1), large.clone(), false).err().context("no quota")?;
+    let status =
+        ann.publish_within(Duration::from_secs(1), large.clone(), false).err().context("no quota")?;
     // On a busy machine the caller's own timer comes first.
     if status.code() != Code::Cancelled {
         ensure!(!ended(status, Code::DeadlineExceeded)?.retriable);

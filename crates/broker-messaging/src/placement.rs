@@ -24,8 +24,8 @@ use crate::{
 
 /// Bytes of records in one batch, unless one record has more: well within the default of `max.message.bytes`.
 pub(crate) const BATCH_BYTES: usize = 512 << 10;
-/// Records of one Publish, and outputs of one acknowledgement.
-const RECORDS_MAX: usize = 100_000;
+/// Records of one Publish, and outputs of one acknowledgement. Their results always fit the 4 MiB that gRPC clients take by default.
+const RECORDS_MAX: usize = 10_000;
 /// The most that the encoding adds to a record, and to each of its headers.
 const OVERHEAD_BYTES: usize = 32;
 
@@ -56,6 +56,7 @@ pub(crate) fn check(call: &Call, records: Vec<v1::PublishRecord>) -> Result<Vec<
     if records.len() > RECORDS_MAX {
         return Err(invalid(format!("a request may have {RECORDS_MAX} records, not {}", records.len())));
     }
+    let _timed = call.node.ops.quotas.time(&call.context);
     let now = call.node.clock.now();
     let check = |(index, record)| NewRecord::new(index, record, now).map_err(|error| blame(index, error));
     records.into_iter().enumerate().map(check).collect()

@@ -23,7 +23,8 @@ pub(crate) async fn append(
     deadline: Instant,
     effects: &Effects,
 ) -> Result<Vec<v1::PublishResult>, Error> {
-    let (idle, _permit) = timeout_at(deadline, call.node.producers.take()).await.map_err(|_| timed_out())?;
+    let (idle, _permit) =
+        timeout_at(deadline, call.node.producers.take(&call.context)).await.map_err(|_| timed_out())?;
     let producer = match idle {
         Some(producer) => producer,
         None => retry(deadline, || new_producer(call)).await?,

@@ -11,7 +11,7 @@ use semel_proto::v1::{
     self, Error, ErrorCode, group_service_client::GroupServiceClient,
     transaction_service_client::TransactionServiceClient,
 };
-use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
     append::{Appender, Effects},
@@ -20,6 +20,7 @@ use crate::{
     incarnation::Incarnation,
     node::IdleTransactional,
     placement::PartitionRecords,
+    pool::Permit,
 };
 
 /// After this the coordinator aborts a transaction. It is longer than a quota holds a request up; the transactions of a broker that
@@ -67,13 +68,13 @@ struct Transaction {
     producer: Option<v1::Producer>,
     is_open: bool,
     deadline: Instant,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 impl Transaction {
     async fn begin(call: &Call, deadline: Instant) -> Result<Self, Error> {
         let (node, incarnation) = (&call.node, call.node.incarnation()?);
-        let (idle, permit) = node.transactionals.take().await;
+        let (idle, permit) = node.transactionals.take(&call.context).await;
         let idle = idle.filter(|idle| Incarnation::named_in(&idle.id) == Some(incarnation));
         let IdleTransactional { id, producer } = idle.unwrap_or_else(|| IdleTransactional {
             id: incarnation.name(node.transactional_ids_made.fetch_add(1, Ordering::Relaxed)).into(),

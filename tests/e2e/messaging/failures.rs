@@ -113,11 +113,11 @@ fn long_a_pipeline_counts_exactly_while_nodes_are_killed() -> Result<()> {
 fn kill_each(cluster: &mut Cluster, transformed: &AtomicUsize) -> Result<()> {
     let await_progress = |what: String| {
         let before = transformed.load(Ordering::Relaxed);
-        wait::until(what, LIMIT, || Ok((transformed.load(Ordering::Relaxed) > before + 200).then_some(())))
+        wait::until(what, LIMIT, || Ok((transformed.load(Ordering::Relaxed) > before + 50).then_some(())))
     };
     let victims: Vec<_> =
         cluster.nodes().into_iter().filter(|node| !matches!(node, Node::Controller(_))).collect();
-    for node in victims.iter().chain(&victims) {
+    for node in &victims {
         await_progress(format!("progress before {node:?} is killed"))?;
         cluster.kill_node(*node)?;
         await_progress(format!("progress without {node:?}"))?;

@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use semel_proto::v1::admin_service_client::AdminServiceClient;
 use semel_proto::v1::alter_configs_request::{Change, change::Operation};
+use semel_proto::v1::group_service_client::GroupServiceClient;
 use semel_proto::v1::log_service_client::LogServiceClient;
 use semel_proto::v1::messaging_service_client::MessagingServiceClient;
 use semel_proto::v1::subscribe_request::Kind;
@@ -110,6 +111,26 @@ impl Stubs {
             ..Default::default()
         });
         RUNTIME.block_on(AdminServiceClient::new(self.channel.clone()).alter_configs(request))?;
+        Ok(())
+    }
+
+    /// Takes a group's members out of it behind their backs, at a node that is its coordinator too.
+    pub(super) fn remove_members(&self, group: &str) -> Result<()> {
+        let mut coordinator = GroupServiceClient::new(self.channel.clone());
+        let described = RUNTIME
+            .block_on(coordinator.describe_group(v1::DescribeGroupRequest { group_id: group.into() }))?;
+        for member in described.into_inner().members {
+            let (group_id, member_id) = (group.to_owned(), member.member_id);
+            let leave =
+                v1::GroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() };
+            RUNTIME.block_on(coordinator.group_heartbeat(leave))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete(&self, topic: &str) -> Result<()> {
+        let request = v1::DeleteTopicsRequest { names: vec![topic.to_owned()] };
+        RUNTIME.block_on(AdminServiceClient::new(self.channel.clone()).delete_topics(request))?;
         Ok(())
     }
 

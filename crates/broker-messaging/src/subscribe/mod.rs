@@ -144,7 +144,8 @@ impl Session {
     async fn serve(mut self) -> (Vec<v1::RecordPosition>, Result<(), Status>) {
         let Err(end) = self.run().await;
         let Self { member, connection, mut ledger, readers, mut commits, heartbeat, .. } = self;
-        drop(readers);
+        // They hold memory that other streams may wait for.
+        drop((readers, connection.requests, connection.tickets));
         let result = match end {
             End::Closed => {
                 unless_stopped(&connection.stopping, commits.flush(&mut ledger)).await.map_err(status)
