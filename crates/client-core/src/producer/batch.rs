@@ -93,52 +93,52 @@ pub(super) struct Pending<T> {
 }
 
 impl<T: Clone> Pending<T> {
-    /// Two batches of the same records, numbered as before. Errors if its records can't be read, which means that they
-    /// were damaged in memory.
-    pub(super) fn split(self, compression: Compression) -> Result<[Self; 2], Box<Self>> {
-        let halves = self.batch.as_ref().and_then(|batch| halve(batch, compression).ok());
-        let Some((middle, [early, late])) = halves else { return Err(Box::new(self)) };
-        let late_size = self.size / 2;
-        let half = |first, count, batch, size, sequence| Self {
-            ticket: self.ticket,
-            token: self.token.clone(),
-            first,
-            count,
-            batch: Some(batch),
-            size,
-            opened_at: self.opened_at,
-            sequence,
-            attempts: 0,
-            doubt: self.doubt,
-            keyed: self.keyed.within(first, count),
+    /// Batches of the same records, numbered as before; a new one begins at each of `cuts`, which ascend within `1..count`. Errors
+    /// if its records can't be read, which means that they were damaged in memory.
+    pub(super) fn split(self, cuts: &[u32], compression: Compression) -> Result<Vec<Self>, Box<Self>> {
+        let parts = self.batch.as_ref().and_then(|batch| rebuild(batch, cuts, compression).ok());
+        let Some(parts) = parts else { return Err(Box::new(self)) };
+        let share = self.size / parts.len();
+        let (rest, starts) = (self.size - share * parts.len(), [0].into_iter().chain(cuts.iter().copied()));
+        let part = |(start, batch): (u32, Batch)| {
+            let (first, count) = (self.first + start, batch.header.record_count.unsigned_abs());
+            Self {
+                ticket: self.ticket,
+                token: self.token.clone(),
+                first,
+                count,
+                batch: Some(batch),
+                size: if start == 0 { share + rest } else { share },
+                opened_at: self.opened_at,
+                sequence: self.sequence.map(|sequence| sequence.plus(start.cast_signed())),
+                attempts: 0,
+                doubt: self.doubt,
+                keyed: self.keyed.within(first, count),
+            }
         };
-        let after = self.sequence.map(|sequence| sequence.plus(i32::try_from(middle).unwrap_or(i32::MAX)));
-        Ok([
-            half(self.first, middle, early, self.size - late_size, self.sequence),
-            half(self.first + middle, self.count - middle, late, late_size, after),
-        ])
+        Ok(starts.zip(parts).map(part).collect())
     }
 }
 
-fn halve(batch: &Batch, compression: Compression) -> Result<(u32, [Batch; 2]), BatchError> {
-    let middle = batch.header.record_count / 2;
+fn rebuild(batch: &Batch, cuts: &[u32], compression: Compression) -> Result<Vec<Batch>, BatchError> {
     let fresh = || {
         let builder = BatchBuilder::new().compression(compression);
         if batch.header.attributes.is_transactional() { builder.transactional() } else { builder }
     };
-    let mut halves = [fresh(), fresh()];
+    let mut parts: Vec<_> = std::iter::repeat_with(fresh).take(cuts.len() + 1).collect();
     // These are the producer's own records, so they fit.
     let limits = DecodeLimits { decompressed_bytes_max: i32::MAX as usize };
     for record in batch.records(&limits)? {
         let record = record?;
-        let half = usize::from(record.offset_delta >= middle);
-        halves[half].push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+        let part = cuts.partition_point(|cut| *cut <= record.offset_delta.unsigned_abs());
+        parts[part].push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }
     let BatchHeader { producer_id, producer_epoch, base_sequence, .. } = batch.header;
-    let numbered = |half: Batch, after: i32| match base_sequence {
-        Sequence::NONE => half,
-        first => half.with_producer(producer_id, producer_epoch, first.plus(after)),
+    let numbered = |(part, start): (BatchBuilder, &u32)| match base_sequence {
+        Sequence::NONE => part.build(),
+        first => {
+            Ok(part.build()?.with_producer(producer_id, producer_epoch, first.plus(start.cast_signed())))
+        }
     };
-    let [early, late] = halves;
-    Ok((middle.unsigned_abs(), [numbered(early.build()?, 0), numbered(late.build()?, middle)]))
+    parts.into_iter().zip([&0].into_iter().chain(cuts)).map(numbered).collect()
 }

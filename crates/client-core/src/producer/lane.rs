@@ -9,9 +9,14 @@
 //! - Until a producer id's first batch is acknowledged, only one is in flight: a broker takes any first sequence of a
 //!   producer it doesn't know, so a second batch could get in before a refused first. In a transaction that does no
 //!   harm, because the refusal ends the transaction; but a batch with idempotency keys may be told to wait, and goes alone.
-//! - A batch that is refused for the idempotency key of some record is halved until that record fails alone.
+//! - A batch that is refused for the idempotency key of some record loses only that record: the broker names it, or the batch is
+//!   halved until it fails alone.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use semel_model::{PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 use semel_record::BatchBuilder;
@@ -264,11 +269,12 @@ impl<T: Clone> Lane<T> {
         Some(bytes)
     }
 
-    /// Takes the answer to its oldest request in flight.
+    /// Takes the answer to its oldest request in flight. `culprits` are the records that a refusal names.
     pub(super) fn answered(
         &mut self,
         now: Duration,
         outcome: Result<Acknowledged, Trouble>,
+        culprits: &[u32],
         shared: &mut Shared<T>,
     ) {
         let trouble = match outcome {
@@ -298,14 +304,18 @@ impl<T: Clone> Lane<T> {
                     self.refused.push(batch);
                 }
             }
+            Meaning::Final if self.may_single_out(&trouble, culprits, shared.config.mode) => {
+                self.single_out(trouble, culprits, shared);
+            }
             Meaning::TooLarge | Meaning::Final if self.halving_helps(&trouble, shared.config.mode) => {
                 let Some((_, batch)) = self.in_flight.pop_front() else { return };
                 // What is behind it is refused too, as its numbers don't follow yet. All keep theirs.
                 self.in_flight.iter_mut().for_each(|(_, batch)| batch.doubt = true);
                 self.requeue();
-                match batch.split(shared.config.compression) {
+                let (ticket, middle) = (batch.ticket, batch.count / 2);
+                match batch.split(&[middle], shared.config.compression) {
                     Ok(halves) => {
-                        shared.split(halves[0].ticket);
+                        shared.split(ticket, 1);
                         halves.into_iter().rev().for_each(|half| self.queue.push_front(half));
                     }
                     Err(batch) => {
@@ -322,6 +332,45 @@ impl<T: Clone> Lane<T> {
                 self.haunted |= batch.doubt;
                 shared.fail(&self.place, batch, Reason::Refused, Some(trouble));
             }
+        }
+    }
+
+    /// Whether the oldest batch in flight can go on without its `culprits` under a fresh identity: it is certainly not in the log,
+    /// and no batch behind it can get in first.
+    fn may_single_out(&self, trouble: &Trouble, culprits: &[u32], mode: Mode) -> bool {
+        let Some((_, batch)) = self.in_flight.front() else { return false };
+        let is_named = !culprits.is_empty() && culprits.iter().all(|culprit| *culprit < batch.count);
+        let is_last_sent =
+            self.in_flight.len() == 1 && self.queue.front().is_none_or(|next| next.sequence.is_none());
+        let keeps_order = !self.draining && (self.proven || is_last_sent);
+        is_named && self.halving_helps(trouble, mode) && (mode == Mode::Plain || !batch.doubt && keeps_order)
+    }
+
+    /// Fails the `culprits` of the oldest batch in flight; the runs of records between them go on.
+    fn single_out(&mut self, mut trouble: Trouble, culprits: &[u32], shared: &mut Shared<T>) {
+        let Some((_, batch)) = self.in_flight.pop_front() else { return };
+        let culprits: BTreeSet<u32> = culprits.iter().copied().collect();
+        if culprits.len() > 1 {
+            trouble.message = format!("{}; likewise {} more", trouble.message, culprits.len() - 1).into();
+        }
+        let is_edge = |at: &u32| culprits.contains(at) != culprits.contains(&(at - 1));
+        let cuts: Vec<u32> = (1..batch.count).filter(is_edge).collect();
+        let (ticket, first, attempts) = (batch.ticket, batch.first, batch.attempts);
+        self.draining |= shared.config.mode != Mode::Plain;
+        let parts = match batch.split(&cuts, shared.config.compression) {
+            Ok(parts) => parts,
+            Err(batch) => return shared.fail(&self.place, *batch, Reason::Refused, Some(trouble)),
+        };
+        shared.split(ticket, cuts.len());
+        let (guilty, innocent): (Vec<_>, Vec<_>) =
+            parts.into_iter().partition(|part| culprits.contains(&(part.first - first)));
+        for part in guilty {
+            shared.fail(&self.place, Pending { attempts, ..part }, Reason::Refused, Some(trouble.clone()));
+        }
+        if self.draining {
+            self.refused.extend(innocent);
+        } else {
+            innocent.into_iter().rev().for_each(|part| self.queue.push_front(part));
         }
     }
 

@@ -376,6 +376,22 @@ impl<T: Clone> Producer<T> {
         number: u64,
         outcome: Result<Acknowledged, Trouble>,
     ) {
+        self.take_answer(now, link, number, outcome, &[]);
+    }
+
+    /// [`Producer::answered`] with a refusal that names the records to blame, by their places in the request's batch.
+    pub fn refused(&mut self, now: Duration, link: LinkId, number: u64, trouble: Trouble, culprits: &[u32]) {
+        self.take_answer(now, link, number, Err(trouble), culprits);
+    }
+
+    fn take_answer(
+        &mut self,
+        now: Duration,
+        link: LinkId,
+        number: u64,
+        outcome: Result<Acknowledged, Trouble>,
+        culprits: &[u32],
+    ) {
         let Some((address, state)) = self.links.iter_mut().find(|(_, state)| state.id == link) else {
             return;
         };
@@ -400,7 +416,7 @@ impl<T: Clone> Producer<T> {
         if let Some(lane) = lane {
             let state = &mut self.lanes[lane as usize];
             if state.in_flight.front().is_some_and(|(first, _)| *first == number) {
-                state.answered(now, outcome, &mut self.shared);
+                state.answered(now, outcome, culprits, &mut self.shared);
             }
             self.touch(lane);
         }

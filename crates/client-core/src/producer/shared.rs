@@ -29,7 +29,7 @@ pub(super) struct Shared<T> {
     pub(super) buffered: usize,
     next_ticket: u64,
     /// Batches that are not decided, by ticket, with how many parts each was split into.
-    undecided: BTreeMap<u64, u32>,
+    undecided: BTreeMap<u64, usize>,
     /// Batches that failed while they were being packed: they are told of when their bytes are back.
     away: BTreeMap<u64, (Pending<T>, Failure)>,
     /// In a transaction: why nothing of it can count any more.
@@ -75,9 +75,10 @@ impl<T: Clone> Shared<T> {
         self.undecided.first_key_value().map_or(self.next_ticket, |(ticket, _)| *ticket)
     }
 
-    pub(super) fn split(&mut self, ticket: u64) {
+    /// A batch, or a part of one, was cut so many times.
+    pub(super) fn split(&mut self, ticket: u64, cuts: usize) {
         if let Some(parts) = self.undecided.get_mut(&ticket) {
-            *parts += 1;
+            *parts += cuts;
         }
     }
 

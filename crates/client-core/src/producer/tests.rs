@@ -51,6 +51,10 @@ struct World {
     message_bytes_max: usize,
     /// One record in so many has a reused idempotency key; 0: none has.
     reused_every: u32,
+    /// How many such records a refusal names.
+    named_max: usize,
+    /// Those that it named, by request.
+    culprits: BTreeMap<u64, Vec<u32>>,
     /// By batch and number in it.
     records: BTreeMap<(u32, u32), u32>,
     outcomes: BTreeMap<u32, Result<Option<i64>, Failure>>,
@@ -65,15 +69,20 @@ fn is_reused(value: u32, every: u32) -> bool {
 }
 
 impl Partition {
-    /// Keys are looked at only in a batch whose sequence is the next.
-    fn finds_reused(&self, batch: &bytes::Bytes, every: u32) -> bool {
+    /// The records with reused keys. Keys are looked at only in a batch whose sequence is the next.
+    fn reused(&self, batch: &bytes::Bytes, every: u32) -> Vec<u32> {
         let batch = Batch::parse(batch.clone()).expect("a batch");
         let last = self.producers.get(&batch.header.producer_id.get()).and_then(VecDeque::back);
-        let has_reused = batch.records(&DecodeLimits::default()).expect("a codec").any(|record| {
+        if every == 0
+            || last.is_some_and(|(first, count, _)| first + count != batch.header.base_sequence.get())
+        {
+            return Vec::new();
+        }
+        let values = batch.records(&DecodeLimits::default()).expect("a codec").map(|record| {
             let value = record.expect("a record").value.expect("a value");
-            is_reused(u32::from_le_bytes(value[..4].try_into().expect("four bytes")), every)
+            u32::from_le_bytes(value[..4].try_into().expect("four bytes"))
         });
-        has_reused && last.is_none_or(|(first, count, _)| first + count == batch.header.base_sequence.get())
+        (0..).zip(values).filter(|(_, value)| is_reused(*value, every)).map(|(at, _)| at).collect()
     }
 
     fn append(&mut self, batch: &Batch) -> Result<i64, i16> {
@@ -119,6 +128,8 @@ impl World {
             batch_bytes_max: usize::MAX,
             message_bytes_max: usize::MAX,
             reused_every: 0,
+            named_max: [0, 2, usize::MAX][(seed % 3) as usize],
+            culprits: BTreeMap::new(),
             records: BTreeMap::new(),
             outcomes: BTreeMap::new(),
         }
@@ -252,10 +263,10 @@ impl World {
             return;
         }
         let partition = &mut self.partitions[request.partition.get() as usize];
+        let culprits = partition.reused(&request.batch, reused_every);
         let outcome = match refused {
-            None if partition.leader == wire.broker
-                && partition.finds_reused(&request.batch, reused_every) =>
-            {
+            None if partition.leader == wire.broker && !culprits.is_empty() => {
+                self.culprits.insert(request.number, culprits.into_iter().take(self.named_max).collect());
                 let message = "IDEMPOTENCY_KEY_REUSED: by the test".into();
                 wire.answers
                     .push_back((request.number, Err(Trouble { message, ..trouble(87, Fate::Answered) })));
@@ -294,7 +305,10 @@ impl World {
         if !wire.open {
             return;
         }
-        producer.answered(self.now, *link, number, outcome.clone());
+        match (outcome.clone(), self.culprits.get(&number)) {
+            (Err(trouble), Some(culprits)) => producer.refused(self.now, *link, number, trouble, culprits),
+            (outcome, _) => producer.answered(self.now, *link, number, outcome),
+        }
         if repeat {
             producer.answered(self.now, *link, number, outcome);
         }
@@ -426,7 +440,9 @@ fn settle(world: &mut World, producer: &mut Producer<u32>) {
 #[test]
 fn a_reused_key_fails_alone_and_for_certain() {
     for (seed, every) in (0..40).zip([1, 2, 7, 50].into_iter().cycle()) {
-        let mut producer = Producer::new(Config { batch_bytes: 800, ..Config::default() }, identity(), seed);
+        let mode = if seed % 5 == 0 { Mode::Plain } else { Mode::Idempotent };
+        let mut producer =
+            Producer::new(Config { mode, batch_bytes: 800, ..Config::default() }, identity(), seed);
         let lanes = lanes(&mut producer);
         let mut world = World::new(seed, 0);
         world.reused_every = every;

@@ -58,22 +58,25 @@ async fn carry(
             Err(status) => return broken(address, &status),
         };
         let mut state = inner.state();
-        let outcome = match outcome {
+        match outcome {
             Some(Outcome::Response(response)) => {
                 if !response.duplicates.is_empty()
                     && let Some((verdicts, records)) = state.core.awaiting(link, number)
                 {
                     verdicts.note_duplicates(records, &response.duplicates);
                 }
-                Ok(Acknowledged {
+                let acknowledged = Acknowledged {
                     offset: Some(Offset(response.base_offset)),
                     append_time: (response.append_time_ms >= 0).then_some(Timestamp(response.append_time_ms)),
-                })
+                };
+                state.core.answered(inner.now(), link, number, Ok(acknowledged));
             }
-            Some(Outcome::Error(error)) => Err(refused(address, error)),
+            Some(Outcome::Error(error)) => {
+                let culprits: Vec<u32> = error.record_indexes.iter().map(|at| at.cast_unsigned()).collect();
+                state.core.refused(inner.now(), link, number, refused(address, error), &culprits);
+            }
             None => return ended("the broker sent an answer without an outcome"),
-        };
-        state.core.answered(inner.now(), link, number, outcome);
+        }
         inner.wake.notify_one();
     }
 }
