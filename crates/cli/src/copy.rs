@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use clap::Args;
 use semel_client::{
-    Cluster, DeadLetters, Isolation, Offset, PartitionIndex, ProcessConfig, ProcessError, ProducerRecord,
-    TransactionError,
+    Cluster, DeadLetters, IDEMPOTENCY_KEY, Isolation, Offset, PartitionIndex, ProcessConfig, ProcessError,
+    ProducerRecord, TransactionError,
 };
 use serde_json::json;
 
@@ -32,6 +32,9 @@ pub struct CopyArgs {
     /// The dead-letter topic for records that the target rejects, such as oversized ones; without it they stop the copy
     #[arg(long, value_name = "TOPIC")]
     dead_letters: Option<String>,
+    /// Let the target check the records' idempotency keys and drop duplicates; by default every record is copied
+    #[arg(long)]
+    check_idempotency_keys: bool,
     /// No summary
     #[arg(short, long)]
     quiet: bool,
@@ -66,7 +69,10 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
                         headers: Cow::Borrowed(&record.headers),
                         timestamp: Some(record.timestamp),
                     };
-                    output.send(copy).await?;
+                    match record.header(IDEMPOTENCY_KEY).filter(|_| args.check_idempotency_keys) {
+                        Some(key) => output.send_once(key, copy).await?,
+                        None => output.send(copy).await?,
+                    }
                 }
                 Ok::<_, TransactionError>(())
             });

@@ -13,6 +13,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ),
     ("dev", &["semel dev", "semel dev --data /tmp/semel --set num.partitions=4"]),
     ("demo bank", &["semel demo bank --seconds 2m"]),
+    ("demo orders", &["semel demo orders --orders 1000 --kills 20"]),
     ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
     (
         "topic create",
@@ -47,6 +48,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         &[
             "echo alice:40 | semel produce orders -k :",
             "semel produce orders --json -l orders.jsonl -z zstd",
+            "semel produce orders -l orders.jsonl --idempotency-key-field id",
+            "echo opened | semel produce account-7 --expect-offset 0",
             "semel produce images --whole -l logo.png",
         ],
     ),
@@ -176,7 +179,7 @@ mod tests {
     use super::*;
 
     /// The binary declares these, and tests them.
-    const OF_THE_BINARY: [&str; 4] = ["", "dev", "demo bank", "import"];
+    const OF_THE_BINARY: [&str; 5] = ["", "dev", "demo bank", "demo orders", "import"];
 
     fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
         if !command.has_subcommands() {

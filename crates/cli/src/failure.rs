@@ -2,7 +2,7 @@
 
 use std::{fmt::Write as _, io};
 
-use semel_client::{ConsumerError, Error, v1::ErrorCode};
+use semel_client::{ConsumerError, Error, Refusal, v1::ErrorCode};
 use semel_input::escaped;
 use semel_model::causes;
 
@@ -116,6 +116,9 @@ impl Failure {
             | Error::Closed
             | Error::NotFlushed { .. } => {}
         }
+        if let Some(refusal) = error.refusal() {
+            return refusal_advice(refusal, topic, &server);
+        }
         use ErrorCode as E;
         Some(match error.code()? {
             E::UnknownTopicOrPartition | E::UnknownTopicId => {
@@ -168,4 +171,17 @@ impl Failure {
             _ => return None,
         })
     }
+}
+
+fn refusal_advice(refusal: Refusal, topic: &str, server: &str) -> Option<String> {
+    Some(match refusal {
+        Refusal::KeysOff => {
+            format!("to turn keys on: semel topic alter {topic} --set semel.idempotency.keys=true{server}")
+        }
+        Refusal::KeyReused => "another record key or value needs another idempotency key".to_owned(),
+        Refusal::KeyPending => format!("see the open transactions: semel txn list{server}"),
+        Refusal::KeysFull => "give the brokers a larger semel.idempotency.disk.bytes".to_owned(),
+        Refusal::UnexpectedOffset => format!("see which offsets it has: semel topic offsets {topic}{server}"),
+        _ => return None,
+    })
 }

@@ -83,6 +83,7 @@ pub(crate) fn write(topic: &str, partition: i32, record: &v1::Record, to: &mut V
 pub(crate) struct Read {
     pub(crate) partition: Option<PartitionIndex>,
     pub(crate) record: NewRecord,
+    pub(crate) idempotency_key: Option<Bytes>,
     /// The unit that the timestamp was taken to have, if that is not milliseconds.
     pub(crate) inferred_unit: Option<&'static str>,
 }
@@ -101,6 +102,8 @@ struct Line<'a> {
     partition: Value,
     #[serde(default)]
     timestamp: Value,
+    #[serde(default, borrow)]
+    idempotency_key: Option<&'a RawValue>,
     /// What `consume` prints besides, and nobody may choose.
     #[serde(default, rename = "topic")]
     _topic: Option<String>,
@@ -170,6 +173,7 @@ pub(crate) fn read(line: &[u8]) -> Result<Read, JsonError> {
             headers: line.headers.map_or(Ok(Vec::new()), headers)?,
             timestamp,
         },
+        idempotency_key: bytes("idempotency_key", line.idempotency_key)?,
         inferred_unit,
     })
 }
@@ -309,7 +313,7 @@ mod tests {
             write("t", partition, &record, &mut line);
             let headers = headers.into_iter().map(|(key, value)| Header { key: key.into(), value }).collect();
             let expected = NewRecord { key, value, headers, timestamp: Some(Timestamp(timestamp)) };
-            prop_assert_eq!(read(&line).unwrap(), Read { partition: Some(PartitionIndex(partition)), record: expected, inferred_unit: None });
+            prop_assert_eq!(read(&line).unwrap(), Read { partition: Some(PartitionIndex(partition)), record: expected, idempotency_key: None, inferred_unit: None });
         }
     }
 }

@@ -1,10 +1,14 @@
 //! `semel produce`: lines, files or JSON in, records out.
 
+mod conditional;
+mod keys;
+
 use std::{
     collections::BTreeMap,
     fs::File,
     io::Read,
     path::PathBuf,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -16,12 +20,14 @@ use bytes::Bytes;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_client::{
-    Acks, Appended, Codec, Header, NewRecord, ProducerConfig, ProducerRecord, Receipt, Resource,
+    Acks, Codec, Confirmation, Header, NewRecord, Offset, Producer, ProducerConfig, ProducerRecord, Receipt,
+    Resource,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::Instant};
 
+use self::keys::KeyArgs;
 use crate::{
     Global, Output,
     failure::Failure,
@@ -72,7 +78,7 @@ pub struct ProduceArgs {
     /// The delimiter between records
     #[arg(short = 'D', long, value_name = "DELIMITER", default_value = "\\n")]
     delimiter: Delimiter,
-    /// Each line is {"key","value","headers","partition","timestamp"}; null is null, {"base64":…} is binary
+    /// Each line is {"key","value","headers","partition","timestamp","idempotency_key"}; null is null, {"base64":…} is binary
     #[arg(long)]
     json: bool,
     /// A key or value of exactly this text is null; a null value is a tombstone
@@ -90,6 +96,16 @@ pub struct ProduceArgs {
     /// How long a batch waits for more records; a bare number is milliseconds
     #[arg(long, value_name = "DURATION", default_value_t = 5, value_parser = flags::millis(0..=60_000))]
     linger_ms: u64,
+    #[command(flatten)]
+    keys: KeyArgs,
+    /// Store the whole input as one batch at this offset, or nothing if the partition ends elsewhere
+    #[arg(
+        long,
+        value_name = "OFFSET",
+        value_parser = clap::value_parser!(i64).range(0..),
+        conflicts_with_all = ["acks", "codec", "level", "batch_bytes", "linger_ms"]
+    )]
+    expect_offset: Option<i64>,
     /// No progress and no summary
     #[arg(short, long)]
     quiet: bool,
@@ -204,65 +220,47 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
         delivery_timeout: global.timeout(),
         ..default
     };
-    let producer = cluster.producer(config).await?;
-    let sources = Sources::open(&args, io)?;
-    let bar = progress(&args, sources.bytes, io);
+    let mut input = Input::open(&args, io)?;
     let started = Instant::now();
+    let ended = match args.expect_offset.map(Offset) {
+        Some(expected) => {
+            let appended = conditional::append(&cluster, &mut input, expected, record_bytes_max, global, io);
+            appended.await.map(|tally| (tally, Ok(())))
+        }
+        None => stream(&cluster.producer(config).await?, &mut input, io).await,
+    };
+    input.bar.finish_and_clear();
+    let (tally, reading) = ended?;
+    input.oddities.tell(io);
+    finish(&args, tally, reading, started.elapsed(), global, io)
+}
 
+/// Sends records as they are read. Also returns why the reading ended early, if it did.
+async fn stream(
+    producer: &Producer,
+    input: &mut Input<'_>,
+    io: &mut Io,
+) -> Result<(Tally, Result<(), Failure>), Failure> {
     let (receipts, inbox) = mpsc::channel(RECEIPTS_MAX);
     let stop = Arc::new(AtomicBool::new(false));
     let tally = tokio::spawn(gather(inbox, Arc::clone(&stop)));
-    let mut chunks = sources.start();
-    let mut reading = Ok(());
-    let (mut line, mut oddities) = (0_u64, Oddities::default());
-    // One future for the whole input: a signal between two chunks is not missed.
-    let interrupted = tokio::signal::ctrl_c();
-    tokio::pin!(interrupted);
-    'input: while !stop.load(Ordering::Relaxed) {
-        let chunk = tokio::select! {
-            chunk = chunks.recv() => chunk,
-            _ = &mut interrupted => {
-                reading = Err(Failure::other("interrupted"));
+    let reading = async {
+        while !stop.load(Ordering::Relaxed)
+            && let Some(Line { partition, record, idempotency_key }) = input.next(io).await?
+        {
+            let size = payload_bytes(&record);
+            let record = ProducerRecord { partition, ..record.to(&input.args.topic) };
+            let receipt = match idempotency_key {
+                Some(key) => producer.send_once(key, record).await?,
+                None => producer.send(record).await?,
+            };
+            if receipts.send((receipt, size)).await.is_err() {
                 break;
             }
-        };
-        let Chunk { records, bytes, warning } = match chunk {
-            None => break,
-            Some(Ok(chunk)) => chunk,
-            Some(Err(failure)) => {
-                reading = Err(failure);
-                break;
-            }
-        };
-        bar.inc(bytes);
-        if let Some(warning) = warning {
-            bar.suspend(|| io.tell_line(&warning));
         }
-        for bytes in records {
-            line += 1;
-            let (partition, record) = match args.record(bytes, line, &mut oddities) {
-                Ok(Some(record)) => record,
-                Ok(None) => continue,
-                Err(failure) => {
-                    reading = Err(failure);
-                    break 'input;
-                }
-            };
-            let size =
-                record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
-            let record = ProducerRecord { partition, ..record.to(&args.topic) };
-            let receipt = match producer.send(record).await {
-                Ok(receipt) => receipt,
-                Err(error) => {
-                    reading = Err(error.into());
-                    break 'input;
-                }
-            };
-            if receipts.send((receipt, size)).await.is_err() || stop.load(Ordering::Relaxed) {
-                break 'input;
-            }
-        }
+        Ok(())
     }
+    .await;
     drop(receipts);
     tokio::select! {
         flushed = producer.flush() => flushed?,
@@ -271,9 +269,84 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
         }
     }
     let tally = tally.await.map_err(|cause| Failure::other(format!("the counting task failed: {cause}")))?;
-    bar.finish_and_clear();
-    oddities.tell(io);
-    finish(&args, tally, reading, started.elapsed(), global, io)
+    Ok((tally, reading))
+}
+
+fn payload_bytes(record: &NewRecord) -> usize {
+    record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len)
+}
+
+/// One record of the input.
+struct Line {
+    partition: Option<PartitionIndex>,
+    record: NewRecord,
+    idempotency_key: Option<Bytes>,
+}
+
+/// The input, record by record.
+struct Input<'a> {
+    args: &'a ProduceArgs,
+    chunks: mpsc::Receiver<Result<Chunk, Failure>>,
+    /// The rest of the last chunk.
+    pending: std::vec::IntoIter<Bytes>,
+    /// One future for the whole input: a signal between two chunks is not missed.
+    interrupted: Pin<Box<dyn Future<Output = std::io::Result<()>> + Send>>,
+    bar: ProgressBar,
+    /// The number of the last line that was read, from 1.
+    line: u64,
+    oddities: Oddities,
+}
+
+impl<'a> Input<'a> {
+    fn open(args: &'a ProduceArgs, io: &mut Io) -> Result<Self, Failure> {
+        let sources = Sources::open(args, io)?;
+        Ok(Self {
+            args,
+            bar: progress(args, sources.bytes, io),
+            chunks: sources.start(),
+            pending: Vec::new().into_iter(),
+            interrupted: Box::pin(tokio::signal::ctrl_c()),
+            line: 0,
+            oddities: Oddities::default(),
+        })
+    }
+
+    /// The next record. It must not be called after an error.
+    async fn next(&mut self, io: &mut Io) -> Result<Option<Line>, Failure> {
+        let line = self.read(io).await?;
+        // Before the first is sent: it would take the key.
+        if self.args.keys.is_single() && self.read(io).await?.is_some() {
+            return Err(Failure::Other {
+                what: "--idempotency-key is the key of one record, and the input has more".to_owned(),
+                next: Some(
+                    "give each its own: --idempotency-key-field FIELD or --idempotency-key-prefix PREFIX"
+                        .to_owned(),
+                ),
+            });
+        }
+        Ok(line)
+    }
+
+    async fn read(&mut self, io: &mut Io) -> Result<Option<Line>, Failure> {
+        loop {
+            for bytes in self.pending.by_ref() {
+                self.line += 1;
+                if let Some(line) = self.args.record(bytes, self.line, &mut self.oddities)? {
+                    return Ok(Some(line));
+                }
+            }
+            let chunk = tokio::select! {
+                chunk = self.chunks.recv() => chunk,
+                _ = &mut self.interrupted => return Err(Failure::other("interrupted")),
+            };
+            let Some(Chunk { records, bytes, warning }) = chunk.transpose()? else { return Ok(None) };
+            self.bar.inc(bytes);
+            if let Some(warning) = warning {
+                self.bar.suspend(|| io.tell_line(&warning));
+            }
+            self.pending = records.into_iter();
+        }
+    }
 }
 
 fn finish(
@@ -298,6 +371,7 @@ fn finish(
             count(rate(tally.records)),
             size(rate(tally.bytes)),
         ));
+        tally.tell(&args.topic, io);
     }
     let acknowledged = many(tally.records, "record");
     match (tally.error, reading) {
@@ -319,6 +393,12 @@ struct Tally {
     records: i64,
     bytes: i64,
     failed: i64,
+    /// Of `records`, those that were stored before.
+    duplicates: i64,
+    /// Where the first of those is stored.
+    first_duplicate: Option<(PartitionIndex, Offset)>,
+    /// Where a conditional append ended.
+    end_offset: Option<Offset>,
     /// The first.
     error: Option<semel_client::Error>,
     /// By partition: records, first and last offset.
@@ -326,14 +406,31 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, appended: Appended, bytes: usize) {
+    fn add(&mut self, partition: PartitionIndex, offset: Option<Offset>, is_duplicate: bool, bytes: usize) {
+        if is_duplicate {
+            self.duplicates += 1;
+            self.first_duplicate = self.first_duplicate.or(offset.map(|offset| (partition, offset)));
+        }
         self.records += 1;
         self.bytes = self.bytes.saturating_add(i64::try_from(bytes).unwrap_or(i64::MAX));
-        let (records, first, last) = self.partitions.entry(appended.partition.get()).or_default();
+        let (records, first, last) = self.partitions.entry(partition.get()).or_default();
         *records += 1;
-        if let Some(offset) = appended.offset {
+        if let Some(offset) = offset {
             *first = Some(first.map_or(offset.get(), |first| first.min(offset.get())));
             *last = Some(last.map_or(offset.get(), |last| last.max(offset.get())));
+        }
+    }
+
+    fn tell(&self, topic: &str, io: &mut Io) {
+        if self.duplicates > 0 {
+            let first = if self.duplicates == 1 { "it" } else { "the first" };
+            let place =
+                |(partition, offset)| format!(": {first} is at offset {offset} of {topic}-{partition}");
+            let place = self.first_duplicate.map(place).unwrap_or_default();
+            io.tell_line(&format!("{} not stored again{place}", many(self.duplicates, "duplicate")));
+        }
+        if let Some(end) = self.end_offset {
+            io.tell_line(&format!("the next append: --expect-offset {end}"));
         }
     }
 
@@ -344,6 +441,8 @@ impl Tally {
             "records": self.records,
             "bytes": self.bytes,
             "failed": self.failed,
+            "duplicates": self.duplicates,
+            "end_offset": self.end_offset.map(Offset::get),
             "seconds": seconds,
             "partitions": self.partitions.iter().map(partition).collect::<Value>(),
         })
@@ -354,8 +453,10 @@ impl Tally {
 async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize)>, stop: Arc<AtomicBool>) -> Tally {
     let mut tally = Tally::default();
     while let Some((receipt, bytes)) = receipts.recv().await {
-        match receipt.await {
-            Ok(appended) => tally.add(appended, bytes),
+        match receipt.confirmation().await {
+            Ok(Confirmation { appended, is_duplicate, .. }) => {
+                tally.add(appended.partition, appended.offset, is_duplicate, bytes);
+            }
             Err(error) => {
                 stop.store(true, Ordering::Relaxed);
                 tally.failed += 1;
@@ -368,12 +469,8 @@ async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize)>, stop: Arc<Atomic
 
 impl ProduceArgs {
     /// The record that some bytes of input are; `None` for a blank line that is skipped. `line` counts from 1.
-    fn record(
-        &self,
-        bytes: Bytes,
-        line: u64,
-        oddities: &mut Oddities,
-    ) -> Result<Option<(Option<PartitionIndex>, NewRecord)>, Failure> {
+    fn record(&self, bytes: Bytes, line: u64, oddities: &mut Oddities) -> Result<Option<Line>, Failure> {
+        let mut own_key = None;
         let mut partition = self.partition.map(PartitionIndex);
         let mut record = if self.json {
             // Files that were joined have a byte order mark each.
@@ -389,6 +486,7 @@ impl ProduceArgs {
                 ),
             })?;
             partition = read.partition.or(partition);
+            own_key = read.idempotency_key;
             if let Some(unit) = read.inferred_unit {
                 oddities.inferred_timestamps += 1;
                 oddities.inferred_unit = unit;
@@ -415,7 +513,10 @@ impl ProduceArgs {
         for (key, value) in &self.header {
             record.headers.push(Header { key: key.clone().into(), value: Some(value.clone().into()) });
         }
-        Ok(Some((partition, record)))
+        let idempotency_key = self.keys.key(own_key, record.value.as_deref(), line);
+        let idempotency_key =
+            idempotency_key.map_err(|error| Failure::other(format!("line {line}: {error}")))?;
+        Ok(Some(Line { partition, record, idempotency_key }))
     }
 
     /// Whether a line that is not JSON makes no record.

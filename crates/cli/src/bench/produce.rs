@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -59,6 +59,9 @@ pub struct BenchProduceArgs {
     /// The latency of one record in so many is measured
     #[arg(long, value_name = "N", default_value_t = 97, value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
+    /// Give every record an idempotency key of its own; the topic must check keys
+    #[arg(long)]
+    idempotency_keys: bool,
 }
 
 /// Counts verdicts.
@@ -66,12 +69,16 @@ pub struct BenchProduceArgs {
 struct Tally {
     acknowledged: AtomicU64,
     failed: AtomicU64,
+    first_error: OnceLock<semel_client::Error>,
 }
 
 impl Interceptor for Tally {
     fn on_delivery(&self, delivery: &Delivery<'_>) {
         let counter = if delivery.outcome.is_ok() { &self.acknowledged } else { &self.failed };
         counter.fetch_add(delivery.count.into(), Ordering::Relaxed);
+        if let Err(error) = delivery.outcome {
+            self.first_error.get_or_init(|| error.clone());
+        }
     }
 }
 
@@ -95,22 +102,26 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
     let values = values(args.size as usize);
     let latency = Arc::new(Mutex::new(latencies()?));
     let end = args.seconds.map_or(Duration::MAX, Duration::from_secs);
+    let run = cluster.now().get();
     let meter = Meter::start();
     for number in 0..args.records {
         let record = ProducerRecord::to(&args.topic).value(&values[number as usize % VALUES]);
-        if number.is_multiple_of(args.sample) {
-            if meter.elapsed() >= end {
-                break;
-            }
-            let (sent, latency) = (Instant::now(), Arc::clone(&latency));
-            let told = move |outcome: Result<_, _>| {
+        let sent = number.is_multiple_of(args.sample).then(Instant::now);
+        if sent.is_some() && meter.elapsed() >= end {
+            break;
+        }
+        let receipt = if args.idempotency_keys {
+            producer.send_once(format!("{run:x}-{:x}-{number:x}", std::process::id()), record).await?
+        } else {
+            producer.send(record).await?
+        };
+        if let Some(sent) = sent {
+            let latency = Arc::clone(&latency);
+            receipt.on_decided(move |outcome| {
                 if outcome.is_ok() {
                     note(&latency, sent.elapsed());
                 }
-            };
-            producer.send_then(record, told).await?;
-        } else {
-            drop(producer.send(record).await?);
+            });
         }
         if args.rate > 0 {
             let due = Duration::from_secs_f64((number + 1) as f64 / args.rate as f64);
@@ -126,8 +137,9 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
     let latency =
         std::mem::replace(&mut *latency.lock().unwrap_or_else(PoisonError::into_inner), latencies()?);
     meter.report(acknowledged, failed, acknowledged * u64::from(args.size), latency).print(global, io)?;
-    if failed > 0 {
-        return Err(Failure::other(format!("{failed} records were not delivered")));
+    if let Some(error) = tally.first_error.get() {
+        let done = format!("{failed} records were not delivered");
+        return Err(Failure::Partly { done, cause: Box::new(error.clone().into()) });
     }
     Ok(())
 }

@@ -6,8 +6,8 @@ use std::{
 };
 
 use semel_client::{
-    Aborted, Cluster, Error, Fatal, ProducerRecord, Reason, Transaction, TransactionError, Transactional,
-    TransactionalConfig,
+    Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
+    Transactional, TransactionalConfig,
 };
 use semel_input::escaped;
 use semel_model::PartitionIndex;
@@ -97,6 +97,7 @@ pub(super) async fn run(
     let spans = Span::all(cluster, &args.topic).await?;
     let mut tally = Tally::default();
     let mut heard = Instant::now();
+    let forwarder = &Forwarder::new(cluster);
     loop {
         let before = tally.count();
         let pass = async {
@@ -111,7 +112,7 @@ pub(super) async fn run(
             let mut progress = positions(cluster, &args.topic, &spans).await?;
             for span in &spans {
                 let Some(progress) = progress.remove(&span.partition) else { continue };
-                let pass = Pass { cluster, args, partition: span.partition, progress };
+                let pass = Pass { cluster, forwarder, args, partition: span.partition, progress };
                 pass.run(*span, producer.as_mut(), &mut tally).await?;
             }
             Ok::<_, Stopped>(())
@@ -177,6 +178,7 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
 /// One partition, from its first letter that is not done to where it ended when the command began.
 struct Pass<'a> {
     cluster: &'a Cluster,
+    forwarder: &'a Forwarder,
     args: &'a ReplayArgs,
     partition: PartitionIndex,
     progress: Progress,
@@ -262,6 +264,9 @@ impl Pass<'_> {
                 && usize::try_from(partition.get()).is_ok_and(|partition| partition < count)
         });
         let record = ProducerRecord { partition, ..found.letter.record.to(topic) };
+        // A consumer's letter was in a log, where its key still stands. A producer's needs its key to be stored once.
+        let was_stored = found.letter.offset.is_some();
+        let record = if was_stored { self.forwarder.prepare(record).await? } else { record };
         transaction.send(record).await.map_err(stopped)
     }
 }

@@ -11,6 +11,11 @@ printed 'topic invoices created' 'dave=40' 'lag             0 records' healthy
 run docs/kafka/coming-from-kafka.sh
 printed 'Created topic orders' payments 'key: bob payload: 20'
 
+run docs/once/idempotency-keys.sh
+printed '1 duplicate not stored again: it is at offset 0'
+run docs/once/conditional-append.sh
+printed '--expect-offset 1' '--expect-offset 2'
+
 run docs/settings/settings.sh
 capture semel config get log.retention.ms
 printed 2592000000

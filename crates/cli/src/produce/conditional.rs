@@ -1,0 +1,88 @@
+//! `semel produce --expect-offset`: the whole input as one batch that lands where it says, or not at all.
+
+use semel_client::{AppendError, Cluster, Header, IDEMPOTENCY_KEY, NewRecord, Offset, PartitionIndex};
+
+use super::{Input, Line, Tally, payload_bytes};
+use crate::{
+    Global,
+    failure::Failure,
+    output::{Io, size},
+};
+
+/// Reads all of the input, of at most `bytes_max`, and appends it at `expected`.
+pub(super) async fn append(
+    cluster: &Cluster,
+    input: &mut Input<'_>,
+    expected: Offset,
+    bytes_max: usize,
+    global: &Global,
+    io: &mut Io,
+) -> Result<Tally, Failure> {
+    let topic = &input.args.topic;
+    let partition = match input.args.partition {
+        Some(partition) => PartitionIndex(partition),
+        None if cluster.topic(topic).await?.partitions.len() == 1 => PartitionIndex(0),
+        None => {
+            let what = format!("an offset belongs to one partition, and {topic} has several");
+            return Err(Failure::Other { what, next: Some("name one with --partition N".to_owned()) });
+        }
+    };
+    let records = read_all(input, partition, bytes_max, io).await?;
+    let stored = match cluster.appender(topic, partition).append_at(expected, &records).await {
+        Ok(stored) => stored,
+        Err(AppendError::Other(error)) => return Err(error.into()),
+        Err(error) => {
+            let (what, server) =
+                (format!("nothing was stored in {topic}-{partition}: {error}"), global.server_flag());
+            let next =
+                format!("see what it holds: semel consume {topic} -p {partition} --exit-at-end{server}");
+            return Err(Failure::Other { what, next: Some(next) });
+        }
+    };
+    let (mut tally, mut duplicates) = (Tally::default(), stored.duplicates.iter().peekable());
+    for (index, record) in (0..).zip(&records) {
+        let duplicate = duplicates.next_if(|duplicate| duplicate.index == index);
+        let offset =
+            duplicate.map_or(expected.plus(index.into()), |duplicate| Offset(duplicate.first_offset));
+        let offset = Some(offset).filter(|offset| *offset >= Offset::ZERO);
+        tally.add(partition, offset, duplicate.is_some(), payload_bytes(record));
+    }
+    tally.end_offset = Some(stored.offsets.end);
+    Ok(tally)
+}
+
+async fn read_all(
+    input: &mut Input<'_>,
+    partition: PartitionIndex,
+    bytes_max: usize,
+    io: &mut Io,
+) -> Result<Vec<NewRecord>, Failure> {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    while let Some(Line { partition: named, mut record, idempotency_key }) = input.next(io).await? {
+        if let Some(other) = named.filter(|named| *named != partition) {
+            let line = input.line;
+            return Err(Failure::other(format!(
+                "line {line} is for partition {other}, and the batch for {partition}"
+            )));
+        }
+        if let Some(key) = idempotency_key {
+            record.headers.retain(|header| header.key != IDEMPOTENCY_KEY.as_bytes());
+            record.headers.push(Header { key: IDEMPOTENCY_KEY.into(), value: Some(key) });
+        }
+        bytes += stored_bytes(&record);
+        if bytes > bytes_max {
+            let bound = size(i64::try_from(bytes_max).unwrap_or(i64::MAX));
+            return Err(Failure::other(format!(
+                "with --expect-offset the input is one batch, of at most {bound}"
+            )));
+        }
+        records.push(record);
+    }
+    Ok(records)
+}
+
+/// The least that a record takes in a batch: also an empty one has its lengths, time and offset.
+fn stored_bytes(record: &NewRecord) -> usize {
+    let header = |header: &Header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len());
+    7 + payload_bytes(record) + record.headers.iter().map(header).sum::<usize>()
+}
