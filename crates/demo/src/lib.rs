@@ -1,17 +1,48 @@
 //! Programs that show what Semel promises, by breaking everything around it.
 //!
 //! `semel demo bank` runs a small bank on a cluster of its own and kills its processes at random; then it counts the money.
+//! `semel demo orders` kills a service before it hears that its order was stored; then it counts the duplicates.
 //! This crate is a user of [`semel_client`] like any other and must never know more of a node than its addresses.
 //!
-//! Start with [`bank`].
+//! Start with [`orders`], then [`bank`].
 
 pub mod bank;
+mod connection;
+mod nodes;
+pub mod orders;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
-/// The demonstrations.
+/// The subcommands of `semel demo`.
+#[derive(Subcommand, Debug)]
+#[non_exhaustive]
+pub enum Demonstration {
+    /// The bank and its services.
+    #[command(flatten)]
+    Bank(Command),
+    /// Kill a service between storing an order and confirming it, and count duplicates without and with idempotency keys
+    Orders(orders::Arguments),
+    /// The order service: `semel demo orders` starts it
+    #[command(hide = true)]
+    OrdersService(orders::ServiceArguments),
+}
+
+impl Demonstration {
+    /// Runs it, with the result as a JSON object if `json`. Exit code 0: what it shows held.
+    pub async fn run(self, tls: Option<&semel_client::TlsSettings>, json: bool) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Bank(command) => run_with_output(command, tls, json).await,
+            Self::Orders(arguments) => orders::run(&arguments, tls, json).await,
+            Self::OrdersService(arguments) => {
+                orders::serve(&arguments, tls).await.map(|()| ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+/// The bank's commands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
     /// Move money between accounts while every process is killed at random, and check the books

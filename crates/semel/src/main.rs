@@ -26,7 +26,7 @@ enum Command {
     Dev(dev::Arguments),
     /// Demonstrate exactly-once processing while processes are killed
     #[command(subcommand)]
-    Demo(semel_demo::Command),
+    Demo(semel_demo::Demonstration),
     /// Adopt the log directories of a stopped Apache Kafka, or rebuild topics from Semel's when all controllers are gone
     Import(semel_import::Arguments),
     #[command(flatten)]
@@ -87,13 +87,9 @@ fn import(
         .map(|()| ExitCode::SUCCESS)
 }
 
-fn demo(command: semel_demo::Command, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
+fn demo(command: semel_demo::Demonstration, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {
     let runtime = semel_service::runtime::build(None, "semel-demo")?;
-    let code = runtime.block_on(semel_demo::run_with_output(
-        command,
-        global.tls().as_ref(),
-        global.output == semel_cli::Output::Json,
-    ));
+    let code = runtime.block_on(command.run(global.tls().as_ref(), global.output == semel_cli::Output::Json));
     runtime.shutdown_background();
     code
 }

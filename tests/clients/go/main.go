@@ -1,6 +1,7 @@
 // The test client on franz-go: `semel-test-go BOOTSTRAP` creates a topic, produces idempotently with every codec,
 // consumes by assignment, looks offsets up by time and deletes. `semel-test-go transact BOOTSTRAP` runs a group whose
 // members consume, transform and produce in transactions. `semel-test-go oauth BOOTSTRAP` logs in by OAUTHBEARER.
+// `semel-test-go orders BOOTSTRAP STEP...` sends records with idempotency keys.
 // It exits 0 only when everything was as expected.
 package main
 
@@ -26,8 +27,13 @@ func main() {
 	if len(arguments) == 2 && arguments[0] == "oauth" {
 		run, arguments = logIn, arguments[1:]
 	}
+	if len(arguments) > 2 && arguments[0] == "orders" {
+		steps := arguments[2:]
+		run = func(ctx context.Context, bootstrap string) error { return orders(ctx, bootstrap, steps) }
+		arguments = arguments[1:2]
+	}
 	if len(arguments) != 1 {
-		fmt.Fprintln(os.Stderr, "usage: semel-test-go [transact|oauth] BOOTSTRAP")
+		fmt.Fprintln(os.Stderr, "usage: semel-test-go [transact|oauth] BOOTSTRAP, or orders BOOTSTRAP STEP...")
 		os.Exit(2)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*limit)

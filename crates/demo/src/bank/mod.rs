@@ -15,23 +15,17 @@
 mod books;
 mod clerk;
 mod ledger;
-mod nodes;
+mod services;
 mod supervisor;
 mod teller;
 
-use std::{
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-use anyhow::Context as _;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use semel_client::{
-    Cluster, Config, Connector, Consumer, ConsumerConfig, Credentials, GroupProtocol, Strategy, Tls,
-    TlsSettings, TopicPartition,
-};
+use semel_client::{Cluster, Consumer, ConsumerConfig, GroupProtocol, Strategy, TlsSettings, TopicPartition};
+
+use crate::connection::connect;
 
 /// What a bank's things are called in the cluster: several banks may share one.
 struct Names {
@@ -175,29 +169,6 @@ fn careless_consumer(cluster: &Cluster, group: &str, topic: &str) -> anyhow::Res
     let consumer = cluster.consumer(config)?;
     consumer.assign((0..PARTITIONS).map(|partition| TopicPartition::new(topic, partition)))?;
     Ok(consumer)
-}
-
-/// A client that outlasts the restart of any node.
-async fn connect(
-    server: &str,
-    tls: Option<&TlsSettings>,
-    node_secret_file: Option<&Path>,
-) -> anyhow::Result<Cluster> {
-    let config = Config {
-        tls: tls.map(Tls::load_client).transpose()?,
-        attempts: 100,
-        operation_timeout: Duration::from_secs(30),
-        request_timeout: Duration::from_secs(10),
-        backoff_max: Duration::from_millis(250),
-        ..Config::default()
-    };
-    let servers: Vec<String> = server.split(',').map(str::to_owned).collect();
-    let mut connector = Connector::new(config);
-    if let Some(file) = node_secret_file {
-        let secret = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-        connector = connector.credentials(Credentials::node_secret(secret));
-    }
-    connector.connect(&servers).await.with_context(|| format!("cannot reach {server}"))
 }
 
 /// Money that goes from one account to another.

@@ -11,16 +11,11 @@ use tokio::{
     time::Instant,
 };
 
-use super::{
-    ABORTED, Arguments, Names, PARTITIONS, Service, books, connect, ledger,
+use super::{ABORTED, Arguments, Names, PARTITIONS, Service, books, ledger, services, teller};
+use crate::{
+    connection::{LOOK, PATIENCE, connect, within},
     nodes::{self, Nodes, Process},
-    teller,
 };
-
-/// How long nodes may take to serve, and the services to finish once nothing is killed any more.
-const PATIENCE: Duration = Duration::from_secs(90);
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(
     arguments: &Arguments,
@@ -60,7 +55,7 @@ pub(super) async fn run(
     for service in Service::ALL {
         let told =
             service.arguments(&server, &bank, &database, arguments.accounts, arguments.at_least_once, secret);
-        let mut process = nodes::service(&data, &told)?;
+        let mut process = services::process(&data, &told)?;
         process.certify(tls);
         process.start()?;
         all.push(process);
@@ -119,29 +114,6 @@ fn folder(arguments: &Arguments) -> anyhow::Result<(PathBuf, bool)> {
     let is_empty = std::fs::read_dir(&folder)?.next().is_none();
     anyhow::ensure!(is_empty, "{} is not empty: the bank needs a folder of its own", folder.display());
     Ok((std::path::absolute(folder)?, is_ours))
-}
-
-/// Repeats until it succeeds.
-async fn within<T, F>(what: &str, mut attempt: impl FnMut() -> F) -> anyhow::Result<T>
-where
-    F: Future<Output = anyhow::Result<T>>,
-{
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt().await {
-            Ok(done) => return Ok(done),
-            Err(error) if Instant::now() > deadline || is_denial(&error) => {
-                return Err(error.context(what.to_owned()));
-            }
-            Err(_) => tokio::time::sleep(LOOK).await,
-        }
-    }
-}
-
-fn is_denial(error: &anyhow::Error) -> bool {
-    error
-        .downcast_ref::<semel_client::Error>()
-        .is_some_and(|error| error.is_unauthenticated() || error.is_permission_denied())
 }
 
 async fn open_bank(cluster: &Cluster, names: &Names) -> anyhow::Result<()> {

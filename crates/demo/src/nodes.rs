@@ -1,6 +1,7 @@
-//! The processes of the bank: nodes and services, as children that can be killed and started again.
+//! The processes of a demonstration: nodes and services, as children that can be killed and started again.
 
 use std::{
+    ffi::OsString,
     fs::File,
     net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
@@ -9,25 +10,24 @@ use std::{
 };
 
 use anyhow::Context as _;
+use semel_client::TlsSettings;
 use tokio::process::{Child, Command};
 
-use super::{Service, ServiceArguments};
-
 /// A program that is kept running.
-pub(super) struct Process {
-    pub(super) name: &'static str,
+pub(crate) struct Process {
+    pub(crate) name: &'static str,
     program: PathBuf,
     arguments: Vec<String>,
-    variables: Vec<(&'static str, std::ffi::OsString)>,
+    variables: Vec<(&'static str, OsString)>,
     /// What it prints, of all its lives.
     log: PathBuf,
     child: Option<Child>,
     /// How often it ended by itself.
-    pub(super) ends: u64,
+    pub(crate) ends: u64,
 }
 
 impl Process {
-    fn new(data: &Path, name: &'static str, program: PathBuf, arguments: Vec<String>) -> Self {
+    pub(crate) fn new(data: &Path, name: &'static str, program: PathBuf, arguments: Vec<String>) -> Self {
         Self {
             name,
             program,
@@ -39,14 +39,12 @@ impl Process {
         }
     }
 
-    /// From its next start on it speaks TLS: nodes and the command line read the same variables.
-    pub(super) fn certify(&mut self, tls: Option<&semel_client::TlsSettings>) {
-        let Some(tls) = tls.cloned() else { return };
-        self.variables.push(("SEMEL_TLS__DIR", tls.dir.into()));
-        self.variables.extend(tls.server_name.map(|name| ("SEMEL_TLS__SERVER_NAME", name.into())));
+    /// From its next start on it speaks TLS.
+    pub(crate) fn certify(&mut self, tls: Option<&TlsSettings>) {
+        self.variables.extend(tls_variables(tls));
     }
 
-    pub(super) fn start(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn start(&mut self) -> anyhow::Result<()> {
         let log = File::options().create(true).append(true).open(&self.log)?;
         let child = Command::new(&self.program)
             .args(&self.arguments)
@@ -63,7 +61,7 @@ impl Process {
     }
 
     /// SIGKILL: it gets no chance to finish anything.
-    pub(super) async fn kill(&mut self) -> anyhow::Result<()> {
+    pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill().await.with_context(|| format!("cannot kill {}", self.name))?;
         }
@@ -71,7 +69,7 @@ impl Process {
     }
 
     /// Starts it again if it ended by itself.
-    pub(super) fn revive(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn revive(&mut self) -> anyhow::Result<()> {
         let ended = match &mut self.child {
             Some(child) => child.try_wait()?.is_some(),
             None => false,
@@ -86,16 +84,23 @@ impl Process {
     }
 
     /// What it has printed in all its lives.
-    pub(super) fn printed(&self) -> anyhow::Result<String> {
+    pub(crate) fn printed(&self) -> anyhow::Result<String> {
         Ok(String::from_utf8_lossy(&std::fs::read(&self.log)?).into_owned())
     }
 }
 
+/// The environment that makes a child speak TLS: nodes and the command line read the same variables.
+pub(crate) fn tls_variables(tls: Option<&TlsSettings>) -> Vec<(&'static str, OsString)> {
+    let Some(tls) = tls.cloned() else { return Vec::new() };
+    let name = tls.server_name.map(|name| ("SEMEL_TLS__SERVER_NAME", name.into()));
+    [("SEMEL_TLS__DIR", tls.dir.into())].into_iter().chain(name).collect()
+}
+
 /// The nodes of one cluster.
-pub(super) struct Nodes {
-    pub(super) processes: Vec<Process>,
+pub(crate) struct Nodes {
+    pub(crate) processes: Vec<Process>,
     /// A broker's gRPC address.
-    pub(super) server: String,
+    pub(crate) server: String,
 }
 
 /// An address for a process that keeps it over restarts. Below the ports that the system gives to connections by itself:
@@ -118,7 +123,7 @@ fn free_address() -> anyhow::Result<String> {
 }
 
 /// Prepares a cluster of separate processes if their programs lie beside this one, else one node with every role.
-pub(super) fn prepare(data: &Path) -> anyhow::Result<Nodes> {
+pub(crate) fn prepare(data: &Path) -> anyhow::Result<Nodes> {
     let own = std::env::current_exe().context("cannot find this program")?;
     let beside = |name: &str| Some(own.with_file_name(name)).filter(|program| program.is_file());
     let programs = (
@@ -165,46 +170,4 @@ pub(super) fn prepare(data: &Path) -> anyhow::Result<Nodes> {
 
 fn path(data: &Path, name: &str) -> String {
     data.join(name).display().to_string()
-}
-
-/// One of the bank's services.
-pub(super) fn service(data: &Path, arguments: &ServiceArguments) -> anyhow::Result<Process> {
-    let own = std::env::current_exe().context("cannot find this program")?;
-    let name = arguments.service.name();
-    let mut words: Vec<String> = ["demo", "bank-service", name, "--server", &arguments.server]
-        .into_iter()
-        .chain([
-            "--bank",
-            &arguments.bank,
-            "--database",
-            &arguments.database,
-            "--accounts",
-            &arguments.accounts.to_string(),
-        ])
-        .map(str::to_owned)
-        .collect();
-    if arguments.at_least_once {
-        words.push("--at-least-once".to_owned());
-    }
-    words.extend(
-        arguments.node_secret_file.iter().map(|file| format!("--node-secret-file={}", file.display())),
-    );
-    Ok(Process::new(data, name, own, words))
-}
-
-impl Service {
-    /// What it is told.
-    pub(super) fn arguments(
-        self,
-        server: &str,
-        bank: &str,
-        database: &str,
-        accounts: u32,
-        at_least_once: bool,
-        node_secret_file: Option<&Path>,
-    ) -> ServiceArguments {
-        let (server, bank, database) = (server.to_owned(), bank.to_owned(), database.to_owned());
-        let node_secret_file = node_secret_file.map(Path::to_owned);
-        ServiceArguments { service: self, server, bank, database, accounts, at_least_once, node_secret_file }
-    }
 }

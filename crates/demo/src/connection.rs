@@ -1,0 +1,58 @@
+//! Reaching a cluster that may be starting or restarting.
+
+use std::{path::Path, time::Duration};
+
+use anyhow::Context as _;
+use semel_client::{Cluster, Config, Connector, Credentials, Tls, TlsSettings};
+use tokio::time::Instant;
+
+/// How long nodes may take to serve, and the services to finish once nothing is killed any more.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+/// Between two looks.
+pub(crate) const LOOK: Duration = Duration::from_millis(100);
+
+/// A client that outlasts the restart of any node.
+pub(crate) async fn connect(
+    server: &str,
+    tls: Option<&TlsSettings>,
+    node_secret_file: Option<&Path>,
+) -> anyhow::Result<Cluster> {
+    let config = Config {
+        tls: tls.map(Tls::load_client).transpose()?,
+        attempts: 100,
+        operation_timeout: Duration::from_secs(30),
+        request_timeout: Duration::from_secs(10),
+        backoff_max: Duration::from_millis(250),
+        ..Config::default()
+    };
+    let servers: Vec<String> = server.split(',').map(str::to_owned).collect();
+    let mut connector = Connector::new(config);
+    if let Some(file) = node_secret_file {
+        let secret = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        connector = connector.credentials(Credentials::node_secret(secret));
+    }
+    connector.connect(&servers).await.with_context(|| format!("cannot reach {server}"))
+}
+
+/// Repeats until it succeeds.
+pub(crate) async fn within<T, F>(what: &str, mut attempt: impl FnMut() -> F) -> anyhow::Result<T>
+where
+    F: Future<Output = anyhow::Result<T>>,
+{
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(error) if Instant::now() > deadline || is_denial(&error) => {
+                return Err(error.context(what.to_owned()));
+            }
+            Err(_) => tokio::time::sleep(LOOK).await,
+        }
+    }
+}
+
+fn is_denial(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<semel_client::Error>()
+        .is_some_and(|error| error.is_unauthenticated() || error.is_permission_denied())
+}

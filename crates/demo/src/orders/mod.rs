@@ -1,0 +1,169 @@
+//! An order service that is killed between the storing of an order and its acknowledgement.
+//!
+//! ```text
+//!  customer ──order 123──▶ service ──▶ log      stored
+//!                             ✗ kill -9         the acknowledgement reaches nobody
+//!  customer ──order 123──▶ service ──▶ log      a new process with a new producer id: stored again?
+//! ```
+//!
+//! The story runs twice: without idempotency keys, where each kill doubles an order, and with them, where none does.
+
+mod audit;
+mod customer;
+mod service;
+
+use std::{path::PathBuf, process::ExitCode};
+
+use anyhow::Context as _;
+use clap::Args;
+use semel_client::{Cluster, TlsSettings, v1};
+use semel_env::{Entropy as _, RealEntropy};
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::customer::{Counts, Customer};
+pub(crate) use self::service::serve;
+use crate::{
+    connection::{connect, within},
+    nodes::{self, Nodes},
+};
+
+const PARTITIONS: i32 = 3;
+
+/// Options of `semel demo orders`.
+#[derive(Args, Clone, Debug)]
+pub struct Arguments {
+    /// How many orders are placed, once without keys and once with them
+    #[arg(long, value_name = "COUNT", default_value_t = 200, value_parser = clap::value_parser!(u32).range(2..=100_000))]
+    orders: u32,
+    /// How often the service is killed each time; fewer than the orders
+    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    kills: u32,
+    /// Use this cluster (brokers' gRPC addresses) instead of one of the demonstration's own
+    #[arg(long, value_name = "HOST:PORT,…")]
+    cluster: Option<String>,
+    /// Act as a node of that cluster: its semel.node.secret.file
+    #[arg(long, value_name = "FILE", env = "SEMEL_NODE_SECRET_FILE")]
+    node_secret_file: Option<PathBuf>,
+}
+
+/// The arguments of one run of the order service.
+#[derive(Args, Clone, Debug)]
+pub struct ServiceArguments {
+    /// Brokers' gRPC addresses, with commas
+    #[arg(long)]
+    server: String,
+    /// The topic of orders
+    #[arg(long)]
+    topic: String,
+    /// The first order to send
+    #[arg(long)]
+    from: u32,
+    /// The last order to send
+    #[arg(long)]
+    to: u32,
+    /// Stall after sending the last order, before its acknowledgement is read
+    #[arg(long)]
+    stall: bool,
+    /// Send each order with an idempotency key
+    #[arg(long)]
+    keys: bool,
+    /// The cluster's node secret
+    #[arg(long)]
+    node_secret_file: Option<PathBuf>,
+}
+
+/// Runs the story twice. The last line on standard output has the counts; exit code 0 only if they are what it promises.
+pub(crate) async fn run(
+    arguments: &Arguments,
+    tls: Option<&TlsSettings>,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
+    let &Arguments { orders, kills, .. } = arguments;
+    anyhow::ensure!(kills < orders, "--kills {kills} must be less than --orders {orders}");
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let data = std::env::temp_dir().join(format!("semel-orders-{}", RealEntropy.uuid()));
+    let Nodes { mut processes, server } = match &arguments.cluster {
+        Some(server) => Nodes { processes: Vec::new(), server: server.clone() },
+        None => {
+            std::fs::create_dir(&data).with_context(|| format!("cannot make {}", data.display()))?;
+            nodes::prepare(&data)?
+        }
+    };
+    for node in &mut processes {
+        node.certify(tls);
+        node.start()?;
+    }
+    let counted = tokio::select! {
+        counted = both_ways(arguments, &server, tls) => counted.map(Some),
+        _ = terminate.recv() => Ok(None),
+        _ = interrupt.recv() => Ok(None),
+    };
+    for node in processes.iter_mut().rev() {
+        node.kill().await?;
+    }
+    if arguments.cluster.is_none() {
+        if counted.is_ok() {
+            std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
+        } else {
+            eprintln!("the nodes' logs are left in {}", data.display());
+        }
+    }
+    let [plain, keyed] = counted?.context("interrupted")?;
+    Ok(report(arguments, plain, keyed, json))
+}
+
+/// The counts without keys, and with them.
+async fn both_ways(
+    arguments: &Arguments,
+    server: &str,
+    tls: Option<&TlsSettings>,
+) -> anyhow::Result<[Counts; 2]> {
+    // The demonstration's own nodes have no secret.
+    let secret = arguments.node_secret_file.as_deref().filter(|_| arguments.cluster.is_some());
+    let cluster = &within("the cluster did not serve", || connect(server, tls, secret)).await?;
+    let run = RealEntropy.next_u64() >> 32;
+    let mut counts = [Counts::default(); 2];
+    for (counts, (keys, how)) in counts.iter_mut().zip([(false, "without"), (true, "with")]) {
+        let topic = &format!("orders-{run:08x}-{how}-keys");
+        create_topic(cluster, topic, keys).await?;
+        eprintln!("{} orders {how} idempotency keys", arguments.orders);
+        let customer = Customer { cluster, server, tls, secret, topic, keys };
+        *counts = customer.order(arguments.orders, arguments.kills).await?;
+        eprintln!("  the log has {} records, {} of them duplicates", counts.stored, counts.duplicates);
+        cluster.admin().delete_topic(topic).await?;
+    }
+    Ok(counts)
+}
+
+async fn create_topic(cluster: &Cluster, name: &str, keys: bool) -> anyhow::Result<()> {
+    let configs = [("semel.idempotency.keys".to_owned(), keys.to_string())].into_iter().collect();
+    let topic =
+        &v1::NewTopic { name: name.to_owned(), partitions: PARTITIONS, configs, ..Default::default() };
+    within("cannot create a topic", || async move {
+        cluster.admin().create_topic(topic.clone(), false).await?;
+        Ok(())
+    })
+    .await
+}
+
+fn report(arguments: &Arguments, plain: Counts, keyed: Counts, json: bool) -> ExitCode {
+    let &Arguments { orders, kills, .. } = arguments;
+    let lost = plain.lost + keyed.lost;
+    let is_once = lost == 0 && keyed.duplicates == 0 && keyed.recognised == kills;
+    let result = if is_once { "once" } else { "WRONG" };
+    if json {
+        let counts = json!({
+            "result": result, "orders": orders, "kills": kills, "duplicates_without_keys": plain.duplicates,
+            "duplicates_with_keys": keyed.duplicates, "recognised": keyed.recognised, "lost": lost,
+        });
+        println!("{counts}");
+    } else {
+        println!(
+            "orders result={result} orders={orders} kills={kills} duplicates-without-keys={} duplicates-with-keys={} \
+             recognised={} lost={lost}",
+            plain.duplicates, keyed.duplicates, keyed.recognised
+        );
+    }
+    if is_once { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
