@@ -19,6 +19,8 @@ use semel_tests::wait;
 use crate::{LIMIT, report};
 
 pub(crate) const USER: (&str, &str) = ("billing", "pencil");
+/// The topic with idempotency keys.
+pub(crate) const KEYED: &str = "parcels";
 /// Records written to `balances`; compaction leaves fewer.
 const BALANCES: usize = 16;
 /// A past time, so that no node's clock is behind it.
@@ -83,6 +85,33 @@ pub(crate) fn fill(site: &Site) -> Result<()> {
     let taken = take_jobs(site, "worker-1", &[0, 1, 3])?;
     ensure!(taken == [0, 1, 2, 3, 4, 5], "{taken:?}");
     Ok(())
+}
+
+/// Idempotency keys whose records are deleted, so that only the index has them, and one that only the log has.
+pub(crate) fn remember(site: &Site) -> Result<()> {
+    site.create_topic(KEYED, 1, "--set semel.idempotency.keys=true")?;
+    for parcel in ["a", "b", "c"] {
+        ship(site, parcel, "sent")?;
+    }
+    site.semel(&format!("topic delete-records {KEYED} -p 0 --before 3"))?;
+    ship(site, "d", "sent").map(drop)
+}
+
+/// Goes on from [`remember`].
+pub(crate) fn recall(site: &Site) -> Result<()> {
+    for parcel in ["a", "b", "c", "d"] {
+        ship(site, parcel, "sent")?;
+        let reused = ship(site, parcel, "lost").err().map(|error| error.to_string()).unwrap_or_default();
+        ensure!(reused.contains("InvalidRecord"), "the key of parcel {parcel} was taken again: {reused}");
+    }
+    let offset = ship(site, "e", "sent")?;
+    ensure!(offset == 4, "duplicates were stored: the next parcel got offset {offset}");
+    Ok(())
+}
+
+fn ship(site: &Site, parcel: &str, state: &str) -> Result<i64> {
+    let record = ((None, Some(state.as_bytes())), vec![("idempotency-key", Some(parcel.as_bytes()))]);
+    produce(site, KEYED, &Batch::with_headers(WRITTEN_AT, &[record]))
 }
 
 /// ACLs of each kind of resource and pattern, one that was deleted, and the quotas that came with them.

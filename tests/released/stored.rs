@@ -72,6 +72,12 @@ fn a_killed_node_of_format_version_4() -> Result<()> {
     open(&released("../format-4"), ARCHIVES[1])
 }
 
+/// It has idempotency keys whose records are deleted.
+#[test]
+fn a_killed_node_of_format_version_5() -> Result<()> {
+    open(&released("../format-5"), ARCHIVES[1])
+}
+
 /// With `RECORD_RELEASE=FOLDER` the archives are kept there.
 #[test]
 fn long_archives_of_today_open_too() -> Result<()> {
@@ -91,6 +97,7 @@ fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     if has_acls {
         contents::restrict(&site)?;
     }
+    contents::remember(&site)?;
     contents::age(&site)?;
     let tables = Tables::open(shape, &site.dir())?;
     tables.fill(&site)?;
@@ -142,6 +149,9 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     site.start()?;
     compare(&site, &expected).context("after the second start")?;
     contents::resume(&site)?;
+    if report.contains(&format!("topic {}:", contents::KEYED)) {
+        contents::recall(&site)?;
+    }
     Tables::open(shape, &site.dir())?.resume(&site)?;
     site.stop()?;
 
