@@ -666,7 +666,7 @@ impl Cluster {
         let config = self.config();
         let refused = |text: String| Failed {
             address: address.to_owned(),
-            error: v1::Error::new(ErrorCode::InvalidRequest, text),
+            error: Box::new(v1::Error::new(ErrorCode::InvalidRequest, text)),
             fate: crate::error::Fate::Answered,
         };
         // A broker's own address comes from its configuration, so it is as untrusted as the user's.

@@ -260,7 +260,7 @@ pub(crate) enum Fate {
 #[derive(Clone, Debug)]
 pub(crate) struct Failed {
     pub(crate) address: String,
-    pub(crate) error: v1::Error,
+    pub(crate) error: Box<v1::Error>,
     pub(crate) fate: Fate,
 }
 
@@ -271,7 +271,7 @@ pub(crate) struct LoginFailed(pub(crate) Failed);
 
 impl Failed {
     pub(crate) fn answered(address: &str, error: v1::Error) -> Self {
-        Self { address: address.to_owned(), error, fate: Fate::Answered }
+        Self { address: address.to_owned(), error: Box::new(error), fate: Fate::Answered }
     }
 
     pub(crate) fn status(address: &str, status: &Status) -> Self {
@@ -284,7 +284,7 @@ impl Failed {
         }
         if chain.iter().any(|cause| cause.is::<tonic::ConnectError>()) {
             let error = v1::Error::new(ErrorCode::NetworkException, innermost(status));
-            return Self { address: address.to_owned(), error, fate: Fate::NotSent };
+            return Self { address: address.to_owned(), error: Box::new(error), fate: Fate::NotSent };
         }
         // A status that a server sent has no source; with one it was made here, out of a broken connection.
         let lost = matches!(status.code(), Code::Unavailable | Code::Cancelled) || chain.len() > 1;
@@ -304,13 +304,13 @@ impl Failed {
         };
         let unknown = lost || status.code() == Code::DeadlineExceeded;
         let fate = if unknown { Fate::Unknown } else { Fate::Answered };
-        Self { address: address.to_owned(), error, fate }
+        Self { address: address.to_owned(), error: Box::new(error), fate }
     }
 
     pub(crate) fn timed_out(address: &str, after: std::time::Duration) -> Self {
         let error =
             v1::Error::new(ErrorCode::RequestTimedOut, format!("no answer within {} ms", after.as_millis()));
-        Self { address: address.to_owned(), error, fate: Fate::Unknown }
+        Self { address: address.to_owned(), error: Box::new(error), fate: Fate::Unknown }
     }
 
     pub(crate) fn code(&self) -> ErrorCode {
@@ -372,13 +372,7 @@ impl Failed {
 
     /// `uncertain`: whether this or an earlier attempt may have made a change.
     pub(crate) fn into_error(self, doing: &str, attempts: u32, uncertain: bool) -> Error {
-        Error::Call {
-            doing: doing.to_owned(),
-            address: self.address,
-            attempts,
-            uncertain,
-            cause: Box::new(self.error),
-        }
+        Error::Call { doing: doing.to_owned(), address: self.address, attempts, uncertain, cause: self.error }
     }
 }
 

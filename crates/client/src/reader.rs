@@ -279,7 +279,7 @@ impl Reading {
                 Ok(None) => {
                     let error =
                         v1::Error::new(v1::ErrorCode::NetworkException, "the broker ended the stream");
-                    return Ended::Failed(Failed { address, error, fate: Fate::Unknown });
+                    return Ended::Failed(Failed { address, error: Box::new(error), fate: Fate::Unknown });
                 }
                 Err(status) => {
                     let failed = Failed::status(&address, &status);

@@ -212,7 +212,7 @@ async fn read(
                 Ok(Some(_)) => {}
                 Ok(None) => {
                     let error = v1::Error::new(ErrorCode::NetworkException, "the broker ended the stream");
-                    break Failed { address, error, fate: Fate::Unknown };
+                    break Failed { address, error: Box::new(error), fate: Fate::Unknown };
                 }
                 Err(status) => break Failed::status(&address, &status),
             }

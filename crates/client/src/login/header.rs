@@ -156,5 +156,5 @@ fn refused(address: &str, text: &str) -> Failed {
 
 fn no_token(address: &str, why: &str) -> Failed {
     let error = v1::Error::new(ErrorCode::NetworkException, format!("the token provider has failed: {why}"));
-    Failed { address: address.to_owned(), error, fate: Fate::NotSent }
+    Failed { address: address.to_owned(), error: Box::new(error), fate: Fate::NotSent }
 }

@@ -40,7 +40,7 @@ async fn carry(
 ) -> Failed {
     let ended = |text: &str| Failed {
         address: address.to_string(),
-        error: v1::Error::new(ErrorCode::NetworkException, text),
+        error: Box::new(v1::Error::new(ErrorCode::NetworkException, text)),
         fate: Fate::Unknown,
     };
     let mut answers = match client.produce_stream(ReceiverStream::new(requests)).await {

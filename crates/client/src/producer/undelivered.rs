@@ -133,11 +133,11 @@ impl std::error::Error for Undelivered {
 
 /// One failed call, as the core wants to hear of it.
 pub(super) fn trouble(failed: Failed) -> Trouble {
-    let v1::Error { reason, message, .. } = failed.error;
+    let v1::Error { code, retriable, reason, message, .. } = *failed.error;
     let is_named = reason.is_empty() || message.starts_with(&format!("{reason}:"));
     Trouble {
-        code: i16::try_from(failed.error.code).unwrap_or(-1),
-        retriable: failed.error.retriable,
+        code: i16::try_from(code).unwrap_or(-1),
+        retriable,
         message: if is_named { message } else { format!("{reason}: {message}") }.into(),
         address: failed.address.into(),
         fate: match failed.fate {
