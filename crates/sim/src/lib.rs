@@ -159,7 +159,7 @@ pub const fn has_streams(seed: u64) -> bool {
 /// Whether a seed also has idempotency keys and conditional appends. Half of these seeds are [wide](is_wide).
 #[must_use]
 pub const fn has_keys(seed: u64) -> bool {
-    matches!(seed % 10, 4 | 8)
+    matches!(seed % 20, 11 | 14 | 18 | 19)
 }
 
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.

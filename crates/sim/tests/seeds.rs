@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_keys, has_streams, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_streams, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -25,14 +25,18 @@ fn a_quarter_of_an_hour_of_faults_breaks_no_promise() {
 }
 
 #[test]
-fn compaction_share_groups_and_lost_disks_break_no_promise() {
-    let mut accepted = 0;
+fn compaction_share_groups_keys_and_lost_disks_break_no_promise() {
+    let (mut accepted, mut duplicates, mut races) = (0, 0, 0);
     for seed in (1..).filter(|seed| is_wide(*seed)).take(3) {
         let outcome = run(seed, None, 0);
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         accepted += outcome.accepted;
+        duplicates += outcome.duplicates;
+        races += outcome.conditional.0.min(outcome.conditional.1);
     }
     assert!(accepted > 0, "no share group got anywhere");
+    assert!(duplicates > 0, "no order was sent twice");
+    assert!(races > 0, "no conditional appends raced");
 }
 
 #[test]
@@ -42,16 +46,6 @@ fn a_streams_group_breaks_no_promise() {
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.streams_commits > 0, "seed {seed} has shown nothing");
     }
-}
-
-#[test]
-fn idempotency_keys_and_conditional_appends_break_no_promise() {
-    // The wide ones run above.
-    let seed = (1..).find(|seed| has_keys(*seed) && !is_wide(*seed)).unwrap();
-    let outcome = run(seed, None, 0);
-    assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
-    let (won, lost) = outcome.conditional;
-    assert!(outcome.duplicates > 0 && won > 0 && lost > 0, "seed {seed} has shown nothing: {outcome:?}");
 }
 
 #[test]
