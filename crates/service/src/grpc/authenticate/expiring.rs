@@ -1,17 +1,38 @@
 //! The two directions of a call, which end when its login does.
 
 use std::{
+    collections::BTreeSet,
     pin::Pin,
+    sync::LazyLock,
     task::{Context, Poll},
 };
 
 use http_body::{Body as _, Frame};
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
 use tokio::time::{Instant, Sleep};
 use tonic::{
     Status,
     body::Body,
     codegen::{Bytes, http::HeaderMap},
 };
+
+/// Whether a method has a single response. That tells of work which is done, so to cut it off would invite the caller to repeat it.
+pub(super) fn has_one_response(path: &str) -> bool {
+    static PATHS: LazyLock<BTreeSet<String>> = LazyLock::new(|| {
+        let files = FileDescriptorSet::decode(semel_proto::DESCRIPTORS).expect("the build has encoded them");
+        let mut paths = BTreeSet::new();
+        for file in &files.file {
+            for service in &file.service {
+                let methods = service.method.iter().filter(|method| !method.server_streaming());
+                let prefix = format!("/{}.{}", file.package(), service.name());
+                paths.extend(methods.map(|method| format!("{prefix}/{}", method.name())));
+            }
+        }
+        paths
+    });
+    PATHS.contains(path)
+}
 
 pub(super) struct Expiring {
     /// `None` once the login has ended.

@@ -39,7 +39,7 @@ use tonic::{
 pub use self::logins::LoginVerifier;
 use self::{
     counted::Counted,
-    expiring::Expiring,
+    expiring::{Expiring, has_one_response},
     logins::{Login, Logins},
     policy::{Audience, Decision, Refusal, Shown},
 };
@@ -254,8 +254,9 @@ where
             };
             let request = called_by(caller, request);
             let Some(ends) = ends else { return inner.call(request).await };
+            let is_stream = !has_one_response(request.uri().path());
             let response = inner.call(request.map(|body| Expiring::request(body, ends))).await?;
-            Ok(response.map(|body| Expiring::response(body, ends)))
+            Ok(response.map(|body| if is_stream { Expiring::response(body, ends) } else { body }))
         })
     }
 }

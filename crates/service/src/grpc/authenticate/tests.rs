@@ -229,6 +229,16 @@ async fn both_directions_of_a_stream_end_with_its_login() {
 }
 
 #[tokio::test]
+async fn a_single_response_outlasts_its_login() {
+    let connection = Connection::new(closed(SECRET, Transport::Plain), None);
+    let publish = connection.call("/semel.v1.MessagingService/Publish", login("SCRAM-SHA-256 brief"));
+    let (parts, mut body) = publish.await.into_parts();
+    let request = parts.extensions.get::<Kept>().unwrap();
+    assert!(poll_fn(|cx| Pin::new(&mut *request.lock()).poll_frame(cx)).await.unwrap().is_err());
+    assert!(poll_fn(|cx| Poll::Ready(Pin::new(&mut body).poll_frame(cx).is_pending())).await);
+}
+
+#[tokio::test]
 async fn a_stranger_cannot_fill_a_closed_server_with_calls_that_need_no_login() {
     const WATCH: &str = "/grpc.health.v1.Health/Watch";
     let connection = Connection::new(closed(SECRET, Transport::Tls), None);
