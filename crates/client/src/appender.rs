@@ -103,7 +103,7 @@ impl Appender {
     /// after it was cancelled or failed with an uncertain outcome. A retry from another process is recognised only if every record
     /// has an [`IDEMPOTENCY_KEY`](crate::IDEMPOTENCY_KEY) header.
     ///
-    /// Errors: [`AppendError`]; an empty batch is one.
+    /// Errors: [`AppendError`]; an empty batch is one, and so is a cluster below `metadata.version` 29.
     ///
     /// ```no_run
     /// # use semel_client::{AppendError, Appender, NewRecord, Offset};
@@ -117,6 +117,7 @@ impl Appender {
         records: &[NewRecord],
     ) -> Result<AppendedBatch, AppendError> {
         let batch = self.build(expected, records)?;
+        self.cluster.require_keys_and_conditions(|| self.doing()).await?;
         let count = self.cluster.topic(&self.topic).await?.partitions.len();
         if !usize::try_from(self.partition.get()).is_ok_and(|partition| partition < count) {
             let (topic, partition) = (self.topic.clone(), self.partition.get());
@@ -264,6 +265,19 @@ mod tests {
             Err(AppendError::Other(error)) if error.is_uncertain() => "uncertain".to_owned(),
             Err(AppendError::Other(error)) => error.to_string(),
         }
+    }
+
+    #[tokio::test]
+    async fn nothing_is_sent_to_a_cluster_that_would_ignore_the_condition_or_the_key() {
+        let (fake, mut appender) = start(5).await;
+        fake.set_metadata_version(25);
+        assert!(append(&mut appender, 7, "a").await.contains("need metadata.version 29"));
+        let producer = crate::Producer::new(&appender.cluster, crate::ProducerConfig::default());
+        let error = producer.send_once("k", crate::ProducerRecord::to("t")).await.unwrap_err();
+        assert!(error.code() == Some(ErrorCode::UnsupportedVersion) && !error.is_uncertain(), "{error}");
+        assert_eq!(fake.produced(), 0);
+        fake.set_metadata_version(29);
+        assert_eq!(append(&mut appender, 0, "a").await, "stored at 0");
     }
 
     #[tokio::test]

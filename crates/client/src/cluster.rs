@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     fmt,
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -30,6 +30,8 @@ use crate::{
 /// A lookup of a topic that isn't known is repeated this often, because a broker may lag behind the one that
 /// created it; then the topic is taken not to exist.
 const UNKNOWN_TOPIC_ATTEMPTS: u32 = 5;
+/// The level of `metadata.version` from which every broker knows idempotency keys and conditional appends.
+pub(crate) const KEYS_METADATA_VERSION: i32 = 29;
 
 /// A connection to a cluster. Cheap to clone; all clones share channels and what is known of leaders.
 ///
@@ -56,6 +58,8 @@ struct Inner {
     state: Mutex<State>,
     /// Held while metadata are fetched, so that a hundred waiting partitions ask once.
     refresh: tokio::sync::Mutex<()>,
+    /// Set once every broker is known to act on idempotency keys and expected offsets.
+    knows_keys: OnceLock<()>,
 }
 
 #[derive(Default)]
@@ -242,6 +246,7 @@ impl Cluster {
             bootstrap,
             state: Mutex::default(),
             refresh: tokio::sync::Mutex::default(),
+            knows_keys: OnceLock::new(),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -319,6 +324,27 @@ impl Cluster {
             self.settle(&address, call).await
         })
         .await
+    }
+
+    /// Errors: UNSUPPORTED_VERSION while the cluster may have a broker that would ignore an idempotency key or an expected offset.
+    pub(crate) async fn require_keys_and_conditions(
+        &self,
+        doing: impl FnOnce() -> String,
+    ) -> Result<(), Error> {
+        if self.inner.knows_keys.get().is_some() {
+            return Ok(());
+        }
+        let features = Box::pin(self.admin().describe_features()).await?;
+        let level = features.iter().find(|one| one.name == "metadata.version").map_or(0, |one| one.level);
+        if level < KEYS_METADATA_VERSION {
+            let text = format!(
+                "idempotency keys and conditional appends need metadata.version {KEYS_METADATA_VERSION}, and the cluster is at \
+                 {level}: finish its upgrade with `semel cluster upgrade`"
+            );
+            return Err(Error::local(&doing(), v1::Error::new(ErrorCode::UnsupportedVersion, text)));
+        }
+        let _ = self.inner.knows_keys.set(());
+        Ok(())
     }
 
     pub(crate) fn config(&self) -> &Config {

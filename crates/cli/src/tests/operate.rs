@@ -375,15 +375,23 @@ async fn features_and_controllers_change() {
         expect![[r#"
             $ semel cluster features
             FEATURE              VERSION  SUPPORTED
+            metadata.version          29  25 to 29
             transaction.version        2  0 to 2
             $ semel cluster features --set transaction.version=1
             ! semel: cannot update the features at BROKER0: INVALID_UPDATE_VERSION: transaction.version can't go to level 1
             exit 1
             $ semel cluster features --set transaction.version=1 --allow-downgrade
             FEATURE              VERSION  SUPPORTED
+            metadata.version          29  25 to 29
             transaction.version        1  0 to 2
             $ semel --output json cluster features
             [
+              {
+                "max_supported": 29,
+                "min_supported": 25,
+                "name": "metadata.version",
+                "version": 29
+              },
               {
                 "max_supported": 2,
                 "min_supported": 0,

@@ -418,7 +418,14 @@ impl AdminService for Node {
                 min_supported: 0,
                 max_supported: 2,
             };
-            Ok(v1::DescribeFeaturesResponse { features: vec![feature] })
+            let latest = crate::cluster::KEYS_METADATA_VERSION;
+            let metadata = v1::describe_features_response::Feature {
+                name: "metadata.version".to_owned(),
+                level: world.metadata_version.unwrap_or(latest),
+                min_supported: 25,
+                max_supported: latest,
+            };
+            Ok(v1::DescribeFeaturesResponse { features: vec![metadata, feature] })
         })
     }
 

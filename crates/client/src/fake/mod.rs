@@ -71,6 +71,7 @@ pub(crate) struct World {
     topics: BTreeMap<String, FakeTopic>,
     broker_configs: BTreeMap<String, BTreeMap<String, String>>,
     transaction_version: Option<i32>,
+    metadata_version: Option<i32>,
     next_producer_id: i64,
     next_topic: u128,
     groups: BTreeMap<String, groups::FakeGroup>,
@@ -203,6 +204,11 @@ impl FakeCluster {
     /// Larger batches are refused with `MESSAGE_TOO_LARGE`.
     pub fn set_batch_bytes_max(&self, topic: &str, bytes: usize) {
         self.shared.lock().topics.get_mut(topic).expect("the topic").batch_bytes_max = bytes;
+    }
+
+    /// The level of `metadata.version` that DescribeFeatures tells.
+    pub fn set_metadata_version(&self, level: i32) {
+        self.shared.lock().metadata_version = Some(level);
     }
 
     /// A longer batch is not even read: its stream ends.

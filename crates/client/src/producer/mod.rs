@@ -174,7 +174,8 @@ impl Producer {
     /// it has none. The receipt fails with [`Refusal::KeyReused`](crate::Refusal::KeyReused) if the key is stored with another record
     /// key or value, and with [`Refusal::KeysOff`](crate::Refusal::KeysOff) if the topic does not check keys. Other records go on.
     ///
-    /// Errors: as [`send`](Self::send), and [`Refusal::KeyInvalid`](crate::Refusal::KeyInvalid).
+    /// Errors: as [`send`](Self::send), [`Refusal::KeyInvalid`](crate::Refusal::KeyInvalid), and UNSUPPORTED_VERSION below
+    /// `metadata.version` 29.
     ///
     /// ```no_run
     /// # async fn example(producer: semel_client::Producer) -> Result<(), semel_client::Error> {
@@ -192,6 +193,8 @@ impl Producer {
         mut record: ProducerRecord<'_>,
     ) -> Result<Receipt, Error> {
         idempotency::set_key(&mut record, idempotency_key.as_ref())?;
+        let topic = record.topic;
+        self.inner().cluster.require_keys_and_conditions(|| format!("send a record to {topic}")).await?;
         self.hand_over(record, Keys::Required).await
     }
 
