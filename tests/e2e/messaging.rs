@@ -170,6 +170,49 @@ fn subscribe_over_tls_keeps_to_its_credit_and_commits_outputs_with_offsets() -> 
 }
 
 #[test]
+fn a_copied_key_does_not_act_in_outputs_and_an_offset_beyond_the_end_stops_a_group() -> Result<()> {
+    let node = Dev::start_with(&FEW_SHARDS)?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.create("in", (1, 1), &[KEYS])?;
+    stubs.create("out", (1, 1), &[KEYS])?;
+    stubs.create("plain", (1, 1), &[])?;
+    stubs.publish(vec![keyed("in", "order")], false)?;
+    let mut stream = stubs.subscribe(subscription("g", "in"))?;
+    stream.until_records(1)?;
+    let copy = |output| PublishRecord { headers: stream.records[0].headers.clone(), ..output };
+    let outputs =
+        [record("out", "a"), record("out", "a"), record("out", "b"), keyed("out", "c"), record("plain", "d")];
+    stream.ack(&stream.records[0], outputs.map(copy).into());
+    stream.close()?;
+    let mut reader = stubs
+        .subscribe(Subscription { topics: vec!["out".into(), "plain".into()], ..subscription("r", "") })?;
+    reader.until_records(5)?;
+    reader.records.sort_by_key(text);
+    let names: Vec<Vec<_>> =
+        reader.records.iter().map(|one| one.headers.iter().map(|header| &*header.key).collect()).collect();
+    let (key, original) = ("idempotency-key", "semel.original.idempotency-key");
+    ensure!(names == [&[original][..], &[original], &[original], &[original, key], &[key]], "{names:?}");
+
+    // A malformed key is found before anything is stored, and is only data where keys are not checked.
+    let empty = |topic| PublishRecord {
+        headers: vec![v1::Header { key: key.into(), value: None }],
+        ..record(topic, "e")
+    };
+    let error =
+        refusal(stubs.publish(vec![record("plain", "x"), empty("out")], false), Code::InvalidArgument)?;
+    ensure!(error.reason == "IDEMPOTENCY_KEY_INVALID" && error.record_indexes == [1], "{error:?}");
+    stubs.publish(vec![empty("plain")], false)?;
+    ensure!(stubs.values("plain", 1)? == ["d", "e"]);
+    let error = refusal(stubs.publish(vec![PublishRecord::default(); 10_001], false), Code::InvalidArgument)?;
+    ensure!(error.message.contains("10000 records"), "{error:?}");
+
+    stubs.commit("g", "in", 7)?;
+    let error = ended(stubs.subscribe(subscription("g", "in"))?.failure()?, Code::FailedPrecondition)?;
+    ensure!(!error.retriable && error.message.contains("semel group reset-offsets"), "{error:?}");
+    Ok(())
+}
+
+#[test]
 fn a_partition_moves_when_its_records_are_acknowledged_and_a_stalled_member_is_fenced() -> Result<()> {
     let mut node = Dev::start_with(&FEW_SHARDS)?;
     let stubs = Stubs::new(node.addresses().grpc, None)?;

@@ -87,27 +87,33 @@ impl Service<http::Request<Body>> for Admission {
             return self.inner.call(request);
         }
         let bytes_max = self.produce_bytes_max();
-        self.inner.clone().max_decoding_message_size(bytes_max).call(admit(request, &self.room, bytes_max))
+        let room = self.room.clone();
+        let request = admit(request, move |_| room.clone(), bytes_max);
+        self.inner.clone().max_decoding_message_size(bytes_max).call(request)
     }
 }
 
-/// Lets each message of a call in when `room` has a permit for each of its bytes; the call's [`Tickets`] have the permits.
+/// Lets each message of a call in when the `room` for its length has a permit for each of its bytes; the call's [`Tickets`] have
+/// the permits.
 ///
 /// A message of more than `bytes_max` takes no room: the service is to refuse it by its length.
 pub fn admit(
     mut request: http::Request<Body>,
-    room: &Arc<Semaphore>,
+    room: impl Fn(usize) -> Arc<Semaphore> + Send + 'static,
     bytes_max: usize,
 ) -> http::Request<Body> {
     let tickets = Tickets::default();
     request.extensions_mut().insert(tickets.clone());
-    request.map(|body| Body::new(Admitted::new(body, room.clone(), bytes_max, tickets)))
+    request.map(|body| Body::new(Admitted::new(body, Box::new(room), bytes_max, tickets)))
 }
 
 /// What a body passes on besides bytes; `None` is its end.
 type Passed = Option<Result<Frame<Bytes>, Status>>;
 
 type Acquire = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
+
+/// The room for a message of some length.
+type Room = Box<dyn Fn(usize) -> Arc<Semaphore> + Send>;
 
 /// Where in its framing a body stands.
 enum State {
@@ -122,7 +128,7 @@ enum State {
 /// A request's body that passes on only what has been let in.
 struct Admitted {
     body: Body,
-    room: Arc<Semaphore>,
+    room: Room,
     message_bytes_max: usize,
     tickets: Tickets,
     state: State,
@@ -133,7 +139,7 @@ struct Admitted {
 }
 
 impl Admitted {
-    fn new(body: Body, room: Arc<Semaphore>, message_bytes_max: usize, tickets: Tickets) -> Self {
+    fn new(body: Body, room: Room, message_bytes_max: usize, tickets: Tickets) -> Self {
         let state = State::Prefix([0; PREFIX_BYTES], 0);
         Self { body, room, message_bytes_max, tickets, state, rest: Bytes::new(), late: None }
     }
@@ -175,7 +181,7 @@ impl http_body::Body for Admitted {
                         return Poll::Ready(Some(Ok(Frame::data(Bytes::copy_from_slice(&prefix)))));
                     }
                     this.state =
-                        State::Waiting(prefix, Box::pin(this.room.clone().acquire_many_owned(length.max(1))));
+                        State::Waiting(prefix, Box::pin((this.room)(size).acquire_many_owned(length.max(1))));
                 }
                 State::Prefix(prefix, filled) => {
                     if !this.rest.is_empty() {
@@ -245,8 +251,9 @@ mod tests {
             }
             let tickets = Tickets::default();
             let body = Body::new(Chunks(ReceiverStream::new(receiver)));
+            let room = room.clone();
             Self {
-                body: Admitted::new(body, room.clone(), bytes_max, tickets.clone()),
+                body: Admitted::new(body, Box::new(move |_| room.clone()), bytes_max, tickets.clone()),
                 tickets,
                 seen: Vec::new(),
             }

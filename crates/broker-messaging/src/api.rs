@@ -1,73 +1,74 @@
 //! The service, as a server gets it.
 
 use std::{
+    convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
 };
 
-use opentelemetry::context::FutureExt as _;
-use semel_broker_grpc::{Gate, Tickets, admit, context};
-use semel_broker_ops::Operations;
-use semel_proto::v1::{
-    self, ErrorCode,
-    messaging_service_server::{MessagingService, MessagingServiceServer},
+use bytes::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{BoxFuture, Ready, ready},
+    stream::{self, BoxStream},
 };
+use opentelemetry::context::FutureExt as _;
+use semel_broker_grpc::{Gate, context};
+use semel_broker_ops::{Operations, RequestContext};
+use semel_proto::v1::{self, ErrorCode, messaging_service_server::SERVICE_NAME};
 use semel_service::{grpc::Server, trace_context};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
     codegen::{Service, http},
-    server::NamedService,
+    metadata::MetadataMap,
+    server::{Grpc, NamedService, StreamingService, UnaryService},
 };
 use tracing::Instrument as _;
 
 use crate::{
+    admission::{Admission, Admitted},
     call::Call,
+    codec::Undecoded,
     deadline,
     node::Node,
     orphans::abort_orphaned_transactions,
     publish::publish,
+    shares::Shares,
     subscribe::{Connection, subscribe},
 };
 
 /// Subscribe streams of one broker.
 const STREAMS_MAX: usize = 10_000;
+/// Those of one user.
+const STREAMS_BY_USER_MAX: usize = STREAMS_MAX / 2;
 
 /// The messaging service of one broker. Until it is opened, and after it is closed, calls fail with UNAVAILABLE. Cheap to clone;
 /// all clones are one.
 #[derive(Clone)]
 pub struct MessagingApi {
     gate: Arc<Gate<Node>>,
-    message_bytes_max: usize,
-    /// A permit for each byte of the requests in memory. Not shared with LogService, whose calls these requests wait for.
-    request_memory: Arc<Semaphore>,
-    streams: Arc<Semaphore>,
+    admission: Arc<Admission>,
+    streams: Arc<Shares>,
 }
 
 impl MessagingApi {
     /// With the limits, in bytes, of one request and of all requests that are in memory.
     #[must_use]
     pub fn new(message_bytes_max: usize, request_bytes_max: usize) -> Self {
-        let memory = request_bytes_max.max(message_bytes_max).min(Semaphore::MAX_PERMITS);
         Self {
             gate: Arc::default(),
-            message_bytes_max,
-            request_memory: Arc::new(Semaphore::new(memory)),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            admission: Arc::new(Admission::new(message_bytes_max, request_bytes_max)),
+            streams: Arc::new(Shares::new(STREAMS_MAX, STREAMS_BY_USER_MAX)),
         }
     }
 
     /// Adds the service to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        server.add_service(Admission {
-            inner: MessagingServiceServer::new(self.clone())
-                .max_decoding_message_size(self.message_bytes_max),
-            memory: self.request_memory.clone(),
-            message_bytes_max: self.message_bytes_max,
-        })
+        server.add_service(Routes(self.clone()))
     }
 
     /// Begins to serve. Must be called once, within a runtime.
@@ -84,73 +85,116 @@ impl MessagingApi {
     }
 }
 
-#[tonic::async_trait]
-impl MessagingService for MessagingApi {
-    type SubscribeStream = ReceiverStream<Result<v1::SubscribeResponse, Status>>;
-
-    async fn publish(
-        &self,
-        request: Request<v1::PublishRequest>,
-    ) -> Result<Response<v1::PublishResponse>, Status> {
-        let _memory = request.extensions().get::<Tickets>().and_then(Tickets::take);
-        let (node, _in_flight) = self.gate.enter()?;
-        let (call, deadline) = (Call::new(node, context(&request)), deadline::of(request.metadata()));
-        publish(&call, request.into_inner(), deadline).await.map(Response::new)
-    }
-
-    async fn subscribe(
-        &self,
-        request: Request<Streaming<v1::SubscribeRequest>>,
-    ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let (node, in_flight) = self.gate.enter()?;
-        let permit = self.streams.clone().try_acquire_owned().map_err(|_| {
-            let why = format!("this broker has {STREAMS_MAX} subscriptions already");
-            v1::Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status()
-        })?;
-        let call = Call::new(node, context(&request));
-        // One message ahead of HTTP/2's own window.
-        let (responses, receiver) = mpsc::channel(1);
-        let connection = Connection {
-            tickets: request.extensions().get::<Tickets>().cloned().unwrap_or_default(),
-            deadline: deadline::of(request.metadata()),
-            requests: request.into_inner(),
-            responses,
-            stopping: self.gate.closed(),
-        };
-        // Some clients send their first request only when they have the response's headers, so nothing is read here.
-        let stream = Box::pin(async move {
-            subscribe(call, connection, in_flight).await;
-            drop(permit);
-        });
-        tokio::spawn(stream.with_context(trace_context::current()).in_current_span());
-        Ok(Response::new(ReceiverStream::new(receiver)))
-    }
-}
-
-type Inner = MessagingServiceServer<MessagingApi>;
-
-/// The service, whose requests are let in as there is memory for them.
+/// Takes the place of the generated server, which would decode a request before it is measured.
 #[derive(Clone)]
-struct Admission {
-    inner: Inner,
-    memory: Arc<Semaphore>,
-    message_bytes_max: usize,
+struct Routes(MessagingApi);
+
+impl NamedService for Routes {
+    const NAME: &'static str = SERVICE_NAME;
 }
 
-impl NamedService for Admission {
-    const NAME: &'static str = <Inner as NamedService>::NAME;
-}
+impl Service<http::Request<Body>> for Routes {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
-impl Service<http::Request<Body>> for Admission {
-    type Response = <Inner as Service<http::Request<Body>>>::Response;
-    type Error = <Inner as Service<http::Request<Body>>>::Error;
-    type Future = <Inner as Service<http::Request<Body>>>::Future;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Service::<http::Request<Body>>::poll_ready(&mut self.inner, cx)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        self.inner.call(admit(request, &self.memory, self.message_bytes_max))
+        let bytes_max = self.0.admission.message_bytes_max;
+        match request.uri().path() {
+            "/semel.v1.MessagingService/Publish" => {
+                let (request, handler) = Handler::new(&self.0, request, false);
+                let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(bytes_max);
+                async move { Ok(grpc.unary(handler, request).await) }.boxed()
+            }
+            "/semel.v1.MessagingService/Subscribe" => {
+                let (request, handler) = Handler::new(&self.0, request, true);
+                let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(bytes_max);
+                async move { Ok(grpc.streaming(handler, request).await) }.boxed()
+            }
+            _ => ready(Ok(Status::unimplemented("").into_http())).boxed(),
+        }
+    }
+}
+
+/// One call whose headers have arrived.
+#[derive(Clone)]
+struct Handler {
+    api: MessagingApi,
+    context: RequestContext,
+    deadline: Option<Instant>,
+    admitted: Admitted,
+}
+
+type Responses = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
+
+impl Handler {
+    fn new(api: &MessagingApi, request: http::Request<Body>, is_stream: bool) -> (http::Request<Body>, Self) {
+        let (mut head, body) = request.into_parts();
+        let call = Request::from_parts(MetadataMap::from_headers(head.headers), head.extensions, ());
+        let (context, deadline) = (context(&call), deadline::of(call.metadata()));
+        let (metadata, extensions, ()) = call.into_parts();
+        (head.headers, head.extensions) = (metadata.into_headers(), extensions);
+        let (request, admitted) =
+            api.admission.admit(http::Request::from_parts(head, body), &context, is_stream);
+        (request, Self { api: api.clone(), context, deadline, admitted })
+    }
+
+    async fn publish(self, message: Bytes) -> Result<v1::PublishResponse, Status> {
+        let (request, _memory) = self.admitted.decode(message).await?;
+        let (node, _in_flight) = self.api.gate.enter()?;
+        publish(&Call::new(node, self.context), request, self.deadline).await
+    }
+
+    fn subscribe(self, messages: Streaming<Bytes>) -> Result<Responses, Status> {
+        let Self { api, context, deadline, admitted } = self;
+        let (node, in_flight) = api.gate.enter()?;
+        let permit = api.streams.of(&context).try_acquire().ok_or_else(|| {
+            let why =
+                format!("a broker takes {STREAMS_MAX} subscriptions, and {STREAMS_BY_USER_MAX} of one user");
+            v1::Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status()
+        })?;
+        let requests = messages.then(move |message| {
+            let admitted = admitted.clone();
+            async move { admitted.decode(message?).await }
+        });
+        // One message ahead of HTTP/2's own window.
+        let (responses, receiver) = mpsc::channel(1);
+        let connection =
+            Connection { requests: requests.boxed(), responses, deadline, stopping: api.gate.closed() };
+        // Some clients send their first request only when they have the response's headers, so nothing is read here.
+        let session = Box::pin(async move {
+            let last = subscribe(Call::new(node, context), connection).await;
+            drop((in_flight, permit));
+            last
+        });
+        // The last responses are the task's result, so a caller that does not read them keeps neither the task nor its permit.
+        let last = tokio::spawn(session.with_context(trace_context::current()).in_current_span());
+        let last = last.map(|last| {
+            stream::iter(last.unwrap_or_else(|_| vec![Err(Status::unavailable("the stream was cut short"))]))
+        });
+        Ok(ReceiverStream::new(receiver).chain(last.flatten_stream()).boxed())
+    }
+}
+
+impl UnaryService<Bytes> for Handler {
+    type Response = v1::PublishResponse;
+    type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        self.clone().publish(request.into_inner()).map(|result| result.map(Response::new)).boxed()
+    }
+}
+
+impl StreamingService<Bytes> for Handler {
+    type Response = v1::SubscribeResponse;
+    type ResponseStream = Responses;
+    type Future = Ready<Result<Response<Responses>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        ready(self.clone().subscribe(request.into_inner()).map(Response::new))
     }
 }

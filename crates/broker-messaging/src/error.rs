@@ -26,10 +26,20 @@ pub(crate) fn of_status(status: &Status) -> Error {
             format!("cannot reach a node: {}", status.message()),
         );
     }
-    if status.details().is_empty() && matches!(status.code(), Code::Unknown | Code::Internal) {
+    // HTTP/2's own errors get these codes, also after the request has arrived.
+    let is_of_transport = matches!(status.code(), Code::Unknown | Code::Internal | Code::ResourceExhausted);
+    if status.details().is_empty() && is_of_transport {
         return Error::new(ErrorCode::NetworkException, status.message());
     }
     Error::from_status(status)
+}
+
+/// The error of a request by a member that has joined. If its group is gone, it was removed before.
+pub(crate) fn of_member(error: Error) -> Error {
+    match error.error_code() {
+        ErrorCode::GroupIdNotFound => Error::new(ErrorCode::UnknownMemberId, error.message),
+        _ => error,
+    }
 }
 
 /// Whether the broker repeats the same request. A limit is left to the caller, so that waiting calls do not pile up here.
@@ -141,6 +151,7 @@ mod tests {
             (refusal(ErrorCode::RequestTimedOut, ""), Code::Unavailable),
             (refusal(ErrorCode::ProducerFenced, ""), Code::Aborted),
             (refusal(ErrorCode::UnknownMemberId, ""), Code::Aborted),
+            (of_member(refusal(ErrorCode::GroupIdNotFound, "")), Code::Aborted),
             (refusal(ErrorCode::NotEnoughReplicas, reason::IDEMPOTENCY_KEY_PENDING), Code::Aborted),
             (refusal(ErrorCode::NotEnoughReplicas, reason::IDEMPOTENCY_KEYS_FULL), Code::ResourceExhausted),
         ] {
@@ -165,8 +176,12 @@ mod tests {
 
     #[test]
     fn a_broken_connection_leaves_the_outcome_unknown() {
-        for status in [Status::unknown("transport error"), Status::internal("h2"), Status::cancelled("reset")]
-        {
+        for status in [
+            Status::unknown("transport error"),
+            Status::internal("h2"),
+            Status::cancelled("reset"),
+            Status::resource_exhausted("h2"),
+        ] {
             let error = of_status(&status);
             assert!(is_transient(&error), "{error}");
             assert!(!had_no_effect(&error), "{error}");

@@ -14,9 +14,11 @@
 //!
 //! Start with [`MessagingApi`], then `publish.rs` and `subscribe/mod.rs`.
 
+mod admission;
 mod api;
 mod append;
 mod call;
+mod codec;
 mod deadline;
 mod error;
 mod incarnation;
@@ -26,7 +28,9 @@ mod placement;
 mod pool;
 mod producer;
 mod publish;
+mod shares;
 mod subscribe;
 mod transaction;
+mod weak_map;
 
 pub use api::MessagingApi;

@@ -13,8 +13,9 @@ use semel_model::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode};
 use semel_service::grpc::{Channel, ChannelConfig, channel};
 use tokio::sync::{Semaphore, watch};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::{incarnation::Incarnation, pool::Pool};
+use crate::{incarnation::Incarnation, pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 pub(crate) const READ_AHEAD_BYTES: usize = 128 << 20;
@@ -54,6 +55,8 @@ pub(crate) struct Node {
     pub(crate) read_ahead: Arc<Semaphore>,
     /// Changes when a broker is fenced or replaced.
     pub(crate) departures: watch::Sender<()>,
+    /// By group: the task that removes the members of such brokers.
+    pub(crate) evictions: WeakMap<String, AbortOnDropHandle<()>>,
     channels: Mutex<BTreeMap<(Arc<str>, Traffic), Channel>>,
 }
 
@@ -67,6 +70,7 @@ impl Node {
             transactional_ids_made: AtomicU64::new(0),
             read_ahead: Arc::new(Semaphore::new(READ_AHEAD_BYTES)),
             departures: watch::Sender::new(()),
+            evictions: WeakMap::default(),
             channels: Mutex::default(),
         }
     }

@@ -15,6 +15,7 @@ use semel_proto::v1::{
     transaction_service_client::TransactionServiceClient,
 };
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     call::{Call, response, retry, timed_out},
@@ -115,8 +116,14 @@ async fn abort_at(call: &Call, address: Arc<str>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Removes the members of ended incarnations from a group: now, and whenever a broker departs. Never ends.
-pub(crate) async fn evict_orphaned_members(node: Arc<Node>, group_id: String) {
+/// Removes the members of ended incarnations from a group: at first, and whenever a broker departs. The streams of a group at this
+/// broker share one task, which ends with the last of them.
+pub(crate) fn evict_orphaned_members(node: &Arc<Node>, group_id: &str) -> Arc<AbortOnDropHandle<()>> {
+    let spawn = || AbortOnDropHandle::new(tokio::spawn(evict(node.clone(), group_id.to_owned())));
+    node.evictions.get_or_make(group_id.to_owned(), spawn)
+}
+
+async fn evict(node: Arc<Node>, group_id: String) {
     let (mut departures, call) = (node.departures.subscribe(), Call::of_broker(node));
     loop {
         if let Err(error) = retry(Instant::now() + EVICTION_TIMEOUT, || evict_all(&call, &group_id)).await {

@@ -14,7 +14,7 @@ use semel_proto::{
 };
 use semel_record::{
     RecordHeader,
-    idempotency::{IDEMPOTENCY_KEY, KEY_BYTES_MAX},
+    idempotency::{HeaderError, IDEMPOTENCY_KEY, KEY_BYTES_MAX},
 };
 
 use crate::{
@@ -24,10 +24,18 @@ use crate::{
 
 /// Bytes of records in one batch, unless one record has more: well within the default of `max.message.bytes`.
 pub(crate) const BATCH_BYTES: usize = 512 << 10;
-/// Records of one Publish, and outputs of one acknowledgement. Their results always fit the 4 MiB that gRPC clients take by default.
-const RECORDS_MAX: usize = 10_000;
+/// The name under which an input's idempotency key is plain data.
+const ORIGINAL_KEY: &str = "semel.original.idempotency-key";
 /// The most that the encoding adds to a record, and to each of its headers.
 const OVERHEAD_BYTES: usize = 32;
+
+/// Why a record is written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Purpose {
+    Publish,
+    /// It often has its input's headers, and a key among them would drop or refuse it.
+    Output,
+}
 
 /// A caller's record that is well-formed.
 #[derive(Debug)]
@@ -42,6 +50,7 @@ pub(crate) struct NewRecord {
     pub(crate) timestamp: Timestamp,
     /// Whether it has an idempotency key that its topic must check.
     pub(crate) is_idempotent: bool,
+    purpose: Purpose,
 }
 
 /// The records for one partition, in order.
@@ -52,13 +61,15 @@ pub(crate) struct PartitionRecords {
 }
 
 /// Checks the form of a request's records. Errors: INVALID_REQUEST, INVALID_RECORD.
-pub(crate) fn check(call: &Call, records: Vec<v1::PublishRecord>) -> Result<Vec<NewRecord>, Error> {
-    if records.len() > RECORDS_MAX {
-        return Err(invalid(format!("a request may have {RECORDS_MAX} records, not {}", records.len())));
-    }
+pub(crate) fn check(
+    call: &Call,
+    records: Vec<v1::PublishRecord>,
+    purpose: Purpose,
+) -> Result<Vec<NewRecord>, Error> {
     let _timed = call.node.ops.quotas.time(&call.context);
     let now = call.node.clock.now();
-    let check = |(index, record)| NewRecord::new(index, record, now).map_err(|error| blame(index, error));
+    let check =
+        |(index, record)| NewRecord::new(index, record, purpose, now).map_err(|error| blame(index, error));
     records.into_iter().enumerate().map(check).collect()
 }
 
@@ -75,8 +86,14 @@ pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<Pa
 
     let mut sticky = BTreeMap::new();
     let mut partitions = BTreeMap::new();
-    for record in records {
+    let mut checking = BTreeMap::new();
+    for mut record in records {
         let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
+        let checks_keys = || call.node.ops.cluster.checks_idempotency_keys(&image, topic);
+        let has_key_header = !record.is_idempotent && record.headers.iter().any(is_key);
+        if has_key_header && *checking.entry(topic.id).or_insert_with(checks_keys) {
+            record.settle_key_header().map_err(|error| blame(record.index, error))?;
+        }
         let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
             let (sticky, led) =
                 sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
@@ -90,7 +107,7 @@ pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<Pa
 }
 
 impl NewRecord {
-    fn new(index: usize, record: v1::PublishRecord, now: Timestamp) -> Result<Self, Error> {
+    fn new(index: usize, record: v1::PublishRecord, purpose: Purpose, now: Timestamp) -> Result<Self, Error> {
         if record.topic.is_empty() {
             return Err(invalid("it names no topic"));
         }
@@ -106,8 +123,10 @@ impl NewRecord {
         let mut headers: Vec<_> = record.headers.into_iter().map(header).collect();
         let is_idempotent = !record.idempotency_key.is_empty();
         if is_idempotent {
-            // An output often has its input's headers.
-            headers.retain(|header| header.key != IDEMPOTENCY_KEY);
+            match purpose {
+                Purpose::Publish => headers.retain(|header| !is_key(header)),
+                Purpose::Output => set_keys_aside(&mut headers),
+            }
             headers.push(RecordHeader {
                 key: IDEMPOTENCY_KEY.into(),
                 value: Some(record.idempotency_key.into()),
@@ -122,7 +141,24 @@ impl NewRecord {
             headers,
             timestamp: record.timestamp_ms.map_or(now, Timestamp),
             is_idempotent,
+            purpose,
         })
+    }
+
+    /// Prepares a record that has its key only as a header for a topic that checks keys.
+    fn settle_key_header(&mut self) -> Result<(), Error> {
+        if matches!(self.purpose, Purpose::Output) {
+            set_keys_aside(&mut self.headers);
+        }
+        let mut keys = self.headers.iter().filter(|header| is_key(header));
+        let length = keys.next().map(|header| header.value.as_ref().map_or(0, Bytes::len));
+        let error = match length {
+            _ if keys.next().is_some() => HeaderError::RepeatedKey,
+            Some(0) => HeaderError::EmptyKey,
+            Some(length) if length > KEY_BYTES_MAX => HeaderError::KeyTooLong(length),
+            _ => return Ok(()),
+        };
+        Err(refusal(reason::IDEMPOTENCY_KEY_INVALID, &error.to_string()))
     }
 
     /// No less than its bytes in a batch.
@@ -144,11 +180,18 @@ impl NewRecord {
 
     /// The partition that it names, or that of its key, or that of its idempotency key.
     fn own_partition(&self, partitions: usize) -> Option<PartitionIndex> {
-        let idempotency_key =
-            || self.headers.iter().find(|header| header.key == IDEMPOTENCY_KEY)?.value.as_ref();
+        let idempotency_key = || self.headers.iter().find(|header| is_key(header))?.value.as_ref();
         let by_key = || Some(partition_for_key(self.key.as_ref().or_else(idempotency_key)?, partitions));
         self.partition.or_else(by_key)
     }
+}
+
+fn is_key(header: &RecordHeader) -> bool {
+    header.key == IDEMPOTENCY_KEY
+}
+
+fn set_keys_aside(headers: &mut [RecordHeader]) {
+    headers.iter_mut().filter(|header| is_key(header)).for_each(|header| header.key = ORIGINAL_KEY.into());
 }
 
 fn bytes_or_text(field: &str, bytes: Option<Bytes>, text: Option<String>) -> Result<Option<Bytes>, Error> {
@@ -196,7 +239,12 @@ mod tests {
     use super::*;
 
     fn checked(record: v1::PublishRecord) -> Result<NewRecord, Error> {
-        NewRecord::new(0, v1::PublishRecord { topic: "orders".into(), ..record }, Timestamp(1))
+        NewRecord::new(
+            0,
+            v1::PublishRecord { topic: "orders".into(), ..record },
+            Purpose::Publish,
+            Timestamp(1),
+        )
     }
 
     fn header(value: &'static str) -> Vec<v1::Header> {
@@ -226,6 +274,19 @@ mod tests {
         let values: Vec<_> =
             checked(record).unwrap().headers.into_iter().map(|header| header.value).collect();
         assert_eq!(values, [Some("out".into())]);
+    }
+
+    #[test]
+    fn a_key_in_a_header_is_checked_as_the_field_is() {
+        let settle =
+            |headers| checked(v1::PublishRecord { headers, ..Default::default() })?.settle_key_header();
+        let with = |value| vec![v1::Header { key: IDEMPOTENCY_KEY.into(), value }];
+        assert_eq!(settle(with(Some(vec![0; 256].into()))), Ok(()));
+        for headers in
+            [with(None), header(""), with(Some(vec![0; 257].into())), [header("a"), header("a")].concat()]
+        {
+            assert_eq!(settle(headers).unwrap_err().reason, reason::IDEMPOTENCY_KEY_INVALID);
+        }
     }
 
     #[test]

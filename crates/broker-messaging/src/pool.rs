@@ -1,73 +1,48 @@
 //! A bounded pool of things that one call uses at a time.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use semel_broker_ops::RequestContext;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::shares::{Permit, Shares};
 
 /// Items in use at a time; further calls wait.
 const IN_USE_MAX: usize = 2048;
-/// The same for one user and client id, so that a client whose calls wait for its quota leaves items for the others.
-const IN_USE_BY_CLIENT_MAX: usize = 512;
-
-/// A user and a client id.
-type Client = (Arc<str>, Arc<str>);
+/// The same for one user.
+const IN_USE_BY_USER_MAX: usize = 512;
+/// Beyond so many idle items, the oldest is dropped.
+const IDLE_MAX: usize = 2 * IN_USE_MAX;
 
 /// Idle items, and the permits to use one.
 pub(crate) struct Pool<T> {
-    idle: Mutex<Vec<T>>,
-    permits: Arc<Semaphore>,
-    /// A client's semaphore lives as long as one of its calls has a permit or waits for one.
-    permits_by_client: Mutex<BTreeMap<Client, Weak<Semaphore>>>,
-}
-
-/// The right to use an item.
-pub(crate) struct Permit {
-    _of_client: OwnedSemaphorePermit,
-    _of_pool: OwnedSemaphorePermit,
+    /// Each with its user, oldest first. Another user's producer id would count against the caller's `producer_ids_rate`.
+    idle: Mutex<VecDeque<(Arc<str>, T)>>,
+    permits: Shares,
 }
 
 impl<T> Default for Pool<T> {
     fn default() -> Self {
-        Self {
-            idle: Mutex::default(),
-            permits: Arc::new(Semaphore::new(IN_USE_MAX)),
-            permits_by_client: Mutex::default(),
-        }
+        Self { idle: Mutex::default(), permits: Shares::new(IN_USE_MAX, IN_USE_BY_USER_MAX) }
     }
 }
 
 impl<T> Pool<T> {
-    /// The item that was used last, so that few are ever made; without one the caller makes it. The permit is to be kept until the
-    /// item is put back.
+    /// The item that this user had last, so that few are ever made; without one the caller makes it. The permit is to be kept until
+    /// the item is put back.
     pub(crate) async fn take(&self, context: &RequestContext) -> (Option<T>, Permit) {
-        let acquire = |permits: Arc<Semaphore>| async {
-            permits.acquire_owned().await.expect("nothing closes a pool's semaphores")
-        };
-        let _of_client = acquire(self.permits_of(context)).await;
-        let _of_pool = acquire(self.permits.clone()).await;
-        (self.idle.lock().pop(), Permit { _of_client, _of_pool })
+        let permit = self.permits.of(context).acquire(1).await;
+        let mut idle = self.idle.lock();
+        let last = idle.iter().rposition(|(user, _)| *user == context.principal);
+        (last.and_then(|at| idle.remove(at)).map(|(_, item)| item), permit)
     }
 
-    pub(crate) fn put(&self, item: T) {
-        self.idle.lock().push(item);
-    }
-
-    fn permits_of(&self, context: &RequestContext) -> Arc<Semaphore> {
-        let client = (context.principal.clone(), context.client_id.clone());
-        let mut known = self.permits_by_client.lock();
-        known.get(&client).and_then(Weak::upgrade).unwrap_or_else(|| {
-            if known.len().is_power_of_two() {
-                known.retain(|_, permits| permits.strong_count() > 0);
-            }
-            let permits = Arc::new(Semaphore::new(IN_USE_BY_CLIENT_MAX));
-            known.insert(client, Arc::downgrade(&permits));
-            permits
-        })
+    pub(crate) fn put(&self, context: &RequestContext, item: T) {
+        let mut idle = self.idle.lock();
+        if idle.len() >= IDLE_MAX {
+            idle.pop_front();
+        }
+        idle.push_back((context.principal.clone(), item));
     }
 }
 
@@ -76,19 +51,16 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
+    use crate::shares::tests::caller;
 
     #[test]
-    fn one_client_cannot_take_all() {
+    fn a_user_gets_only_its_share_and_its_own_items() {
         let pool = Pool::<u8>::default();
-        let take = |client_id: &str| {
-            let context = RequestContext { client_id: client_id.into(), ..RequestContext::broker().clone() };
-            pool.take(&context).now_or_never()
-        };
+        let take = |user: &str| pool.take(&caller(user, "")).now_or_never();
         let mut held: Vec<_> = std::iter::from_fn(|| take("slow")).collect();
-        assert_eq!(held.len(), IN_USE_BY_CLIENT_MAX);
-        assert!((0..1000).all(|other| take(&other.to_string()).is_some()));
-        assert!(pool.permits_by_client.lock().len() <= 2);
-        pool.put(7);
+        assert_eq!(held.len(), IN_USE_BY_USER_MAX);
+        pool.put(&caller("slow", ""), 7);
+        assert_eq!(take("other").unwrap().0, None);
         held.pop();
         assert_eq!(take("slow").unwrap().0, Some(7));
     }

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     append::{Appender, Effects},
     call::{Call, retry, timed_out},
-    node::{IdleProducer, Node},
+    node::IdleProducer,
     placement::PartitionRecords,
 };
 
@@ -29,7 +29,7 @@ pub(crate) async fn append(
         Some(producer) => producer,
         None => retry(deadline, || new_producer(call)).await?,
     };
-    let mut lease = Lease { node: &call.node, producer, are_sequences_known: false };
+    let mut lease = Lease { call, producer, are_sequences_known: false };
     let sequences = partitions.iter().map(|to| lease.reserve(to)).collect();
     let (producer_id, producer_epoch) = (lease.producer.id, lease.producer.epoch);
     let appender = Appender { call, producer_id, producer_epoch, deadline, effects };
@@ -47,7 +47,7 @@ async fn new_producer(call: &Call) -> Result<IdleProducer, Error> {
 
 /// A producer in use. Dropping it puts it back, also when the call is cancelled.
 struct Lease<'a> {
-    node: &'a Node,
+    call: &'a Call,
     producer: IdleProducer,
     /// Whether the leaders have taken every sequence that was reserved.
     are_sequences_known: bool,
@@ -64,15 +64,12 @@ impl Lease<'_> {
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
         let IdleProducer { id, epoch, ref mut sequences } = self.producer;
+        let put = |producer| self.call.node.producers.put(&self.call.context, producer);
         if self.are_sequences_known && sequences.len() <= SEQUENCES_MAX {
-            self.node.producers.put(IdleProducer { id, epoch, sequences: std::mem::take(sequences) });
+            put(IdleProducer { id, epoch, sequences: std::mem::take(sequences) });
         } else if let Some(next) = epoch.get().checked_add(1).filter(|next| *next < i16::MAX) {
             // In a new epoch every partition begins at the first sequence (KIP-360).
-            self.node.producers.put(IdleProducer {
-                id,
-                epoch: ProducerEpoch(next),
-                sequences: BTreeMap::new(),
-            });
+            put(IdleProducer { id, epoch: ProducerEpoch(next), sequences: BTreeMap::new() });
         }
     }
 }

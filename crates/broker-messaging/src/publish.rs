@@ -10,7 +10,7 @@ use crate::{
     append::Effects,
     call::Call,
     error::{Failed, invalid},
-    placement::{check, place},
+    placement::{Purpose, check, place},
     producer,
     transaction::transact,
 };
@@ -49,7 +49,7 @@ async fn store(
         return Err(invalid("there are no records to publish"));
     }
     let needs_transaction = atomic && records.len() > 1;
-    let partitions = place(call, check(call, records)?).await?;
+    let partitions = place(call, check(call, records, Purpose::Publish)?).await?;
     if needs_transaction {
         transact(call, &partitions, None, deadline, effects).await
     } else {

@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use crate::{
     append::{Appender, Effects},
     call::{Call, retry, retry_if},
-    error::{is_key_pending, is_producer_lost},
+    error::{is_key_pending, is_producer_lost, of_member},
     incarnation::Incarnation,
     node::IdleTransactional,
     placement::PartitionRecords,
-    pool::Permit,
+    shares::Permit,
 };
 
 /// After this the coordinator aborts a transaction. It is longer than a quota holds a request up; the transactions of a broker that
@@ -51,13 +51,14 @@ pub(crate) async fn transact(
     retry_if(deadline + grace, is_repeated, attempt).await
 }
 
-/// One attempt to commit offsets. Errors: also that of the first partition which was refused.
+/// One attempt to commit a member's offsets. Errors: also that of the first partition which was refused.
 pub(crate) async fn commit_offsets(call: &Call, request: &v1::CommitOffsetsRequest) -> Result<(), Error> {
     let commit = |channel| async {
         GroupServiceClient::new(channel).commit_offsets(call.request(request.clone())).await
     };
-    let response = call.at_coordinator(CoordinatorKind::Group, &request.group_id, commit).await?;
-    response.failed.into_iter().find_map(|offset| offset.error).map_or(Ok(()), Err)
+    let response = call.at_coordinator(CoordinatorKind::Group, &request.group_id, commit).await;
+    let refused = response.map_err(of_member)?.failed.into_iter().find_map(|offset| offset.error);
+    refused.map(of_member).map_or(Ok(()), Err)
 }
 
 /// An open transaction. Dropping it aborts it, and puts its id back.
@@ -132,14 +133,15 @@ impl Drop for Transaction {
     fn drop(&mut self) {
         let (id, permit) = (self.id.clone(), self.permit.take());
         if !self.is_open {
-            return self.call.node.transactionals.put(IdleTransactional { id, producer: self.producer });
+            let idle = IdleTransactional { id, producer: self.producer };
+            return self.call.node.transactionals.put(&self.call.context, idle);
         }
         // Without a runtime the process is ending, and the other brokers abort it.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let call = self.call.clone();
         runtime.spawn(async move {
             let producer = init(&call, &id, Instant::now() + TRANSACTION_TIMEOUT).await.ok();
-            call.node.transactionals.put(IdleTransactional { id, producer });
+            call.node.transactionals.put(&call.context, IdleTransactional { id, producer });
             drop(permit);
         });
     }

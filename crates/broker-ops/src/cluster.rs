@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use semel_broker_membership::Membership;
 use semel_metadata::{
-    ClusterImage, Partition,
-    config::broker::SEMEL_TRANSACTION_VERSION,
+    ClusterImage, Partition, Topic,
+    config::{broker::SEMEL_TRANSACTION_VERSION, resolve_topic, topic::SEMEL_IDEMPOTENCY_KEYS},
     feature::{TRANSACTION_VERSION, feature},
+    version,
 };
 use semel_model::{BrokerId, MetadataIndex, TopicPartition};
 use tokio::sync::watch;
@@ -41,6 +42,14 @@ impl Cluster {
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<MetadataIndex> {
         self.membership.metadata.follow()
+    }
+
+    /// Whether the leaders of a topic act on the header `idempotency-key`.
+    #[must_use]
+    pub fn checks_idempotency_keys(&self, image: &ClusterImage, topic: &Topic) -> bool {
+        let statics = self.membership.settings.statics();
+        image.metadata_version() >= version::IDEMPOTENCY_KEYS
+            && resolve_topic(image, self.broker_id(), statics, &topic.configs).value(SEMEL_IDEMPOTENCY_KEYS)
     }
 
     /// The features that the cluster uses, with their levels as clients are told them.

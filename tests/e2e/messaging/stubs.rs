@@ -128,6 +128,22 @@ impl Stubs {
         Ok(())
     }
 
+    /// Sets the offset of a group without members in partition 0, at a node that is its coordinator too.
+    pub(super) fn commit(&self, group: &str, topic: &str, offset: i64) -> Result<()> {
+        let offsets =
+            vec![v1::GroupOffset { topic: topic.into(), offset, leader_epoch: -1, ..Default::default() }];
+        let request = v1::CommitOffsetsRequest {
+            group_id: group.into(),
+            member_epoch: -1,
+            offsets,
+            ..Default::default()
+        };
+        let committed =
+            RUNTIME.block_on(GroupServiceClient::new(self.channel.clone()).commit_offsets(request))?;
+        ensure!(committed.get_ref().failed.is_empty(), "{committed:?}");
+        Ok(())
+    }
+
     pub(super) fn delete(&self, topic: &str) -> Result<()> {
         let request = v1::DeleteTopicsRequest { names: vec![topic.to_owned()] };
         RUNTIME.block_on(AdminServiceClient::new(self.channel.clone()).delete_topics(request))?;

@@ -5,13 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures::{FutureExt as _, future::BoxFuture};
 use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{self, Error};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::{
     ledger::{Commit, Ledger},
     member::Member,
 };
-use crate::placement::NewRecord;
+use crate::{admission::Memory, placement::NewRecord};
 
 /// Bytes of outputs that may wait for the next commit; beyond them no acknowledgement is read.
 const WAITING_BYTES_MAX: usize = 4 << 20;
@@ -29,7 +28,7 @@ struct Outputs {
     records: Vec<NewRecord>,
     bytes: usize,
     /// The broker's memory that their requests were admitted with.
-    memory: Vec<OwnedSemaphorePermit>,
+    memory: Vec<Memory>,
 }
 
 impl Commits {
@@ -42,12 +41,12 @@ impl Commits {
     }
 
     /// Adds the outputs of an acknowledgement that the ledger has taken.
-    pub(super) fn add_outputs(&mut self, records: Vec<NewRecord>, memory: Option<OwnedSemaphorePermit>) {
+    pub(super) fn add_outputs(&mut self, records: Vec<NewRecord>, memory: Memory) {
         if !records.is_empty() {
             self.waiting.bytes +=
                 records.iter().map(|record| size_of::<NewRecord>() + record.size()).sum::<usize>();
             self.waiting.records.extend(records);
-            self.waiting.memory.extend(memory);
+            self.waiting.memory.push(memory);
         }
     }
 

@@ -16,7 +16,7 @@ use super::subscription::Subscription;
 use crate::{
     append::Effects,
     call::{Call, retry},
-    error::had_no_effect,
+    error::{had_no_effect, of_member},
     orphans::remove_member,
     placement::{NewRecord, place},
     transaction::{TRANSACTION_TIMEOUT, commit_offsets, transact},
@@ -71,13 +71,8 @@ impl Member {
             GroupServiceClient::new(channel).group_heartbeat(call.request(request.clone())).await
         };
         let attempt = || call.at_coordinator(CoordinatorKind::Group, &request.group_id, send);
-        let response = match retry(Instant::now() + REQUEST_TIMEOUT, attempt).await {
-            // The member was removed, and then its group.
-            Err(error) if error.error_code() == ErrorCode::GroupIdNotFound && request.member_epoch > 0 => {
-                return Err(Error::new(ErrorCode::UnknownMemberId, error.message));
-            }
-            result => result?,
-        };
+        let response = retry(Instant::now() + REQUEST_TIMEOUT, attempt).await;
+        let response = if request.member_epoch > 0 { response.map_err(of_member)? } else { response? };
         self.epoch.store(response.member_epoch, Ordering::Relaxed);
         let assignment = response.assignment.map(|assignment| {
             let named = assignment

@@ -20,8 +20,8 @@ mod subscription;
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, future::BoxFuture};
-use semel_broker_grpc::{InFlight, Tickets, stopping};
+use futures::{FutureExt as _, TryStreamExt as _, future::BoxFuture, stream::BoxStream};
+use semel_broker_grpc::stopping;
 use semel_model::Offset;
 use semel_proto::v1::{self, Error, ErrorCode, subscribe_request::Kind};
 use tokio::{
@@ -29,7 +29,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status};
 
 use self::{
     commits::Commits,
@@ -39,10 +39,11 @@ use self::{
     subscription::Subscription,
 };
 use crate::{
+    admission::Memory,
     call::Call,
     error::{Failed, invalid},
     orphans::evict_orphaned_members,
-    placement,
+    placement::{self, Purpose},
 };
 
 /// How often a stream looks at its timeouts and its memory.
@@ -54,9 +55,7 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 
 /// A stream's two directions.
 pub(crate) struct Connection {
-    pub(crate) requests: Streaming<v1::SubscribeRequest>,
-    /// The memory that each request was admitted with.
-    pub(crate) tickets: Tickets,
+    pub(crate) requests: BoxStream<'static, Result<(v1::SubscribeRequest, Memory), Status>>,
     pub(crate) responses: mpsc::Sender<Result<v1::SubscribeResponse, Status>>,
     pub(crate) deadline: Option<Instant>,
     /// Cancelled when the broker stops.
@@ -73,29 +72,30 @@ enum End {
     Failed(Status),
 }
 
-/// Serves a stream to its end.
-pub(crate) async fn subscribe(call: Call, mut connection: Connection, in_flight: InFlight) {
-    let responses = connection.responses.clone();
+/// Serves a stream to its end, and returns its last responses.
+pub(crate) async fn subscribe(
+    call: Call,
+    mut connection: Connection,
+) -> Vec<Result<v1::SubscribeResponse, Status>> {
     let (committed, result) = match open(call, &mut connection).await {
         Ok(member) => Box::pin(Session::new(Arc::new(member), connection).serve()).await,
         Err(status) => (Vec::new(), Err(status)),
     };
-    drop(in_flight);
     let last = (!committed.is_empty()).then(|| Ok(v1::SubscribeResponse { committed, ..Default::default() }));
-    for response in last.into_iter().chain(result.err().map(Err)) {
-        if responses.send(response).await.is_err() {
-            return;
-        }
-    }
+    last.into_iter().chain(result.err().map(Err)).collect()
 }
 
 async fn open(call: Call, connection: &mut Connection) -> Result<Member, Status> {
+    // It may be this broker that has held it up, for want of memory.
+    let late = |_| {
+        let why = format!("the subscription did not arrive within {REQUEST_TIMEOUT:?}");
+        status(Error::new(ErrorCode::RequestTimedOut, why))
+    };
     let first = tokio::select! {
-        first = timeout(REQUEST_TIMEOUT, connection.requests.message()) => first.unwrap_or(Ok(None))?,
+        first = timeout(REQUEST_TIMEOUT, connection.requests.try_next()) => first.map_err(late)??,
         () = connection.stopping.cancelled() => return Err(stopping().into()),
     };
-    let _memory = connection.tickets.take();
-    let Some(v1::SubscribeRequest { kind: Some(Kind::Subscription(subscription)) }) = first else {
+    let Some((v1::SubscribeRequest { kind: Some(Kind::Subscription(subscription)) }, _memory)) = first else {
         return Err(status(invalid("a stream must begin with its subscription")));
     };
     let subscription = Subscription::new(&call, subscription).await.map_err(status)?;
@@ -104,7 +104,11 @@ async fn open(call: Call, connection: &mut Connection) -> Result<Member, Status>
 
 /// Subscribing again is always safe.
 fn status(error: Error) -> Status {
-    Failed { error, is_repeatable: true, is_late: false }.into()
+    match error.error_code() {
+        // The request is right, and the group's offset must be mended.
+        ErrorCode::OffsetOutOfRange => error.into_status_with(Code::FailedPrecondition),
+        _ => Failed { error, is_repeatable: true, is_late: false }.into(),
+    }
 }
 
 /// A stream that has its subscription.
@@ -145,7 +149,7 @@ impl Session {
         let Err(end) = self.run().await;
         let Self { member, connection, mut ledger, readers, mut commits, heartbeat, .. } = self;
         // They hold memory that other streams may wait for.
-        drop((readers, connection.requests, connection.tickets));
+        drop((readers, connection.requests));
         let result = match end {
             End::Closed => {
                 unless_stopped(&connection.stopping, commits.flush(&mut ledger)).await.map_err(status)
@@ -173,8 +177,7 @@ impl Session {
     }
 
     async fn run(&mut self) -> Result<std::convert::Infallible, End> {
-        let (node, group_id) = (self.member.call.node.clone(), self.member.subscription.group_id.clone());
-        let mut eviction = evict_orphaned_members(node, group_id).boxed();
+        let _eviction = evict_orphaned_members(&self.member.call.node, &self.member.subscription.group_id);
         let (responses, stopped) = (self.connection.responses.clone(), self.connection.stopping.clone());
         let mut gone = std::pin::pin!(responses.closed());
         let mut stopped = std::pin::pin!(stopped.cancelled());
@@ -184,7 +187,7 @@ impl Session {
             self.commits.begin(&mut self.ledger);
             let (has_news, is_heartbeat_idle) = (self.has_news(), self.heartbeat.is_none());
             tokio::select! {
-                request = self.connection.requests.message(), if self.commits.has_room() => {
+                request = self.connection.requests.try_next(), if self.commits.has_room() => {
                     self.take_request(request.map_err(End::Interrupted)?.ok_or(End::Closed)?)?;
                 }
                 room = responses.reserve(), if has_news => room.map_err(|_| End::Closed)?.send(Ok(self.response())),
@@ -199,20 +202,18 @@ impl Session {
                     self.follow(result.map_err(|error| End::Failed(status(error)))?);
                 }
                 _ = ticks.tick() => self.tick()?,
-                () = &mut eviction => unreachable!("eviction goes on for ever"),
                 () = &mut gone => return Err(End::Closed),
                 () = &mut stopped => return Err(End::Interrupted(stopping().into())),
             }
         }
     }
 
-    fn take_request(&mut self, request: v1::SubscribeRequest) -> Result<(), End> {
-        let memory = self.connection.tickets.take();
+    fn take_request(&mut self, (request, memory): (v1::SubscribeRequest, Memory)) -> Result<(), End> {
         let refuse = |error| End::Interrupted(status(error));
         let Some(Kind::Ack(v1::Ack { positions, outputs })) = request.kind else {
             return Err(refuse(invalid("every request after the first must be an acknowledgement")));
         };
-        let outputs = placement::check(&self.member.call, outputs).map_err(refuse)?;
+        let outputs = placement::check(&self.member.call, outputs, Purpose::Output).map_err(refuse)?;
         let resolve = |(index, position): (usize, &v1::RecordPosition)| {
             let partition = self.member.subscription.partition(&position.topic, position.partition);
             Ok((partition.ok_or(AckError::NotDelivered(index))?, Offset(position.offset)))

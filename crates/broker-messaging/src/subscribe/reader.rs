@@ -186,7 +186,7 @@ impl Reader {
             None if member.subscription.start == Position::Earliest => {
                 self.list_offset(Position::Earliest).await
             }
-            None => self.restart().await,
+            None => self.start().await,
         }
     }
 
@@ -200,17 +200,23 @@ impl Reader {
             tracing::warn!(group_id, topic, partition, %offset, %earliest, "records were deleted before the group read them");
             Ok(earliest)
         } else if self.has_fetched {
-            // Going back would deliver offsets twice. The next stream begins anew.
+            // Going back would deliver offsets twice. The next stream begins at the group's offset.
             Err(Error::new(
                 ErrorCode::OffsetNotAvailable,
                 format!("{topic}-{partition} was truncated below {offset}"),
             ))
         } else {
-            self.restart().await
+            // Any guess would repeat outputs or pass over records.
+            let group_id = &subscription.group_id;
+            let why = format!(
+                "the offset {offset} of group {group_id:?} is beyond the end of {topic}-{partition}: stop its members, then run \
+                 `semel group reset-offsets GROUP --topic {topic} --partition {partition} --to POSITION`"
+            );
+            Err(Error::new(ErrorCode::OffsetOutOfRange, why))
         }
     }
 
-    async fn restart(&self) -> Result<Offset, Error> {
+    async fn start(&self) -> Result<Offset, Error> {
         let member = &self.source.member;
         let offset = self.list_offset(member.subscription.start).await?;
         member.commit_start(self.partition, offset).await?;
