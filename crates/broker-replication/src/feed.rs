@@ -271,6 +271,17 @@ impl Feed {
                 }
                 let part = match self.part(id, patient).await {
                     Ok(Due::Part(part)) => part,
+                    Ok(Due::Keys(due)) => {
+                        // Producers may wait for what is collected, and keys wait for the disk.
+                        size = 0;
+                        if !message.parts.is_empty()
+                            && messages.send(Ok(std::mem::take(&mut message))).await.is_err()
+                        {
+                            return;
+                        }
+                        let Some(part) = self.keys_part(id, due).await else { continue };
+                        part
+                    }
                     Ok(Due::Watermarks) => {
                         lingering.add(id);
                         continue;
@@ -342,22 +353,24 @@ impl Feed {
             return Ok(Due::Nothing);
         }
         let bytes_max = PART_BYTES.min(u32::try_from(taken.min(sendable)).unwrap_or(u32::MAX));
-        let keys = async |export| {
-            let part = self.keys_part(id, core, &partition, export, bytes_max).await;
-            if let (Ok(Due::Part(part)), Some(_)) = (&part, throttled) {
-                self.leader.sending.take(part.keys.len() as u64);
-            }
-            part.map_err(|failure| (number, failure))
+        let keys = |export| {
+            let (partition, is_throttled) = (partition.clone(), throttled.is_some());
+            Ok(Due::Keys(KeysDue { core, partition, export, bytes_max, is_throttled }))
         };
         if let Some(export) = export {
-            return keys(export).await;
+            return keys(export);
         }
         // If retention was faster than this follower, where it can go on is told when it begins again.
         let Fed { slice, offsets, log_end_offset, keys_removed_below } =
             partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
+        if core.ignores_keys(keys_removed_below) {
+            // As when one side has not heard of a leadership, the follower begins again in a moment.
+            let why = "the leader checks idempotency keys, and the follower keeps none";
+            return Err((number, Failure::new(ErrorCode::NotLeaderOrFollower, why)));
+        }
         if core.needs_keys(keys_removed_below, offsets.high_watermark) {
             let export = partition.export_keys(leader_epoch).map_err(|failure| (number, failure))?;
-            return keys(Arc::new(Mutex::new(export))).await;
+            return keys(Arc::new(Mutex::new(export)));
         }
         match core.delivery(slice.is_some(), offsets, patient) {
             Delivery::Never => return Ok(Due::Nothing),
@@ -404,40 +417,36 @@ impl Feed {
         }))
     }
 
-    /// The next chunk of a snapshot of idempotency keys, or the end of the snapshot and of its flow.
-    async fn keys_part(
-        &self,
-        id: TopicPartition,
-        core: feed::Flow,
-        partition: &Arc<Partition>,
-        export: Arc<Mutex<KeyExport>>,
-        bytes_max: u32,
-    ) -> Result<Due, Failure> {
-        let (reader, read_from, now) = (partition.clone(), export.clone(), self.leader.clock.now());
+    /// The next chunk of a snapshot of idempotency keys. After the last one, or an error, the flow ends.
+    async fn keys_part(&self, id: TopicPartition, due: KeysDue) -> Option<ReplicaPart> {
+        let KeysDue { core, partition, export, bytes_max, is_throttled } = due;
+        let (read_from, now) = (export.clone(), self.leader.clock.now());
         let read =
-            move || reader.read_keys(core.leader_epoch, &mut read_from.lock(), bytes_max as usize, now);
+            move || partition.read_keys(core.leader_epoch, &mut read_from.lock(), bytes_max as usize, now);
         let chunk = tokio::task::spawn_blocking(read)
             .await
-            .map_err(|panic| storage_failure(&std::io::Error::from(panic)))??;
+            .unwrap_or_else(|panic| Err(storage_failure(&std::io::Error::from(panic))));
         let mut flows = self.flows.lock();
-        let Some(flow) = flows.get_mut(&id).filter(|flow| flow.core.number == core.number) else {
-            return Ok(Due::Nothing);
-        };
-        let Some(keys) = chunk else {
+        let flow = flows.get_mut(&id).filter(|flow| flow.core.number == core.number)?;
+        let Ok(Some(keys)) = chunk else {
             drop(flows);
-            self.finish(id, core.number, End::KeysSent(true));
-            return Ok(Due::Nothing);
+            let end = chunk.map_or_else(|failure| End::Error(failure.to_grpc()), |_| End::KeysSent(true));
+            self.finish(id, core.number, end);
+            return None;
         };
         flow.export = Some(export);
         flow.sent += keys.len() as u64;
+        if is_throttled {
+            self.leader.sending.take(keys.len() as u64);
+        }
         flow.subscription.tell();
-        Ok(Due::Part(ReplicaPart {
+        Some(ReplicaPart {
             topic_id: topic_id_bytes(id.topic),
             partition: id.partition.get(),
             flow: core.number,
             keys,
             ..Default::default()
-        }))
+        })
     }
 }
 
@@ -485,11 +494,21 @@ impl Lingering {
 
 enum Due {
     Part(ReplicaPart),
+    Keys(KeysDue),
     /// They alone have moved.
     Watermarks,
     /// This broker's rate for replicas that are being filled is used up.
     Later(Duration),
     Nothing,
+}
+
+/// A chunk of a snapshot of idempotency keys, which is still to be read from the disk.
+struct KeysDue {
+    core: feed::Flow,
+    partition: Arc<Partition>,
+    export: Arc<Mutex<KeyExport>>,
+    bytes_max: u32,
+    is_throttled: bool,
 }
 
 /// The next in a round of turns.

@@ -51,6 +51,8 @@ impl<D: Disk> PartitionLog<D> {
     /// the next [`enforce_retention`](Self::enforce_retention).
     ///
     /// `offset` is at most `high_watermark`. Producers keep their state: what is deleted was written all the same.
+    ///
+    /// Errors: idempotency keys can't be sealed. The start has then moved up to the first record whose key is not.
     pub fn delete_before(&mut self, offset: Offset, high_watermark: Offset) -> Result<bool, RetentionError> {
         if offset > high_watermark || offset > self.log_end_offset() {
             return Err(RetentionError::OffsetOutOfRange { offset, high_watermark });
@@ -58,9 +60,13 @@ impl<D: Disk> PartitionLog<D> {
         if offset <= self.log_start_offset {
             return Ok(false);
         }
-        self.seal_keys_below(offset)?;
-        self.move_start(offset);
-        Ok(true)
+        let sealed = self.seal_keys_below(offset);
+        let end = self.keys().map_or(offset, |keys| offset.min(keys.sealed_end()));
+        self.move_start(end);
+        match sealed {
+            Err(error) if end < offset || !error.is_disk_full() => Err(error.into()),
+            Ok(()) | Err(_) => Ok(true),
+        }
     }
 
     fn move_start(&mut self, offset: Offset) {

@@ -80,6 +80,13 @@ impl Flow {
         }
     }
 
+    /// Whether the follower has yet to hear that keys are on, or its leader that they are off. It is sent nothing meanwhile: if it were
+    /// elected, it would not know the keys of records that were acknowledged. `removed_below` is as for [`needs_keys`](Self::needs_keys).
+    #[must_use]
+    pub const fn ignores_keys(&self, removed_below: Option<Offset>) -> bool {
+        matches!((self.keys_end, removed_below), (KeysEnd::Off, Some(_)))
+    }
+
     /// What counts of the follower's position. One that lacks keys counts as having nothing, so that it is not elected: it would store
     /// duplicates.
     #[must_use]
@@ -189,6 +196,19 @@ mod tests {
             let flow = Flow::new(1, &at(next)).with_keys(keys_end);
             let found = flow.needs_keys(removed_below.map(Offset), Offset(high_watermark));
             assert_eq!(found, needs_keys, "{keys_end:?} {next} {removed_below:?} {high_watermark}");
+        }
+    }
+
+    #[test]
+    fn a_follower_without_an_index_is_fed_only_by_a_leader_without_one() {
+        for (keys_end, removed_below, ignores_keys) in [
+            (KeysEnd::Off, Some(Offset(0)), true),
+            (KeysEnd::Off, None, false),
+            (KeysEnd::Missing, Some(Offset(0)), false),
+            (KeysEnd::At(Offset(4)), Some(Offset(0)), false),
+        ] {
+            let flow = Flow::new(1, &at(4)).with_keys(keys_end);
+            assert_eq!(flow.ignores_keys(removed_below), ignores_keys, "{keys_end:?} {removed_below:?}");
         }
     }
 

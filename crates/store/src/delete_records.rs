@@ -40,7 +40,8 @@ impl DeleteRecordsError {
 }
 
 impl<D: Disk> Store<D> {
-    /// Deletes the records below `before`, of which -1 means the high watermark. Returns the log start offset.
+    /// Deletes the records below `before`, of which -1 means the high watermark. Returns the log start offset, which may have
+    /// moved a part of the way after [`DeleteRecordsError::Log`] too.
     pub fn delete_records(&mut self, before: Offset) -> Result<Offset, DeleteRecordsError> {
         self.replica.validate_fetch_epoch(None, ServedBy::Leader)?;
         self.enforce_invariants()?;
@@ -49,8 +50,9 @@ impl<D: Disk> Store<D> {
         if offset < Offset::ZERO || offset > high_watermark {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, high_watermark });
         }
-        self.log.delete_before(offset, high_watermark)?;
+        let deleted = self.log.delete_before(offset, high_watermark);
         self.replica.log_start_moved(self.log.log_start_offset());
+        deleted?;
         Ok(self.replica.log_start_offset())
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use semel_env::Disk;
 use semel_log::{
     ReadError, StorageError,
-    keys::{KeyBudget, KeyImport, KeyIndex, Original},
+    keys::{KeyBudget, KeyImport, KeyIndex, KeyStart, Original},
 };
 use semel_model::{Millis, Offset, Timestamp};
 use semel_partition::{RoleKind, fetcher::KeysEnd};
@@ -22,12 +22,23 @@ impl<D: Disk> Store<D> {
         budget: &Arc<KeyBudget>,
         now: Timestamp,
     ) -> Result<(), ReadError> {
-        self.open_keys(Some(window), budget, now)
+        self.keep_keys_among(1, window, budget, now)
+    }
+
+    /// As [`keep_keys`](Self::keep_keys), for a broker that begins so many `indexes` in one step.
+    pub fn keep_keys_among(
+        &mut self,
+        indexes: usize,
+        window: Millis,
+        budget: &Arc<KeyBudget>,
+        now: Timestamp,
+    ) -> Result<(), ReadError> {
+        self.open_keys(indexes, Some(window), budget, now)
     }
 
     /// Goes on keeping the keys that the log has, if any: for a replica whose settings may be out of date.
     pub fn resume_keys(&mut self, budget: &Arc<KeyBudget>, now: Timestamp) -> Result<(), ReadError> {
-        if self.log.has_keys() { self.open_keys(None, budget, now) } else { Ok(()) }
+        if self.log.has_keys() { self.open_keys(1, None, budget, now) } else { Ok(()) }
     }
 
     /// Forgets all idempotency keys, and keeps no more. After an error the log refuses everything.
@@ -56,7 +67,8 @@ impl<D: Disk> Store<D> {
 
     /// A follower replaces its keys by the complete copy from its leader. Durable when it returns.
     pub fn install_keys(&mut self, import: KeyImport<D>, now: Timestamp) -> Result<(), ReadError> {
-        self.log.install_keys(import, self.replica.leader_epoch(), now)
+        self.log.install_keys(import, self.replica.leader_epoch(), now)?;
+        Ok(self.reopen_key_transactions().inspect_err(|_| self.log.mark_failed())?)
     }
 
     /// Builds damaged keys again from the log, if that still has their records; whether it did.
@@ -83,7 +95,7 @@ impl<D: Disk> Store<D> {
         self.log.keys().is_some_and(|keys| self.is_import_current(keys) && keys.end() >= offset)
     }
 
-    /// After a truncation, which may have taken the marker of a transaction that the index has taken for committed.
+    /// After a truncation or a replay, in which the index may have taken an open transaction for committed.
     pub(crate) fn reopen_key_transactions(&self) -> Result<(), StorageError> {
         let Some(keys) = self.log.keys().filter(|keys| keys.end() == self.log.log_end_offset()) else {
             return Ok(());
@@ -99,12 +111,14 @@ impl<D: Disk> Store<D> {
 
     fn open_keys(
         &mut self,
+        indexes: usize,
         window: Option<Millis>,
         budget: &Arc<KeyBudget>,
         now: Timestamp,
     ) -> Result<(), ReadError> {
         let was_open = self.log.keys().is_some();
-        self.log.keep_keys(window, self.replica.role() == RoleKind::Leader, budget, now)?;
+        let start = KeyStart { leads: self.replica.role() == RoleKind::Leader, indexes };
+        self.log.keep_keys(window, start, budget, now)?;
         if !was_open {
             self.reopen_key_transactions().inspect_err(|_| self.log.mark_failed())?;
         }

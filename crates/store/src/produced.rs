@@ -296,7 +296,9 @@ impl<D: Disk> Store<D> {
                 && !header.attributes.is_transactional()
                 && !self.replica.knows_producer(header.producer_id)
         };
-        if are_all(&duplicates, header) && (!header.is_idempotent() || may_begin_later()) {
+        // Whoever wins an offset must take it, or another would win it too.
+        let wins = produced.conditions.placement != Placement::Anywhere && stored_at.is_none();
+        if are_all(&duplicates, header) && !wins && (!header.is_idempotent() || may_begin_later()) {
             return Ok(Appended::of_originals(stored_at, duplicates));
         }
         let batch = self.without(&produced.batch, &duplicates).map_err(Refusal::Batch)?;

@@ -114,3 +114,30 @@ fn long_a_leader_whose_keys_are_damaged_hands_over_and_gets_them_back() -> Resul
     assert_eq!((answer.as_str(), writer.send("b=1")?.as_str()), ("1", "2"));
     cluster.stop()
 }
+
+#[test]
+fn long_appends_go_on_while_keys_are_switched_and_the_next_leader_knows_them() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    let create = "topic create keyed --assign 0=1,2 --set min.insync.replicas=1";
+    cluster.semel(30, &create.split(' ').collect::<Vec<_>>())?.ok()?;
+    cluster.await_in_sync("keyed", 2)?;
+    Conn::open(cluster.kafka_of(0))?.await_topic("keyed", 1)?;
+    let mut writer = Writer::anonymous(cluster.kafka_of(0), "keyed")?;
+    // Far less than it takes for a follower that is stuck to leave the in-sync replicas.
+    writer.timeout_ms = 5000;
+    for (word, is_on) in [("a=1", true), ("b=1", false), ("c=1", true)] {
+        writer.client.set_configs(2, "keyed", &[(KEYS_ON.0, if is_on { "true" } else { "false" })])?;
+        wait::until("the setting to act", LIMIT, || {
+            let (first, again): (i64, i64) = (writer.send(word)?.parse()?, writer.send(word)?.parse()?);
+            Ok(((first == again) == is_on).then_some(()))
+        })?;
+    }
+    let stored = writer.send("d=1")?;
+    cluster.stop_broker(0)?;
+    let mut next = Writer::anonymous(cluster.kafka_of(1), "keyed")?;
+    let answer = wait::until("the next leader", LIMIT, || {
+        Ok(Some(next.send("d=1")?).filter(|answer| !answer.starts_with("NotLeader")))
+    })?;
+    assert_eq!(answer, stored);
+    cluster.stop()
+}

@@ -72,6 +72,9 @@ fn semel_knows_a_conditional_retry_by_its_keys() -> Result<()> {
     assert_eq!(grpc.send_at(6, "a=1 f=6 =7")?, "6 0@0 1@7 2@8");
     assert_eq!(kafka.client.delete_before("keyed", 0, -1)?.1, 9);
     assert_eq!(grpc.send_at(2, "c=3 d=4")?, "2 0@2 1@3");
+    // A winner takes its offset, also if all its records are duplicates.
+    assert_eq!(grpc.send_at(9, "a=1")?, "9 0@0");
+    assert_eq!(grpc.send_at(9, "g=9")?, "FailedPrecondition UNEXPECTED_OFFSET end 10");
     node.stop()
 }
 

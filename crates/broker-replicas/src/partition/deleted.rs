@@ -46,18 +46,22 @@ impl Partition {
             ));
         }
         let mut state = self.lock_untimed();
-        let log_start_offset = state.store.delete_records(before).map_err(|error| {
+        let start_before = state.store.log.log_start_offset();
+        let deleted = state.store.delete_records(before).map_err(|error| {
             self.note_if_broken(&state.store);
             if let DeleteRecordsError::Log(RetentionError::Storage(cause)) = &error {
                 self.directory().trouble(cause);
             }
             Failure::new(error.code(), one_line(&error))
-        })?;
+        });
+        let has_moved = state.store.log.log_start_offset() > start_before;
         drop(state);
-        self.directory().checkpoint_soon();
-        self.waiters.changed();
-        self.subscribers.tell();
-        Ok(log_start_offset)
+        if deleted.is_ok() || has_moved {
+            self.directory().checkpoint_soon();
+            self.waiters.changed();
+            self.subscribers.tell();
+        }
+        deleted
     }
 
     /// Errors: NOT_LEADER_OR_FOLLOWER; REQUEST_TIMED_OUT, and the deletion goes on.

@@ -23,6 +23,11 @@ impl Partition {
         self.lock_untimed().store.log.keys().cloned()
     }
 
+    /// Whether its log has an index, or files of one.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.lock_untimed().store.log.has_keys()
+    }
+
     /// Whether its index is known to be damaged.
     pub fn has_damaged_keys(&self) -> bool {
         self.keys().is_some_and(|keys| keys.is_damaged())

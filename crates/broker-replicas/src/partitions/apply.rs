@@ -27,10 +27,10 @@ impl Partitions {
         if reaches(version::JOURNAL) {
             self.enable_journals();
         }
+        let mut to_reconfigure = BTreeSet::new();
         if reaches(version::IDEMPOTENCY_KEYS) {
             // A node's file may have turned keys on before the cluster could keep them.
-            let topics: BTreeSet<TopicId> = self.all().iter().map(|partition| partition.id.topic).collect();
-            topics.into_iter().for_each(|topic| self.reconfigure(topic, after));
+            to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
         let steps = {
@@ -43,7 +43,8 @@ impl Partitions {
             match step {
                 Step::Drop(id) => self.drop_partition(*id, after),
                 Step::Host(id) => to_host.push(*id),
-                Step::TakeRole(_) | Step::Reconfigure(_) => {}
+                Step::Reconfigure(topic) => _ = to_reconfigure.insert(*topic),
+                Step::TakeRole(_) => {}
             }
         }
         self.unopened
@@ -56,17 +57,11 @@ impl Partitions {
         }
         self.unsynced_trash.lock().retain(|(topic, _)| after.trashed(*topic).is_some());
         self.host_all(&to_host, after);
+        self.reconfigure(&to_reconfigure, after);
         for step in steps {
-            match step {
-                Step::Drop(_) | Step::Host(_) => {}
-                Step::Reconfigure(topic) => self.reconfigure(topic, after),
-                Step::TakeRole(id) => self.take_role(id, after),
+            if let Step::TakeRole(id) = step {
+                self.take_role(id, after);
             }
-        }
-        if before.metadata_version() < version::IDEMPOTENCY_KEYS
-            && after.metadata_version() >= version::IDEMPOTENCY_KEYS
-        {
-            self.enable_keys(after);
         }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.
@@ -84,23 +79,13 @@ impl Partitions {
         if is_first {
             self.sweep_trash(after);
             self.drop_strays(after);
-            self.keyed().iter().for_each(|(partition, _)| self.reconfigure_keys(partition));
+            let keyed: Vec<_> = self.all().into_iter().filter(|partition| partition.has_keys()).collect();
+            self.reconfigure_keys(&keyed);
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
                 self.take_role(waiting.id, after);
             }
         }
         *obeyed = after.clone();
-    }
-
-    /// For the topics whose setting, or its default, has been waiting for the level of the metadata.
-    fn enable_keys(&self, image: &ClusterImage) {
-        let waiting = self.all().into_iter().filter(|one| one.settings().idempotency_window.is_none());
-        let topics: BTreeSet<TopicId> = waiting.map(|one| one.id.topic).collect();
-        for topic in topics.into_iter().filter_map(|id| image.topic(id)) {
-            if self.settings(image, topic).idempotency_window.is_some() {
-                self.reconfigure(topic.id, image);
-            }
-        }
     }
 
     fn enable_journals(&self) {
@@ -136,17 +121,19 @@ impl Partitions {
         self.fetchers.follow(&partition, state.leader, state.leader_epoch);
     }
 
-    fn reconfigure(&self, topic: TopicId, image: &ClusterImage) {
-        let Some(known) = image.topic(topic) else { return };
-        let settings = self.settings(image, known);
-        let config = self.partition_config(&settings);
-        let hosted = self.hosted.load();
-        for partition in hosted.of_topic(topic) {
-            partition.reconfigure(settings.clone(), config);
-            self.reconfigure_keys(partition);
-            // What waited for a sync under the old durability must not wait for the next append.
-            partition.directory().flusher.enqueue(partition);
+    fn reconfigure(&self, topics: &BTreeSet<TopicId>, image: &ClusterImage) {
+        let (hosted, mut changed) = (self.hosted.load(), Vec::new());
+        for topic in topics.iter().filter_map(|id| image.topic(*id)) {
+            let settings = self.settings(image, topic);
+            let config = self.partition_config(&settings);
+            for partition in hosted.of_topic(topic.id) {
+                partition.reconfigure(settings.clone(), config);
+                // What waited for a sync under the old durability must not wait for the next append.
+                partition.directory().flusher.enqueue(partition);
+                changed.push(Arc::clone(partition));
+            }
         }
+        self.reconfigure_keys(&changed);
     }
 
     /// The checkpoints go on naming it until their next round, or until its name is [used again](Self::forget_name).

@@ -38,9 +38,13 @@ impl Partitions {
         }
         let decided = partition.tend(|replica, log| {
             let (role, minimum) = (replica.role(), replica.config().min_insync_replicas);
-            // A follower gets its leader's keys as it is.
-            let needs_keys = has_damaged_keys && role == RoleKind::Leader && others > 0;
-            needs_keys
+            // A follower in sync would hold the high watermark back while it copies its leader's keys.
+            let is_in_the_way = match role {
+                RoleKind::Leader => others > 0,
+                RoleKind::Follower => state.isr.contains(&self.me) && others >= minimum.max(1),
+                RoleKind::Unassigned | RoleKind::Offline => false,
+            };
+            has_damaged_keys && is_in_the_way
                 || matches!(role, RoleKind::Leader | RoleKind::Follower)
                     && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
         });

@@ -53,16 +53,17 @@ impl Partitions {
         self.metadata.image().partition(id).is_some_and(|state| state.leader == Some(self.me))
     }
 
-    /// Puts the topic's `window` in force for a replica; `None` if it does not check keys.
+    /// Puts the topic's `window` in force for a replica; `None` if it does not check keys. So many `new_indexes` begin in this step.
     pub(super) fn set_key_window(
         &self,
         id: TopicPartition,
         store: &mut DiskStore,
         window: Option<Millis>,
+        new_indexes: usize,
     ) -> Result<(), ReadError> {
         let (budget, now) = (&self.keys.budget, self.clock.now());
         match window {
-            Some(window) => store.keep_keys(window, budget, now)?,
+            Some(window) => store.keep_keys_among(new_indexes, window, budget, now)?,
             None if self.is_up_to_date.load(Ordering::Relaxed) => store.drop_keys()?,
             // A controller that lags behind may not know yet that keys were turned on.
             None => store.resume_keys(budget, now)?,
@@ -75,10 +76,15 @@ impl Partitions {
         Ok(())
     }
 
-    /// Brings a partition's index in line with its settings.
-    pub(super) fn reconfigure_keys(&self, partition: &Partition) {
-        let window = partition.settings().idempotency_window;
-        partition.change_keys(|store| self.set_key_window(partition.id, store, window));
+    /// Brings the indexes of partitions in line with their settings.
+    pub(super) fn reconfigure_keys(&self, partitions: &[Arc<Partition>]) {
+        let window = |partition: &Partition| partition.settings().idempotency_window;
+        let new_indexes = partitions.iter().filter(|one| window(one).is_some() && !one.has_keys()).count();
+        for partition in partitions {
+            partition.change_keys(|store| {
+                self.set_key_window(partition.id, store, window(partition), new_indexes)
+            });
+        }
     }
 
     /// Records that a replica's keys are damaged. If none of the `others` in sync can send theirs, builds them again from the log as far as

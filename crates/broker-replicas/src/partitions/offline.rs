@@ -27,7 +27,10 @@ impl Partitions {
         self.count_damaged();
         for partition in self.all() {
             match partition.check_health() {
-                Some(Health::Offline) => self.given_up.look(),
+                Some(Health::Offline) => {
+                    self.given_up.look();
+                    partition.keys().inspect(|keys| keys.release());
+                }
                 Some(Health::Failed) => {
                     tracing::warn!(partition = partition.name(), "log has failed and is opened again");
                     self.give_up(&partition);

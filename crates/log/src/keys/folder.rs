@@ -13,6 +13,7 @@ use semel_model::Timestamp;
 use super::{
     KeyBudget,
     format::{PAGE_BYTES, Page},
+    lifecycle::unless_full,
     manifest::{Listed, OpenManifest, OpenRun, Run},
     run::RunFile,
     writer::WrittenRun,
@@ -42,6 +43,7 @@ pub(super) struct Folder<D: Disk> {
     pub dir: PathBuf,
     /// Nothing may be done by path: the directory is being copied, or may be another log's by now.
     pub is_closed: bool,
+    pub has_manifest: bool,
     next_id: u64,
     /// The runs that have their final names, whether the manifest lists them or not.
     runs: BTreeSet<u64>,
@@ -54,7 +56,8 @@ impl<D: Disk> Folder<D> {
         // A name is not used twice, also not after keys were off: a move between directories knows files by their names.
         let by_clock = now.0.max(0).cast_unsigned().saturating_mul(1000);
         let next_id = runs.last().map_or(0, |last| last.saturating_add(1)).max(by_clock);
-        Ok(Self { disk, dir, is_closed: false, next_id, runs })
+        let has_manifest = listed.iter().any(|entry| entry.name == KEY_MANIFEST);
+        Ok(Self { disk, dir, is_closed: false, has_manifest, next_id, runs })
     }
 
     pub(super) fn has_runs(&self) -> bool {
@@ -83,6 +86,7 @@ impl<D: Disk> Folder<D> {
         self.check_open()?;
         let path = self.dir.join(KEY_MANIFEST);
         self.disk.write_atomic(&path, &manifest.to_bytes()).doing("write", &path)?;
+        self.has_manifest = true;
         let listed: BTreeSet<u64> = manifest.runs.iter().map(|run| run.file.id).collect();
         for id in &self.runs - &listed {
             self.remove_run(id);
@@ -97,11 +101,16 @@ impl<D: Disk> Folder<D> {
         }
     }
 
-    /// Removes every file, the manifest first.
-    pub(super) fn remove_all(&mut self) -> Result<(), StorageError> {
-        remove(&self.disk, &self.dir.join(KEY_MANIFEST))?;
-        self.sync()?;
-        self.runs.iter().try_for_each(|id| remove(&self.disk, &self.run_path(*id)))?;
+    /// Removes every file. A crash meanwhile leaves the `empty` manifest, unless the disk has no room for it: either a manifest
+    /// without its runs or runs without a manifest would be damage.
+    pub(super) fn remove_all(&mut self, empty: &OpenManifest<D>) -> Result<(), StorageError> {
+        let path = self.dir.join(KEY_MANIFEST);
+        if self.has_runs() {
+            unless_full(self.disk.write_atomic(&path, &empty.to_bytes()).doing("write", &path))?;
+            self.runs.iter().try_for_each(|id| remove(&self.disk, &self.run_path(*id)))?;
+            self.sync()?;
+        }
+        remove(&self.disk, &path)?;
         self.sync()
     }
 

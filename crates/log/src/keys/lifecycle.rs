@@ -36,6 +36,7 @@ impl<D: Disk> KeyIndex<D> {
             log_start_offset: Offset::ZERO,
             unsealed: None,
             is_unrecorded,
+            holds_records_back: false,
             recorded_damage: Vec::new(),
             generation: 0,
             imported_in: LeaderEpoch::NONE,
@@ -73,7 +74,7 @@ impl<D: Disk> KeyIndex<D> {
         }
         self.amend(|state| {
             let begun =
-                open.iter().filter(|(producer_id, first)| state.transactions.begin(*producer_id, *first));
+                open.iter().filter(|(producer_id, first)| state.transactions.reopen(*producer_id, *first));
             begun.count() > 0
         })
     }
@@ -158,6 +159,16 @@ impl<D: Disk> KeyIndex<D> {
         let mut folder = self.folder();
         folder.is_closed = is_closed;
         self.state().generation += 1;
+    }
+
+    /// Closes it for good and gives its share of the budget back, for a replica that is offline. Its files stay as they are.
+    /// Does nothing while another thread works on them, as the disk may hang: call it again later.
+    pub fn release(&self) {
+        let Ok(mut folder) = self.folder.try_lock() else { return };
+        folder.is_closed = true;
+        let mut state = self.state();
+        let empty = Manifest { is_missing: true, ..state.sealed.with_runs(Vec::new()) };
+        self.reset(&mut state, empty);
     }
 
     /// The files of its runs, which never change.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_env::Disk;
-use semel_model::{LeaderEpoch, Millis, Offset, Timestamp};
+use semel_model::{LeaderEpoch, Millis, Offset, Timestamp, causes::one_line};
 use semel_record::{
     Batch, BatchHeader, Batches, ControlRecord, DecodeLimits, Outcome,
     idempotency::{KeyedRecord, keyed_records},
@@ -24,9 +24,21 @@ use crate::{
 
 /// So much of the log is read at once in a replay.
 const REPLAY_BYTES: u32 = 1 << 20;
-/// A follower may hear later than its leader that keys are on, and be elected before it has the leader's. It finds what it has
-/// missed in so many of its last bytes.
+/// A broker may hear that keys are on after producers have. A new index finds what it has missed in so many of its log's last bytes.
 const LATE_START_BYTES: u32 = 16 << 20;
+/// Indexes that begin together share so many: their broker applies no other metadata meanwhile.
+const LATE_START_BYTES_IN_ALL: u32 = 128 << 20;
+/// For the manifest that stands while an index is removed. An index that is opened from it gets its topic's.
+const ANY_WINDOW: Millis = Millis(86_400_000);
+
+/// How a log begins an index, if it has none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyStart {
+    /// Whether its replica leads. If not, the index [is missing](KeyIndex::is_missing_keys) the leader's keys.
+    pub leads: bool,
+    /// How many indexes its broker begins in this step. The more they are, the less each reads of its log.
+    pub indexes: usize,
+}
 
 /// A log's index.
 #[derive(Debug)]
@@ -57,18 +69,17 @@ impl<D: Disk> PartitionLog<D> {
     /// Keeps the idempotency keys of its records for `window`: opens its index, begins one, or changes the window. A longer window
     /// holds for the keys that are there too, a shorter one only for new keys. `None`: as before.
     ///
-    /// A new index has the keys from the log's end on. Unless its replica `leads`, it [is missing](KeyIndex::is_missing_keys) the leader's.
-    /// After an error the log refuses everything.
+    /// A new index has the keys of the log's latest records. After an error the log refuses everything.
     pub fn keep_keys(
         &mut self,
         window: Option<Millis>,
-        leads: bool,
+        start: KeyStart,
         budget: &Arc<KeyBudget>,
         now: Timestamp,
     ) -> Result<(), ReadError> {
         let mut keep = || {
             if self.keys().is_none() {
-                self.open_keys(window, leads, budget, now)?;
+                self.open_keys(window, start, budget, now)?;
             }
             let changed = self.keys().zip(window).map(|(keys, window)| keys.set_window(window));
             Ok(changed.unwrap_or(Ok(()))?)
@@ -79,10 +90,12 @@ impl<D: Disk> PartitionLog<D> {
     /// Forgets all idempotency keys and keeps no more. After an error the log refuses everything.
     pub fn drop_keys(&mut self) -> Result<(), StorageError> {
         self.close_keys();
+        let end = self.log_end_offset();
+        let empty = Manifest { is_missing: end > Offset::ZERO, ..Manifest::empty(end, ANY_WINDOW) };
         let removed = match std::mem::replace(&mut self.keys, Keys::Off) {
             Keys::Off => Ok(()),
-            Keys::Found => self.key_folder(TIMELESS).and_then(|mut folder| folder.remove_all()),
-            Keys::Open(keys) => keys.folder().remove_all(),
+            Keys::Found => self.key_folder(TIMELESS).and_then(|mut folder| folder.remove_all(&empty)),
+            Keys::Open(keys) => keys.folder().remove_all(&empty),
         };
         removed.inspect_err(|_| self.failed = true)
     }
@@ -126,10 +139,15 @@ impl<D: Disk> PartitionLog<D> {
     /// free the disk for that.
     #[must_use]
     pub fn deletable_end(&self, wanted: Offset) -> Offset {
-        match self.keys() {
-            Some(keys) if keys.seal_below(wanted).is_err() => wanted.min(keys.sealed_end()),
-            Some(_) | None => wanted,
+        let Some(keys) = self.keys() else { return wanted };
+        let Err(error) = keys.seal_below(wanted) else { return wanted };
+        if !std::mem::replace(&mut keys.state().holds_records_back, true) {
+            tracing::warn!(
+                log = %self.dir.display(), error = one_line(&error),
+                "cannot seal idempotency keys, their records are not deleted"
+            );
         }
+        wanted.min(keys.sealed_end())
     }
 
     pub(crate) fn seal_keys_below(&self, end: Offset) -> Result<(), StorageError> {
@@ -202,19 +220,19 @@ impl<D: Disk> PartitionLog<D> {
     fn open_keys(
         &mut self,
         window: Option<Millis>,
-        leads: bool,
+        start: KeyStart,
         budget: &Arc<KeyBudget>,
         now: Timestamp,
     ) -> Result<(), ReadError> {
         let mut folder = self.key_folder(now)?;
         let bytes = folder.read_manifest()?;
         let stored = bytes.as_deref().and_then(Manifest::parse);
-        let is_unrecorded = stored.is_none();
+        let (is_unrecorded, is_new) = (stored.is_none(), bytes.is_none() && !folder.has_runs());
         let manifest = match (stored, window) {
             (Some(stored), _) => stored,
             (None, None) => return Ok(()),
-            (None, Some(window)) if bytes.is_some() => self.damaged_manifest(folder.take_id(), window, now),
-            (None, Some(window)) => self.first_manifest(window, leads, folder.has_runs())?,
+            (None, Some(window)) if is_new => self.first_manifest(window, start)?,
+            (None, Some(window)) => self.damaged_manifest(folder.take_id(), window, now),
         };
         let keys = Arc::new(KeyIndex::open(folder, &manifest, is_unrecorded, budget)?);
         // A crash may have cost the log what was sealed already.
@@ -224,29 +242,19 @@ impl<D: Disk> PartitionLog<D> {
         // Before the replay, which may seal and so drop what has expired under a shorter window.
         window.filter(|window| *window > manifest.window).map_or(Ok(()), |longer| keys.set_window(longer))?;
         self.replay_keys(&keys, self.log_start_offset, now)?;
-        Ok(unless_full(keys.make_room(now))?)
+        // A new index is written by its first seal or append: a start before that would begin it anew.
+        if is_new { Ok(()) } else { Ok(unless_full(keys.make_room(now))?) }
     }
 
-    fn first_manifest(
-        &self,
-        window: Millis,
-        leads: bool,
-        has_runs: bool,
-    ) -> Result<Manifest<Listed>, ReadError> {
+    fn first_manifest(&self, window: Millis, start: KeyStart) -> Result<Manifest<Listed>, ReadError> {
         let end = self.log_end_offset();
-        let start = if has_runs {
-            tracing::warn!(log = %self.dir.display(), "the manifest of idempotency keys is gone, they are read from the log");
-            self.log_start_offset
-        } else if leads {
-            end
-        } else {
-            let recent = self.headers_before(end, LATE_START_BYTES)?;
-            recent.first().map_or(end, |header| header.base_offset).max(self.log_start_offset)
-        };
-        Ok(Manifest { is_missing: !leads && end > Offset::ZERO, ..Manifest::empty(start, window) })
+        let share = LATE_START_BYTES_IN_ALL / u32::try_from(start.indexes.max(1)).unwrap_or(u32::MAX);
+        let recent = self.headers_before(end, share.min(LATE_START_BYTES))?;
+        let from = recent.first().map_or(end, |header| header.base_offset).max(self.log_start_offset);
+        Ok(Manifest { is_missing: !start.leads && end > Offset::ZERO, ..Manifest::empty(from, window) })
     }
 
-    /// Stands in for a manifest that can't be read: one lost run, which may hold any key.
+    /// Stands in for a manifest that is gone or can't be read: one lost run, which may hold any key.
     fn damaged_manifest(&self, id: u64, window: Millis, now: Timestamp) -> Manifest<Listed> {
         let end_offset = self.log_end_offset();
         let span = Span {
@@ -285,7 +293,8 @@ impl<D: Disk> PartitionLog<D> {
                     let batches = Batches::new(slice.read().doing("read a segment in", &self.dir)?);
                     // A damaged record is never served, so its key is free.
                     for batch in batches.map_while(Result::ok).filter(|batch| batch.verify_crc().is_ok()) {
-                        unless_full(keys.make_room(now))?;
+                        self.settle_gap(keys, batch.header.base_offset)?;
+                        unless_full(keys.free_memory(now))?;
                         self.index_batch(keys, &batch, &batch.header, now);
                     }
                     slice.next_offset
@@ -294,8 +303,33 @@ impl<D: Disk> PartitionLog<D> {
                 Err(error) => return Err(error),
             };
         }
+        self.settle_gap(keys, end)?;
         let mut state = keys.state();
         state.end = state.end.max(end);
+        Ok(())
+    }
+
+    /// Ends the transactions whose markers may be among the offsets that a replay passes over, from the index's end up to `to`. Else
+    /// their producers' next markers would decide on their keys.
+    ///
+    /// One that the log does not list as aborted counts as committed. If it is still open, the replica
+    /// [says so](KeyIndex::reopen_transactions) after the replay.
+    fn settle_gap(&self, keys: &KeyIndex<D>, to: Offset) -> Result<(), ReadError> {
+        let from = keys.end().max(self.log_start_offset);
+        if from >= to || keys.state().transactions.open.is_empty() {
+            return Ok(());
+        }
+        let aborted = self.aborted_transactions(from, to, usize::MAX)?;
+        let transactions = &mut keys.state().transactions;
+        for (producer_id, first_offset) in transactions.open.clone() {
+            let own =
+                aborted.iter().find(|one| one.producer_id == producer_id && one.first_offset <= first_offset);
+            match own.map(|one| one.last_offset) {
+                Some(marker) if marker >= to => {}
+                Some(marker) => transactions.end(producer_id, marker, true),
+                None => transactions.end(producer_id, to, false),
+            }
+        }
         Ok(())
     }
 }

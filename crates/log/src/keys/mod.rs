@@ -39,6 +39,7 @@ use semel_record::{BatchHeader, idempotency::KeyedRecord};
 
 pub use self::{
     budget::{KeyBudget, KeyLimits, KeysFull},
+    log::KeyStart,
     transfer::{KeyExport, KeyImport},
 };
 use self::{
@@ -78,6 +79,8 @@ struct State<D: Disk> {
     unsealed: Option<(Timestamp, u64)>,
     /// The manifest on disk would mislead a start if the log grew: it has to be written first.
     is_unrecorded: bool,
+    /// The last seal has failed, and records wait for it to be deleted.
+    holds_records_back: bool,
     /// The runs for whose damage the manifest was written last.
     recorded_damage: Vec<u64>,
     /// Counts the changes after which a merge or an export that began before is void.

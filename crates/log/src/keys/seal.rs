@@ -6,7 +6,7 @@ use semel_env::Disk;
 use semel_model::{Millis, Offset, Timestamp};
 
 use super::{
-    KeyIndex,
+    KeyIndex, State,
     folder::Folder,
     manifest::{OpenManifest, OpenRun},
     tail::Tail,
@@ -84,13 +84,40 @@ impl<D: Disk> KeyIndex<D> {
         outcome
     }
 
+    /// Whether the manifest tells all that the index knows.
+    pub(super) fn is_sealed(&self) -> bool {
+        let state = self.state();
+        !state.is_unrecorded
+            && (state.end, state.window) == (state.sealed.sealed_end, state.sealed.window)
+            && state.transactions == state.sealed.transactions
+    }
+
+    /// Runs without a manifest are taken for damage, so a new index writes its manifest first.
+    pub(super) fn before_first_run(&self, folder: &mut Folder<D>) -> Result<(), StorageError> {
+        if folder.has_manifest {
+            return Ok(());
+        }
+        let sealed = self.state().sealed.clone();
+        folder.write_manifest(&sealed)
+    }
+
     /// Before an append: seals if the manifest is behind, or memory is used up.
     pub(super) fn make_room(&self, now: Timestamp) -> Result<(), StorageError> {
-        let is_needed = || {
-            let state = self.state();
-            let keys = state.tail.entries().len();
-            state.is_unrecorded || keys >= TAIL_KEYS_MAX || (keys > 0 && self.budget.is_out_of_memory())
-        };
+        self.seal_if(now, |state| state.is_unrecorded || self.is_tail_full(state))
+    }
+
+    /// In a replay: seals if memory is used up.
+    pub(super) fn free_memory(&self, now: Timestamp) -> Result<(), StorageError> {
+        self.seal_if(now, |state| self.is_tail_full(state))
+    }
+
+    fn is_tail_full(&self, state: &State<D>) -> bool {
+        let keys = state.tail.entries().len();
+        keys >= TAIL_KEYS_MAX || (keys > 0 && self.budget.is_out_of_memory())
+    }
+
+    fn seal_if(&self, now: Timestamp, condition: impl Fn(&State<D>) -> bool) -> Result<(), StorageError> {
+        let is_needed = || condition(&self.state());
         if !is_needed() {
             return Ok(());
         }
@@ -147,6 +174,7 @@ impl<D: Disk> KeyIndex<D> {
         if tail.entries().iter().all(|entry| entry.is_expired(window, now)) {
             return Ok(None);
         }
+        self.before_first_run(folder)?;
         let entries_max = tail.entries().len() as u64;
         let mut writer = RunWriter::new(folder.create_draft()?, entries_max, next.sealed_end, window);
         (tail.sorted())
@@ -179,6 +207,7 @@ impl<D: Disk> KeyIndex<D> {
         state.transactions.aborted.retain(|(_, first_offset), marker| next.may_hold(*first_offset, *marker));
         // Only a seal records the open transactions and the end of the index.
         state.is_unrecorded &= state.frozen.is_none();
+        state.holds_records_back &= state.frozen.is_none();
         let replaced = (std::mem::replace(&mut state.sealed, next), state.frozen.take());
         drop(state);
         // Closing the last descriptor of a large file that was removed takes long: not under the lock.

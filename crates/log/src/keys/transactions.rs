@@ -16,11 +16,18 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Takes note of a transactional batch; whether it begins a transaction.
-    pub(super) fn begin(&mut self, producer_id: ProducerId, offset: Offset) -> bool {
-        let known = self.open.len();
+    /// Takes note of a transactional batch.
+    pub(super) fn begin(&mut self, producer_id: ProducerId, offset: Offset) {
         self.open.entry(producer_id).or_insert(offset);
-        self.open.len() > known
+    }
+
+    /// Takes note that a transaction has been open since `first_offset`; whether that is news.
+    pub(super) fn reopen(&mut self, producer_id: ProducerId, first_offset: Offset) -> bool {
+        let is_news = self.open.get(&producer_id).is_none_or(|known| first_offset < *known);
+        if is_news {
+            self.open.insert(producer_id, first_offset);
+        }
+        is_news
     }
 
     pub(super) fn end(&mut self, producer_id: ProducerId, marker: Offset, is_aborted: bool) {

@@ -63,6 +63,7 @@ impl<D: Disk> KeyIndex<D> {
         let mut folder = self.folder();
         let is_usable = import.is_complete() && std::ptr::eq(&*import.index, self);
         let Some(manifest) = import.manifest.filter(|_| is_usable) else { return Err(changed(&folder.dir)) };
+        self.before_first_run(&mut folder)?;
         let runs = import.written.into_iter().map(|written| folder.adopt(written, &self.budget));
         let mut next = manifest.with_runs(runs.collect::<Result<_, _>>()?);
         // The leader may compact what is still to be copied from its log.
@@ -84,7 +85,7 @@ impl<D: Disk> KeyIndex<D> {
 }
 
 impl<D: Disk> KeyExport<D> {
-    /// The next chunk: at most `max_bytes`, but a page of 4 KiB at least and the manifest whole. The first call seals.
+    /// The next chunk: at most `max_bytes`, but a page of 4 KiB at least and the manifest whole. The first call seals what is not sealed.
     ///
     /// Errors: the disk's; a run is damaged; the index was truncated or closed since the export began.
     pub fn next_chunk(&mut self, max_bytes: usize, now: Timestamp) -> Result<Option<Bytes>, StorageError> {
@@ -114,7 +115,17 @@ impl<D: Disk> KeyExport<D> {
         if self.index.state().generation != self.generation {
             return Err(changed(&folder.dir));
         }
-        self.index.seal_in(&mut folder, now)?;
+        let is_lost = |run: &OpenRun<D>| run.file.is_damaged() && !run.span.is_expired(now);
+        if self.index.state().sealed.runs.iter().any(is_lost) {
+            return Err(StorageError::invalid(
+                "copy the idempotency keys in",
+                &folder.dir,
+                "they are damaged",
+            ));
+        }
+        if !self.index.is_sealed() {
+            self.index.seal_in(&mut folder, now)?;
+        }
         let mut manifest = self.index.state().sealed.clone();
         manifest.runs.retain(|run| !run.span.is_expired(now));
         let head = [&now.0.to_be_bytes()[..], &manifest.to_bytes()].concat();

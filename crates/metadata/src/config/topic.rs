@@ -126,7 +126,7 @@ settings! {
     SEMEL_DURABILITY: String =
         plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live().or_broker(&[("semel.durability", 1)]);
     /// Whether a record with the header `idempotency-key` is stored only once in its partition. Records from before it was turned on
-    /// do not count, and turning it off forgets all keys.
+    /// need not count, and turning it off deletes the index of keys.
     SEMEL_IDEMPOTENCY_KEYS: bool =
         plain("semel.idempotency.keys", "false").live().or_broker(&[("semel.idempotency.keys", 1)]).decided_by(Controller);
     /// How long an idempotency key is remembered at least, by the broker's clock, from the append of its record.

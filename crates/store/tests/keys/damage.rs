@@ -7,7 +7,7 @@ use super::*;
 const KEYS: u64 = 600;
 
 /// Three runs of one page of filter and three of entries, and ways to damage what is on disk.
-const DAMAGES: [fn(&Node); 5] = [
+const DAMAGES: [fn(&Node); 6] = [
     |node| node.disk.rot(&node.runs()[1], 100, 0xff).unwrap(),
     |node| node.disk.rot(&node.runs()[1], 2 * 4096 + 3, 1).unwrap(),
     |node| node.disk.remove_file(&node.runs()[1]).unwrap(),
@@ -15,6 +15,7 @@ const DAMAGES: [fn(&Node); 5] = [
         node.disk.write_atomic(&node.runs()[1], &node.disk.read(&node.runs()[0], 1 << 20).unwrap()).unwrap()
     },
     |node| node.disk.rot(&node.store.log.dir().join("semel-keys"), 20, 1).unwrap(),
+    |node| node.disk.remove_file(&node.store.log.dir().join("semel-keys")).unwrap(),
 ];
 
 fn damaged(damage: fn(&Node), has_records: bool) -> Node {
@@ -39,7 +40,7 @@ fn a_lookup_finds_the_key_or_fails() {
         let found = (0..KEYS).filter_map(|key| node.store.find_keys(&[keyed(key)], node.now).ok());
         assert!(
             found.inspect(|originals| assert_eq!(originals.len(), 1, "damage {number}")).count() > 0
-                || number == 4
+                || number >= 4
         );
         assert_eq!(node.store.keys_end(), KeysEnd::Missing, "damage {number}");
         assert!(!node.store.repair_keys(node.now).unwrap());
@@ -86,6 +87,54 @@ fn a_merge_does_not_hide_damage() {
     node.disk.rot(&node.runs()[1], 2 * 4096, 1).unwrap();
     assert!(node.keys().merge(node.now, &mut || true).is_err());
     assert!(node.keys().is_damaged() && node.runs().len() == 5);
+}
+
+#[test]
+fn a_damaged_index_is_refused_before_any_of_it_is_sent() {
+    let node = damaged(DAMAGES[2], false);
+    assert!(node.keys().export().next_chunk(8192, node.now).is_err());
+}
+
+#[test]
+fn a_power_cut_while_keys_are_turned_on_or_off_is_no_damage() {
+    for operations in 0..1000 {
+        let mut node = Node::new(operations, AMPLE, DAY);
+        node.store.drop_keys().unwrap();
+        node.append(0..10);
+        node.store.log.flush().unwrap();
+        node.disk.halt_after(operations);
+        let is_done = node.store.keep_keys(DAY, &node.budget, node.now).is_ok()
+            && node.keys().seal(node.now).is_ok()
+            && node.store.drop_keys().is_ok();
+        node.power_cut();
+        assert!(!node.keys().is_damaged(), "after {operations} operations");
+        if is_done {
+            return;
+        }
+    }
+    panic!("it does not end");
+}
+
+#[test]
+fn a_damaged_marker_does_not_leave_its_keys_to_the_next_transaction() {
+    let producer = ProducerId(9);
+    for (first, second, expected) in [
+        (Outcome::Abort, Outcome::Commit, [None, Some(3)]),
+        (Outcome::Commit, Outcome::Abort, [Some(1), None]),
+    ] {
+        let mut node = Node::new(1, AMPLE, DAY);
+        node.fill(1, 1);
+        node.copy(batch([1], Some(producer), node.now)).unwrap();
+        node.copy(marker(producer, first, node.now)).unwrap();
+        let marker_end = node.store.log.size_in_bytes();
+        node.copy(batch([3], Some(producer), node.now)).unwrap();
+        node.copy(marker(producer, second, node.now)).unwrap();
+        node.disk.rot(&node.store.log.dir().join(format!("{:020}.log", 0)), marker_end - 2, 0xff).unwrap();
+        node.disk.rot(&node.runs()[0], 4096, 1).unwrap();
+        assert!(node.keys().scrub(&mut |_| true).is_err());
+        assert!(node.store.repair_keys(node.now).unwrap());
+        assert_eq!(node.find([1, 3]), expected, "{first:?}");
+    }
 }
 
 /// An index that an earlier build wrote must be read the same.

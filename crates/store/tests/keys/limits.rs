@@ -106,6 +106,31 @@ fn on_a_full_disk_only_records_with_sealed_keys_are_deleted() {
 }
 
 #[test]
+fn on_a_full_disk_a_deletion_goes_as_far_as_keys_are_sealed_and_keys_can_be_turned_off() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.fill(1, 100);
+    node.append(100..200);
+    node.disk.set_capacity(Some(node.disk.used()));
+    assert!(node.store.log.delete_before(node.end(), node.end()).is_err());
+    assert_eq!(node.store.log.log_start_offset(), Offset(100));
+    node.store.drop_keys().unwrap();
+    assert!(node.store.log.delete_before(node.end(), node.end()).unwrap());
+}
+
+#[test]
+fn a_released_index_takes_nothing_of_the_budget_and_keeps_its_files() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    node.fill(2, 100);
+    node.append(200..300);
+    node.store.log.flush().unwrap();
+    node.keys().release();
+    assert_eq!((node.budget.memory_bytes(), node.budget.disk_bytes()), (0, 0));
+    assert_eq!(node.store.log.deletable_end(node.end()), Offset(200));
+    node.power_cut();
+    node.assert_has_exactly(300);
+}
+
+#[test]
 fn appends_and_lookups_go_on_while_other_threads_seal_and_merge() {
     let mut node = Node::new(1, AMPLE, DAY);
     let (keys, is_done) = (node.keys(), std::sync::atomic::AtomicBool::new(false));

@@ -1,6 +1,6 @@
 //! Keys go to another replica, and to another directory.
 
-use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Relocation};
+use semel_log::{DirectoryId, Identity, LogDir, PartitionName, Relocation, keys::KeyStart};
 use semel_model::TopicId;
 use semel_partition::fetcher::KeysEnd;
 
@@ -104,6 +104,27 @@ fn a_follower_that_hears_late_of_keys_has_the_latest_and_asks_for_the_rest() {
     node.store.keep_keys(DAY, &node.budget, node.now).unwrap();
     assert_eq!(node.store.keys_end(), KeysEnd::Missing);
     node.assert_has_exactly(10);
+}
+
+#[test]
+fn a_leader_that_hears_late_of_keys_reads_its_share_of_the_log_and_writes_nothing() {
+    for (indexes, first) in [(1, Some(0)), (100_000, None)] {
+        let mut node = Node::new(1, AMPLE, DAY);
+        node.store.drop_keys().unwrap();
+        (0..20).for_each(|batch| node.append(batch * 100..(batch + 1) * 100));
+        let (start, used) = (KeyStart { leads: true, indexes }, node.disk.used());
+        node.store.log.keep_keys(Some(DAY), start, &node.budget, node.now).unwrap();
+        assert_eq!((node.find([0, 1999]), node.disk.used()), (vec![first, Some(1999)], used));
+        assert!(!node.keys().is_missing_keys());
+    }
+}
+
+#[test]
+fn an_index_that_is_sealed_is_sent_without_a_write() {
+    let leader = leader();
+    leader.keys().seal(leader.now).unwrap();
+    leader.disk.set_capacity(Some(leader.disk.used()));
+    assert!(chunks(&leader).len() > 1);
 }
 
 #[test]
