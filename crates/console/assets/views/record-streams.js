@@ -1,0 +1,181 @@
+// Searching and following: records that arrive as a stream, with progress and a bound.
+
+import { ApiError, get, stream } from "../lib/api.js";
+import { h, patch } from "../lib/dom.js";
+import { bytes, count, plural } from "../lib/format.js";
+import { badge, card, chips, empty, failure } from "../ui/parts.js";
+import { recordTable } from "./record.js";
+
+/** @import { LogRecord, Search, StreamEvent } from "../api.js" */
+/** @import { Child } from "../lib/dom.js" */
+
+/** @typedef {Extract<StreamEvent, { type: "progress" }>} Progress */
+/** @typedef {Extract<StreamEvent, { type: "end" }>} End */
+
+const FOLLOWED_MAX = 100;
+const DRAW_PAUSE_MS = 150;
+
+const ENDINGS = {
+  complete: "Searched to the end",
+  matches: "Stopped at the limit of matches",
+  bytes: "Stopped at the limit of bytes",
+  time: "Stopped at the time limit",
+};
+
+/**
+ * One bounded search. "Search on" replaces its matches with the next ones, so the page stays bounded too.
+ * @param {AbortSignal} shown
+ * @param {Search} query
+ */
+export function search(shown, query) {
+  const region = h("div", { class: "stack" });
+
+  /** @param {string} [cursor] */
+  async function run(cursor) {
+    const stopped = new AbortController();
+    /** @type {LogRecord[]} */
+    const records = [];
+    /** @type {{ progress?: Progress, end?: End, error?: unknown, isOver?: boolean }} */
+    const state = {};
+    const draw = throttled(() => {
+      const { progress, end, error, isOver } = state;
+      const next = end ? end.cursor : progress?.cursor;
+      const control = isOver
+        ? next && end?.reason !== "complete" && button("Search on", () => run(next))
+        : button("Stop", () => stopped.abort());
+      const phase = isOver ? (end ? ENDINGS[end.reason] : "Stopped") : "Searching";
+      const bar = !isOver && h("progress", { "aria-label": "Offsets searched", max: progress?.total || null, value: progress?.scanned });
+      const status = `${phase}: ${count(records.length)} found${progress ? ` in ${count(progress.scanned)} of ${plural(progress.total ?? 0, "offset")} (${bytes(progress.bytes)})` : ""}.`;
+      const nothing = empty(isOver ? "No record matches" : "No match yet");
+      patch(
+        region,
+        results([h("span", { role: "status" }, status), chips(bar, control)], recordTable(query.topic, records, nothing), error),
+      );
+    });
+    draw();
+    const signal = AbortSignal.any([shown, stopped.signal]);
+    try {
+      for await (const events of stream("/api/records/search", cursor ? { ...query, from: undefined, cursor } : query, signal)) {
+        for (const event of events) {
+          if (event.type === "record") records.push(event.record);
+          else if (event.type === "progress") state.progress = event;
+          else if (event.type === "end") state.end = event;
+          else if (event.type === "error") throw new ApiError(500, event.error);
+        }
+        draw();
+      }
+    } catch (error) {
+      if (!signal.aborted) state.error = error;
+    }
+    state.isOver = true;
+    draw();
+  }
+
+  void run();
+  return region;
+}
+
+/**
+ * The newest records, and each that is written from now on. Open ones change when their transaction ends.
+ * @param {AbortSignal} shown
+ * @param {Search} query
+ * @param {boolean} isFiltered
+ */
+export function follow(shown, { from: _, ...query }, isFiltered) {
+  const region = h("div", { class: "stack" });
+  /** @type {LogRecord[]} The newest first. */
+  let records = [];
+  /** @type {{ cursor?: string, skipped: number, error?: unknown }} */
+  const state = { skipped: 0 };
+
+  const draw = throttled(() => {
+    const skipped = state.skipped > 0 ? ` ${count(state.skipped)} came too fast to be shown.` : "";
+    const status = state.error
+      ? [badge("bad", "interrupted"), button("Follow again", run)]
+      : chips(badge("good", "live"), `The newest ${FOLLOWED_MAX} are kept.${skipped}`);
+    // No event says when the last stable offset passes a record, so this table does not claim that one is held.
+    const rows = records.map((record) => ({ ...record, held: false }));
+    patch(region, results(status, recordTable(query.topic, rows, empty("Waiting for records")), state.error));
+  });
+
+  /** @param {StreamEvent} event */
+  function take(event) {
+    if (event.type === "error") throw new ApiError(500, event.error);
+    if (event.type === "record") {
+      // After an interruption, what came since the last cursor comes again.
+      const { partition, offset } = event.record;
+      const others = records.filter((record) => record.partition !== partition || record.offset !== offset);
+      records = [event.record, ...others].slice(0, FOLLOWED_MAX);
+    } else if (event.type === "outcome") {
+      const ended = records.filter((record) => record.partition === event.partition && record.producerId === event.producerId);
+      for (const record of ended) if (record.state === "open" && record.offset < event.offset) record.state = event.state;
+    } else {
+      state.cursor = event.cursor ?? state.cursor;
+      if (event.type === "progress") state.skipped = event.skipped;
+    }
+  }
+
+  async function run() {
+    state.error = undefined;
+    try {
+      if (!state.cursor && !isFiltered) {
+        const page = await get("/api/records", { topic: query.topic, partition: query.partition, markers: query.markers }, shown);
+        records = page.records.toReversed();
+        state.cursor = page.end;
+      }
+      // The server ends each stream after a while, and the next goes on at its cursor.
+      for (let hasEnded = true; hasEnded; ) {
+        hasEnded = false;
+        draw();
+        for await (const events of stream("/api/records/follow", { ...query, cursor: state.cursor }, shown)) {
+          events.forEach(take);
+          hasEnded ||= events.some((event) => event.type === "end");
+          draw();
+        }
+      }
+      throw new Error("the console closed the stream");
+    } catch (error) {
+      state.error = error;
+      draw();
+    }
+  }
+
+  void run();
+  return region;
+}
+
+/**
+ * @param {Child} status
+ * @param {Child} records
+ * @param {unknown} error
+ */
+function results(status, records, error) {
+  return [h("div", { class: "stack" }, error !== undefined && failure(error)), card(null, [h("header", {}, status), records])];
+}
+
+/**
+ * @param {string} label
+ * @param {() => unknown} click
+ */
+function button(label, click) {
+  return h("button", { type: "button", class: "small", click }, label);
+}
+
+/**
+ * Draws at once, and then at most once in each pause, however fast events arrive.
+ * @param {() => void} draw
+ */
+function throttled(draw) {
+  let isPausing = false;
+  let isStale = false;
+  return function request() {
+    isStale = isPausing;
+    if (isPausing) return;
+    isPausing = true;
+    draw();
+    setTimeout(() => {
+      isPausing = false;
+      if (isStale) request();
+    }, DRAW_PAUSE_MS);
+  };
+}
