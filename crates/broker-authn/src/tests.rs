@@ -28,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::{
     Authenticator, Config, Error, Refused,
-    jwks::{DOCUMENT_BYTES_MAX, Source, provider},
+    jwks::{DOCUMENT_BYTES_MAX, Source},
 };
 
 const OAUTHBEARER: &str = "sasl.enabled.mechanisms=OAUTHBEARER sasl.oauthbearer.expected.issuer=issuer \
@@ -222,7 +222,8 @@ async fn a_fetch_is_bounded_and_trusts_the_given_ca_only() {
     let [own, other] =
         [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
     let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).unwrap();
-    let tls = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions().unwrap();
+    let provider = semel_service::http_client::provider();
+    let tls = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let tls = tls.with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key);
     let (issuer, url) = Issuer::start(Some(Arc::new(tls.unwrap()).into())).await;
     let dir = tempfile::tempdir().unwrap();

@@ -82,6 +82,12 @@ impl Acceptor {
         }
     }
 
+    /// Its connections are encrypted with these certificates.
+    #[must_use]
+    pub fn with_tls(self, tls: Tls, speaks: Speaks) -> Self {
+        Self { tls: Some((tls, speaks)), ..self }
+    }
+
     /// With the certificates of this process, if it has any. An open node has nothing but a caller's certificate to keep strangers out.
     pub(crate) fn for_grpc(self) -> Self {
         let takes_both = matches!(node::own().transport(), Transport::AcceptsTls | Transport::PrefersTls);

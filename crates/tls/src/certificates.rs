@@ -80,6 +80,8 @@ pub(crate) enum Purpose {
     Listener,
     /// `tls.crt` and `tls.key` only to log in by them.
     Client,
+    /// `ca.crt` alone.
+    Anonymous,
 }
 
 /// One's own certificate, and the authorities that one trusts. Cheap to clone; all clones are one.
@@ -113,6 +115,11 @@ impl Tls {
     /// As [`load`](Self::load), for a client: it needs `ca.crt` only, and shows `tls.crt` if that and `tls.key` are there.
     pub fn load_client(settings: &Settings) -> Result<Self, Error> {
         Self::load_for(Purpose::Client, settings)
+    }
+
+    /// As [`load_client`](Self::load_client), but it never shows a certificate: for a client that acts for others.
+    pub fn load_anonymous(settings: &Settings) -> Result<Self, Error> {
+        Self::load_for(Purpose::Anonymous, settings)
     }
 
     /// As [`load`](Self::load), for a listener with certificates of its own. `ca.crt` has the CAs of its clients, and need not
@@ -205,7 +212,11 @@ impl Material {
         let [chain, key, authorities] = FILES;
         let mut material = Self { chain: Vec::new(), key: None, roots: RootCertStore::empty() };
         // Half a pair is a mistake, and must not turn a user into nobody.
-        let has_own = purpose != Purpose::Client || !is_absent(dir, chain) || !is_absent(dir, key);
+        let has_own = match purpose {
+            Purpose::Node | Purpose::Listener => true,
+            Purpose::Client => !is_absent(dir, chain) || !is_absent(dir, key),
+            Purpose::Anonymous => false,
+        };
         if has_own {
             material.chain = files::certificates(dir, chain)?;
         }

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::source::FetchError;
 pub(crate) use self::source::Source;
 #[cfg(test)]
-pub(crate) use self::source::{DOCUMENT_BYTES_MAX, provider};
+pub(crate) use self::source::DOCUMENT_BYTES_MAX;
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The least time between two fetches: anybody can send a token with a key id of their own making.
