@@ -1,17 +1,12 @@
 //! `semel dlq list` and `semel dlq show`.
 
-use std::collections::BTreeMap;
-
-use semel_client::{Cluster, DeadLetter, GroupPosition, v1};
+use semel_client::{Cluster, DeadLetter};
+use semel_dlq::{Count, Found, Kind, Letters, Place, Progress, Span, Summary};
 use semel_input::escaped;
 use semel_model::{Offset, PartitionIndex, Timestamp};
 use serde_json::{Value, json};
 
-use super::{
-    ListArgs, kind,
-    letters::{Found, Letters, Place, Span},
-    progress::{GROUP, Progress},
-};
+use super::ListArgs;
 use crate::{
     Global, Output,
     failure::Failure,
@@ -20,65 +15,30 @@ use crate::{
     time,
 };
 
-/// Kinds that are told apart; what comes after counts as one.
-const KINDS_MAX: usize = 1000;
-
-/// Letters of one origin and one cause.
-#[derive(Default)]
-pub(super) struct Kind {
-    letters: i64,
-    put_back: i64,
-    /// When the last one died.
-    last: Option<Timestamp>,
-    /// The last one.
-    example: Option<Place>,
-}
-
-type Key = (String, Option<String>, String);
-
-/// What there is, by topic, group and cause.
-#[derive(Default)]
-pub(super) struct Summary(BTreeMap<Key, Kind>);
-
-impl Summary {
-    pub(super) fn add(&mut self, found: &Found, is_back: bool) {
-        let DeadLetter { topic, group, cause, .. } = &found.letter;
-        let mut key = (topic.clone(), group.clone(), kind(cause));
-        if self.0.len() >= KINDS_MAX && !self.0.contains_key(&key) {
-            key.2 = "any other cause".to_owned();
-        }
-        let kind = self.0.entry(key).or_default();
-        kind.letters += 1;
-        kind.put_back += i64::from(is_back);
-        kind.last = kind.last.max(found.died);
-        kind.example = Some(found.place);
+pub(super) fn print_summary(summary: &Summary, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let time = |kind: &Count| kind.last.map(time::format);
+    if json {
+        let row = |((topic, group, cause), kind): (&Kind, &Count)| {
+            json!({
+                "topic": topic, "group": group, "cause": cause, "letters": kind.letters,
+                "put_back": kind.put_back, "last": time(kind), "example": kind.example.map(|one| one.to_string()),
+            })
+        };
+        return io.json(&summary.iter().map(row).collect());
     }
-
-    pub(super) fn print(&self, json: bool, io: &mut Io) -> Result<(), Failure> {
-        let time = |kind: &Kind| kind.last.map(time::format);
-        if json {
-            let row = |((topic, group, cause), kind): (&Key, &Kind)| {
-                json!({
-                    "topic": topic, "group": group, "cause": cause, "letters": kind.letters,
-                    "put_back": kind.put_back, "last": time(kind), "example": kind.example.map(|one| one.to_string()),
-                })
-            };
-            return io.json(&self.0.iter().map(row).collect());
-        }
-        let mut table = Table::new(&["TOPIC", "GROUP", ">LETTERS", ">PUT BACK", "LAST", "EXAMPLE", "CAUSE"]);
-        for ((topic, group, cause), kind) in &self.0 {
-            table.row([
-                topic.clone(),
-                group.clone().unwrap_or_else(|| "-".to_owned()),
-                count(kind.letters),
-                count(kind.put_back),
-                time(kind).unwrap_or_else(|| "-".to_owned()),
-                kind.example.map_or_else(String::new, |one| one.to_string()),
-                line(cause),
-            ]);
-        }
-        io.print(&table.render())
+    let mut table = Table::new(&["TOPIC", "GROUP", ">LETTERS", ">PUT BACK", "LAST", "EXAMPLE", "CAUSE"]);
+    for ((topic, group, cause), kind) in summary.iter() {
+        table.row([
+            topic.clone(),
+            group.clone().unwrap_or_else(|| "-".to_owned()),
+            count(kind.letters),
+            count(kind.put_back),
+            time(kind).unwrap_or_else(|| "-".to_owned()),
+            kind.example.map_or_else(String::new, |one| one.to_string()),
+            line(cause),
+        ]);
     }
+    io.print(&table.render())
 }
 
 /// Text that keeps to its line, and to a line's length.
@@ -91,29 +51,6 @@ fn line(text: &str) -> String {
     line
 }
 
-/// What is known to have been put back, of all partitions.
-pub(super) async fn positions(
-    cluster: &Cluster,
-    topic: &str,
-    spans: &[Span],
-) -> Result<BTreeMap<PartitionIndex, Progress>, Failure> {
-    let partitions = spans.iter().map(|span| span.partition.get()).collect();
-    let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
-    let known: BTreeMap<PartitionIndex, GroupPosition> = cluster
-        .group(GROUP)
-        .positions(vec![wanted])
-        .await?
-        .into_iter()
-        .map(|one| (one.partition, one))
-        .collect();
-    let view = cluster.topic(topic).await?;
-    let progress = |span: &Span| {
-        let progress = Progress::new(&view.topic_id, known.get(&span.partition), span.from);
-        (span.partition, progress)
-    };
-    Ok(spans.iter().map(progress).collect())
-}
-
 pub(super) async fn run(
     cluster: &Cluster,
     args: &ListArgs,
@@ -121,9 +58,9 @@ pub(super) async fn run(
     io: &mut Io,
 ) -> Result<(), Failure> {
     let ListArgs { topic, which, each } = args;
-    let json = global.output == Output::Json;
+    let (json, which) = (global.output == Output::Json, which.filter());
     let spans = Span::all(cluster, topic).await?;
-    let progress = positions(cluster, topic, &spans).await?;
+    let progress = Progress::load(cluster, topic, &spans).await?;
     let (mut summary, mut rows, mut others, mut all) = (Summary::default(), Vec::new(), 0, 0);
     for span in spans {
         let mut letters = Letters::read(cluster, topic, span);
@@ -145,7 +82,7 @@ pub(super) async fn run(
         others += letters.others;
     }
     if !each {
-        summary.print(json, io)?;
+        print_summary(&summary, json, io)?;
     } else if !json {
         let mut table = Table::new(&["LETTER", "FROM", "GROUP", "DIED", "STATE", "CAUSE"]);
         rows.into_iter().for_each(|row| table.row(row));
@@ -233,7 +170,7 @@ pub(super) async fn show(
         next: Some(format!("see which there are: semel dlq list {topic} --each")),
     };
     let span = span.ok_or_else(missing)?;
-    let progress = positions(cluster, topic, &[span]).await?;
+    let progress = Progress::load(cluster, topic, &[span]).await?;
     let at = Offset(place.offset);
     let mut letters = Letters::read(cluster, topic, Span { from: at, until: at.next(), ..span });
     let found = letters.next().await?.filter(|found| found.place == place).ok_or_else(missing)?;

@@ -1,16 +1,11 @@
 //! `semel dlq …`: what could not be delivered or handled, and putting it back.
-//!
-//! [`letters`] reads them, [`progress`] knows which of them were put back, [`replay`] does that.
 
-mod letters;
 mod list;
-mod progress;
 mod replay;
 
 use clap::{Args, Subcommand};
-use semel_client::DeadLetter;
+use semel_dlq::{Filter, Place};
 
-use self::letters::Place;
 use crate::{Global, failure::Failure, output::Io};
 
 /// What to do with dead letters.
@@ -81,29 +76,10 @@ pub(crate) struct Which {
 }
 
 impl Which {
-    fn has(&self, place: Place, letter: &DeadLetter) -> bool {
-        let is_fine = |wanted: &Option<String>, found: Option<&str>| {
-            wanted.as_deref().is_none_or(|wanted| found == Some(wanted))
-        };
-        let says = |text: &String| kind(&letter.cause).contains(&**text) || letter.error.contains(&**text);
-        is_fine(&self.from, Some(&letter.topic))
-            && is_fine(&self.group, letter.group.as_deref())
-            && self.cause.as_ref().is_none_or(says)
-            && (self.letter.is_empty() || self.letter.contains(&place))
+    fn filter(&self) -> Filter {
+        let Self { from, group, cause, letter: letters } = self.clone();
+        Filter { from, group, cause, letters }
     }
-}
-
-/// A cause without its numbers, by which letters are counted: `missing field at line # column #`.
-fn kind(cause: &str) -> String {
-    let mut kind = String::with_capacity(cause.len());
-    for letter in cause.chars() {
-        match letter {
-            '0'..='9' if kind.ends_with('#') => {}
-            '0'..='9' => kind.push('#'),
-            other => kind.push(other),
-        }
-    }
-    kind
 }
 
 impl DlqCommand {
@@ -122,22 +98,5 @@ pub(crate) async fn run(command: DlqCommand, global: &Global, io: &mut Io) -> Re
         DlqCommand::List(args) => list::run(&cluster, &args, global, io).await,
         DlqCommand::Show { topic, letter } => list::show(&cluster, &topic, letter, global, io).await,
         DlqCommand::Replay(args) => replay::run(&cluster, &args, global, io).await,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn causes_are_counted_without_their_numbers() {
-        for (cause, expected) in [
-            ("MESSAGE_TOO_LARGE", "MESSAGE_TOO_LARGE"),
-            ("missing field at line 12 column 7", "missing field at line # column #"),
-            ("4711", "#"),
-            ("", ""),
-        ] {
-            assert_eq!(kind(cause), expected);
-        }
     }
 }

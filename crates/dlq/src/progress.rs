@@ -12,11 +12,13 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use semel_client::GroupPosition;
+use semel_client::{Cluster, Error, GroupPosition, v1};
 use semel_model::{Offset, PartitionIndex};
 
+use crate::Span;
+
 /// The group whose positions these are. It has no members.
-pub(super) const GROUP: &str = "semel-dlq";
+pub const GROUP: &str = "semel-dlq";
 /// What a group's coordinator takes (`offset.metadata.max.bytes`).
 const NOTE_BYTES_MAX: usize = 4096;
 
@@ -25,11 +27,11 @@ const NOTE_BYTES_MAX: usize = 4096;
 #[error(
     "too many dead letters stand in single file between those that were put back: there is no room to note them"
 )]
-pub(super) struct TooScattered;
+pub struct TooScattered;
 
 /// Of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Progress {
+pub struct Progress {
     topic_id: String,
     /// First and last offset of each run that was put back, in order, with what lies between the letters. The first run begins
     /// before all offsets, so there always is one.
@@ -37,8 +39,31 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// What is known to have been put back, of all partitions.
+    pub async fn load(
+        cluster: &Cluster,
+        topic: &str,
+        spans: &[Span],
+    ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
+        let partitions = spans.iter().map(|span| span.partition.get()).collect();
+        let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
+        let known: BTreeMap<PartitionIndex, GroupPosition> = cluster
+            .group(GROUP)
+            .positions(vec![wanted])
+            .await?
+            .into_iter()
+            .map(|one| (one.partition, one))
+            .collect();
+        let view = cluster.topic(topic).await?;
+        let progress = |span: &Span| {
+            let progress = Self::new(&view.topic_id, known.get(&span.partition), span.from);
+            (span.partition, progress)
+        };
+        Ok(spans.iter().map(progress).collect())
+    }
+
     /// As it is known to the group, if it is. Nothing is before `start`.
-    pub(super) fn new(topic_id: &str, known: Option<&GroupPosition>, start: Offset) -> Self {
+    pub(crate) fn new(topic_id: &str, known: Option<&GroupPosition>, start: Offset) -> Self {
         let mut progress = Self { topic_id: topic_id.to_owned(), done: BTreeMap::new() };
         // Some of it may have been deleted.
         progress.insert(-1, start.get() - 1);
@@ -71,28 +96,30 @@ impl Progress {
         self.done.insert(first, last);
     }
 
-    pub(super) fn has(&self, offset: i64) -> bool {
+    /// Whether the letter at this offset was put back.
+    #[must_use]
+    pub fn has(&self, offset: i64) -> bool {
         self.done.range(..=offset).next_back().is_some_and(|(_, last)| *last >= offset)
     }
 
     /// Everything before was put back.
-    pub(super) fn position(&self) -> Offset {
+    pub(crate) fn position(&self) -> Offset {
         Offset(self.done.first_key_value().map_or(0, |(_, last)| last + 1))
     }
 
-    pub(super) fn add(&mut self, offset: i64) {
+    pub(crate) fn add(&mut self, offset: i64) {
         self.insert(offset, offset);
     }
 
     /// No letter lies between these two: if both were put back, they are of one run.
-    pub(super) fn join(&mut self, earlier: i64, later: i64) {
+    pub(crate) fn join(&mut self, earlier: i64, later: i64) {
         if earlier < later && self.has(earlier) && self.has(later) {
             self.insert(earlier, later);
         }
     }
 
     /// For the transaction that makes it so.
-    pub(super) fn commit(
+    pub(crate) fn commit(
         &self,
         topic: &str,
         partition: PartitionIndex,

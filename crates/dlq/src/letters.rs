@@ -2,16 +2,16 @@
 
 use std::{fmt, str::FromStr};
 
-use semel_client::{Cluster, DeadLetter, Header, Isolation, NewRecord, ReadOptions, Reader, v1};
+use semel_client::{Cluster, DeadLetter, Error, Header, Isolation, NewRecord, ReadOptions, Reader, v1};
 use semel_model::{Offset, PartitionIndex, Timestamp};
-
-use crate::{failure::Failure, position::Position};
 
 /// Where a dead letter lies in its topic: `PARTITION/OFFSET`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+    /// The partition of the dead-letter topic.
+    pub partition: i32,
+    /// The offset in it.
+    pub offset: i64,
 }
 
 /// A text that names no place.
@@ -38,49 +38,52 @@ impl fmt::Display for Place {
 }
 
 /// A letter as it lies there.
-pub(super) struct Found {
-    pub(super) place: Place,
+pub struct Found {
+    /// Where it lies.
+    pub place: Place,
     /// When it became one.
-    pub(super) died: Option<Timestamp>,
-    pub(super) letter: DeadLetter,
+    pub died: Option<Timestamp>,
+    /// The record, its source and its error.
+    pub letter: DeadLetter,
 }
 
-/// What a partition had when the command began: nothing that comes later is looked at, so that what dies again does not go round.
+/// What a partition had when the work began: nothing that comes later is looked at, so that what dies again does not go round.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
-    pub(super) partition: PartitionIndex,
-    pub(super) from: Offset,
+pub struct Span {
+    /// The partition of the dead-letter topic.
+    pub partition: PartitionIndex,
+    /// Inclusive.
+    pub from: Offset,
     /// Exclusive.
-    pub(super) until: Offset,
+    pub until: Offset,
 }
 
 impl Span {
     /// Of each partition, as committed readers see it.
-    pub(super) async fn all(cluster: &Cluster, topic: &str) -> Result<Vec<Self>, Failure> {
+    pub async fn all(cluster: &Cluster, topic: &str) -> Result<Vec<Self>, Error> {
         let count = i32::try_from(cluster.topic(topic).await?.partitions.len()).unwrap_or(i32::MAX);
         let mut spans = Vec::new();
         for partition in (0..count).map(PartitionIndex) {
-            let find = async |position: Position| {
-                position.resolve(cluster, topic, partition, Isolation::ReadCommitted).await
-            };
-            let (from, until) = (find(Position::Beginning).await?, find(Position::End).await?);
-            spans.push(Self { partition, from, until });
+            let log = cluster.offsets(topic, partition, Isolation::ReadCommitted).await?;
+            spans.push(Self { partition, from: log.start, until: log.end });
         }
         Ok(spans)
     }
 }
 
 /// The letters of one partition, in order.
-pub(super) struct Letters {
+pub struct Letters {
     partition: i32,
     reader: Reader,
     ready: std::vec::IntoIter<v1::Record>,
     /// Records that are no dead letters.
-    pub(super) others: i64,
+    pub others: i64,
 }
 
 impl Letters {
-    pub(super) fn read(cluster: &Cluster, topic: &str, span: Span) -> Self {
+    /// Begins to read.
+    #[must_use]
+    pub fn read(cluster: &Cluster, topic: &str, span: Span) -> Self {
         let options = ReadOptions {
             until: Some(span.until),
             stop_at_end: true,
@@ -92,7 +95,7 @@ impl Letters {
     }
 
     /// `None`: that was all.
-    pub(super) async fn next(&mut self) -> Result<Option<Found>, Failure> {
+    pub async fn next(&mut self) -> Result<Option<Found>, Error> {
         loop {
             for record in self.ready.by_ref() {
                 let place = Place { partition: self.partition, offset: record.offset };

@@ -1,0 +1,247 @@
+//! Replaying: letters and the note that they were put back, in one transaction.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use semel_client::{
+    Aborted, Cluster, Error, Fatal, ProducerRecord, Reason, Transaction, TransactionError, Transactional,
+    TransactionalConfig,
+};
+use semel_model::PartitionIndex;
+use tokio::time::Instant;
+
+use crate::{Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered};
+
+/// Between two attempts.
+const PAUSE: Duration = Duration::from_millis(200);
+/// Keys, values and headers in one transaction.
+const BYTES_MAX: usize = 16 << 20;
+
+/// What to put back, and how.
+#[derive(Clone, Debug)]
+pub struct Replay {
+    /// The dead-letter topic.
+    pub topic: String,
+    /// Which letters.
+    pub filter: Filter,
+    /// The topic that they go to; `None`: each to its source.
+    pub to: Option<String>,
+    /// Whether those that may have arrived go too.
+    pub uncertain: bool,
+    /// The most letters in one transaction.
+    pub at_once: usize,
+    /// Whether they are only counted.
+    pub dry_run: bool,
+    /// For how long failed transactions are repeated without progress.
+    pub timeout: Duration,
+}
+
+/// What was done, or would be.
+#[derive(Debug, Default)]
+pub struct Tally {
+    /// By the topic that they went to.
+    pub topics: BTreeMap<String, i64>,
+    /// Groups that could not handle them.
+    pub groups: BTreeSet<String>,
+    /// May have arrived, and were not asked for.
+    pub uncertain: i64,
+    /// By source and cause.
+    pub summary: Summary,
+}
+
+impl Tally {
+    /// How many letters were put back.
+    #[must_use]
+    pub fn count(&self) -> i64 {
+        self.topics.values().sum()
+    }
+}
+
+/// Why not all letters were put back.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// A call failed, or a record was refused.
+    #[error(transparent)]
+    Client(#[from] Error),
+    /// A transaction failed for good, or again and again.
+    #[error(transparent)]
+    Transaction(TransactionError),
+    /// Only one replay of a topic runs at a time.
+    #[error("another replay of this topic has begun, and goes on instead of this one")]
+    Fenced,
+    /// The progress can't be noted.
+    #[error(transparent)]
+    TooScattered(#[from] TooScattered),
+}
+
+/// Why a pass ended early.
+enum Stopped {
+    /// Nothing of the last transaction counts, or nobody knows: the group does.
+    Again(TransactionError),
+    Failed(ReplayError),
+}
+
+impl From<ReplayError> for Stopped {
+    fn from(error: ReplayError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<Error> for Stopped {
+    fn from(error: Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn stopped(error: TransactionError) -> Stopped {
+    match error {
+        TransactionError::Aborted(Aborted(Error::Undelivered(record)))
+        | TransactionError::Fatal(Fatal(Error::Undelivered(record)))
+            if record.reason == Reason::Refused =>
+        {
+            Stopped::Failed(Error::Undelivered(record).into())
+        }
+        TransactionError::Aborted(_) | TransactionError::Undecided(_) | TransactionError::Committed(_) => {
+            Stopped::Again(error)
+        }
+        TransactionError::Fenced(_) => Stopped::Failed(ReplayError::Fenced),
+        TransactionError::Fatal(_) | TransactionError::Unavailable(_) => {
+            Stopped::Failed(ReplayError::Transaction(error))
+        }
+    }
+}
+
+impl Replay {
+    /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails.
+    pub async fn run(&self, cluster: &Cluster, spans: &[Span], tally: &mut Tally) -> Result<(), ReplayError> {
+        let mut heard = Instant::now();
+        loop {
+            let before = tally.count();
+            let error = match Box::pin(self.attempt(cluster, spans, tally)).await {
+                Ok(()) => return Ok(()),
+                Err(Stopped::Failed(cause)) => return Err(cause),
+                Err(Stopped::Again(error)) => error,
+            };
+            if tally.count() > before {
+                heard = Instant::now();
+            }
+            if heard.elapsed() >= self.timeout {
+                return Err(ReplayError::Transaction(error));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    async fn attempt(&self, cluster: &Cluster, spans: &[Span], tally: &mut Tally) -> Result<(), Stopped> {
+        let mut producer = if self.dry_run {
+            None
+        } else {
+            // One for each dead-letter topic: what an earlier run left open is decided first, and one that still runs is fenced.
+            let id = format!("{GROUP}-{}", self.topic);
+            Some(cluster.transactional(&id, TransactionalConfig::default()).await.map_err(stopped)?)
+        };
+        tally.uncertain = 0;
+        let mut progress = Progress::load(cluster, &self.topic, spans).await?;
+        for span in spans {
+            let Some(progress) = progress.remove(&span.partition) else { continue };
+            let pass = Pass { cluster, replay: self, partition: span.partition, progress };
+            pass.run(*span, producer.as_mut(), tally).await?;
+        }
+        Ok(())
+    }
+}
+
+/// One partition, from its first letter that is not done to where it ended when the replay began.
+struct Pass<'a> {
+    cluster: &'a Cluster,
+    replay: &'a Replay,
+    partition: PartitionIndex,
+    progress: Progress,
+}
+
+impl Pass<'_> {
+    async fn run(
+        mut self,
+        span: Span,
+        mut producer: Option<&mut Transactional>,
+        tally: &mut Tally,
+    ) -> Result<(), Stopped> {
+        let from = self.progress.position().max(span.from);
+        if from >= span.until {
+            return Ok(());
+        }
+        let mut letters = Letters::read(self.cluster, &self.replay.topic, Span { from, ..span });
+        let (mut chosen, mut bytes, mut previous) = (Vec::new(), 0, from.get() - 1);
+        while let Some(found) = letters.next().await? {
+            let offset = found.place.offset;
+            if !self.progress.has(offset) && self.replay.filter.has(found.place, &found.letter) {
+                if found.letter.is_uncertain && !self.replay.uncertain {
+                    tally.uncertain += 1;
+                } else {
+                    self.progress.add(offset);
+                    bytes += size(&found);
+                    chosen.push(found);
+                }
+            }
+            self.progress.join(previous, offset);
+            previous = offset;
+            if chosen.len() >= self.replay.at_once || bytes >= BYTES_MAX {
+                self.put_back(std::mem::take(&mut chosen), &mut producer, tally).await?;
+                bytes = 0;
+            }
+        }
+        if !chosen.is_empty() {
+            self.put_back(chosen, &mut producer, tally).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_back(
+        &self,
+        letters: Vec<Found>,
+        producer: &mut Option<&mut Transactional>,
+        tally: &mut Tally,
+    ) -> Result<(), Stopped> {
+        if let Some(producer) = producer {
+            let position =
+                self.progress.commit(&self.replay.topic, self.partition).map_err(ReplayError::from)?;
+            let mut transaction = producer.begin().await.map_err(stopped)?;
+            for found in &letters {
+                self.send(&transaction, found).await?;
+            }
+            transaction.send_offsets(GROUP, [position]);
+            transaction.commit().await.map_err(stopped)?;
+        }
+        for found in letters {
+            tally.summary.add(&found, false);
+            *tally.topics.entry(self.target(&found).to_owned()).or_default() += 1;
+            tally.groups.extend(found.letter.group);
+        }
+        Ok(())
+    }
+
+    fn target<'a>(&'a self, found: &'a Found) -> &'a str {
+        self.replay.to.as_deref().unwrap_or(&found.letter.topic)
+    }
+
+    async fn send(&self, transaction: &Transaction<'_>, found: &Found) -> Result<(), Stopped> {
+        let topic = self.target(found);
+        let count = self.cluster.topic(topic).await?.partitions.len();
+        // Where it was, as its key may not decide that; but not in a topic that has no such partition.
+        let partition = found.letter.partition.filter(|partition| {
+            self.replay.to.is_none()
+                && usize::try_from(partition.get()).is_ok_and(|partition| partition < count)
+        });
+        let record = ProducerRecord { partition, ..found.letter.record.to(topic) };
+        transaction.send(record).await.map_err(stopped)
+    }
+}
+
+fn size(found: &Found) -> usize {
+    let record = &found.letter.record;
+    let length = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
+    let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
+    length(&record.key) + length(&record.value) + headers.sum::<usize>()
+}
