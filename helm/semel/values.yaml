@@ -222,6 +222,31 @@ acls:
   #     - {group: billing-, prefixed: true, operations: [read]}
   #     - {topic: "*", operations: [write], deny: true, host: 10.2.0.0/16}
 
+# The web console, as the Service RELEASE-console at port 9390.
+console:
+  enabled: false
+  # How people log in: scram, oidc or both; they need `nodes`. [none]: whoever reaches it may do everything.
+  login: [scram]
+  # Its address in the browser, such as https://semel.example.com behind an Ingress.
+  url: ""
+  readOnly: false
+  sessionLifetime: 8h
+  # Of a Secret with tls.crt and tls.key, to serve HTTPS itself.
+  httpsSecretName: ""
+  # The console as a client of oidc.issuer. Its redirect URI there is `url` with /auth/callback.
+  oidc:
+    clientId: ""
+    # Of a Secret whose key `secret` has the client's secret. Default: it is a public client.
+    secretName: ""
+    scope: openid
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 1Gi}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+
 # A pod for `kubectl exec deploy/semel-toolbox -- semel …`; its log is what happens in the cluster.
 toolbox:
   enabled: true
@@ -237,6 +262,8 @@ networkPolicy:
   grpcClients: []
   # Who may read metrics; nothing named: everybody.
   metrics: []
+  # Who may reach the console; nothing named: everybody if it has logins, else only `kubectl port-forward`.
+  console: []
 
 telemetry:
   # In the syntax of RUST_LOG.

@@ -38,6 +38,9 @@ REFUSED = [
     ("nodes.authentication=log", "needs a node identity"),
     ("nodes.secretName=node," + ",".join(f"listeners[0].{one}" for one in ("name=a", "port=9092", "protocol=SSL", "clientAuth=required", "tlsSecretName=a")),
      "gRPC would let in anybody"),
+    ("console.enabled=true", "the console would let in anybody"),
+    ("console.enabled=true,console.login={none,scram}", "none goes with no other method"),
+    ("console.enabled=true,nodes.secretName=node", "no listener asks for SCRAM"),
     ("acls.enabled=true", "gRPC would be a way round every ACL"),
     (r"broker.settings.authorizer\.class\.name=x", "use the value acls.enabled"),
     *((setting, answer, f"--values={VALUES}/secured.yaml") for setting, answer in [
@@ -59,6 +62,8 @@ REFUSED = [
         ("broker.external.enabled=false", "set broker.external.enabled=true"),
         ("users.required=false", "users.required is false"),
         ("oidc.caSecretName=", "the images have no CAs"),
+        ("console.login={none}", "gRPC is closed: use scram or oidc"),
+        ("console.url=", "needs console.oidc.clientId, console.url"),
         ("oidc.issuer=", "OAUTHBEARER needs oidc.issuer"),
         (r"broker.settings.sasl\.enabled\.mechanisms=", "use the value listeners"),
     ]),

@@ -1,4 +1,26 @@
 ---
+# Source: semel/templates/console.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: semel
+      app.kubernetes.io/instance: semel
+      app.kubernetes.io/component: console
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 9390}]
+---
 # Source: semel/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -659,6 +681,26 @@ spec:
   ports:
     - {name: kafka, port: 9092, targetPort: kafka-9094, nodePort: 31195}
 ---
+# Source: semel/templates/console.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  selector:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+  ports:
+    - {name: https, port: 9390, targetPort: console, appProtocol: https}
+---
 # Source: semel/templates/controller.yaml
 apiVersion: v1
 kind: Service
@@ -726,6 +768,112 @@ spec:
   ports:
     - {name: grpc, port: 9193, targetPort: grpc, appProtocol: tls}
     - {name: http, port: 9293, targetPort: http}
+---
+# Source: semel/templates/console.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: semel
+      app.kubernetes.io/instance: semel
+      app.kubernetes.io/component: console
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: semel
+        app.kubernetes.io/instance: semel
+        app.kubernetes.io/component: console
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: semel
+                  app.kubernetes.io/instance: semel
+                  app.kubernetes.io/component: console
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: semel
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/component: console
+      terminationGracePeriodSeconds: 5
+      containers:
+        - name: console
+          image: localhost/semel:0.1.0
+          imagePullPolicy: IfNotPresent
+          args:
+            - console
+            - --listen=0.0.0.0:9390
+            - --allow-host=semel-console,semel-console.log,semel-console.log.svc,semel-console.log.svc.cluster.local
+            - --login=scram,oidc
+            - "--url=https://semel.example.com"
+            - --session-lifetime=8h
+            - --https-dir=/etc/semel-https
+            - "--oidc-issuer=https://login.example.com"
+            - "--oidc-client-id=console"
+            - "--oidc-scope=openid"
+            - --oidc-ca-file=/etc/semel-oidc/ca.crt
+            - --oidc-client-secret-file=/etc/semel-oidc-client/secret
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
+          ports:
+            - {name: console, containerPort: 9390}
+          livenessProbe:
+            httpGet: {path: /livez, port: console, scheme: HTTPS}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /livez, port: console, scheme: HTTPS}
+            timeoutSeconds: 5
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: https, mountPath: /etc/semel-https, readOnly: true}
+            - {name: oidc, mountPath: /etc/semel-oidc, readOnly: true}
+            - {name: oidc-client, mountPath: /etc/semel-oidc-client, readOnly: true}
+            - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
+      volumes:
+        - {name: https, secret: {"defaultMode":288,"secretName":"console-certificate"}}
+        - {name: oidc, secret: {"defaultMode":288,"items":[{"key":"ca.crt","path":"ca.crt"}],"secretName":"login-ca"}}
+        - {name: oidc-client, secret: {"defaultMode":288,"secretName":"console-client"}}
+        - {name: tls, secret: {"defaultMode":288,"items":[{"key":"ca.crt","path":"ca.crt"}],"secretName":"certificate"}}
 ---
 # Source: semel/templates/coordinators.yaml
 apiVersion: apps/v1

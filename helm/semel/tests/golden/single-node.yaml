@@ -1,4 +1,24 @@
 ---
+# Source: semel/templates/console.yaml
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: semel
+      app.kubernetes.io/instance: semel
+      app.kubernetes.io/component: console
+  policyTypes: [Ingress]
+---
 # Source: semel/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -389,6 +409,26 @@ spec:
     - {name: kafka, port: 9092, targetPort: kafka}
     - {name: grpc, port: 9190, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
+# Source: semel/templates/console.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  selector:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+  ports:
+    - {name: http, port: 9390, targetPort: console, appProtocol: http}
+---
 # Source: semel/templates/controller.yaml
 apiVersion: v1
 kind: Service
@@ -456,6 +496,96 @@ spec:
   ports:
     - {name: grpc, port: 9193, targetPort: grpc, appProtocol: kubernetes.io/h2c}
     - {name: http, port: 9293, targetPort: http}
+---
+# Source: semel/templates/console.yaml
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: semel-console
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: console
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: semel
+      app.kubernetes.io/instance: semel
+      app.kubernetes.io/component: console
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: semel
+        app.kubernetes.io/instance: semel
+        app.kubernetes.io/component: console
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: semel
+                    app.kubernetes.io/instance: semel
+                    app.kubernetes.io/component: console
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: semel
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/component: console
+      terminationGracePeriodSeconds: 5
+      containers:
+        - name: console
+          image: localhost/semel:0.1.0
+          imagePullPolicy: IfNotPresent
+          args:
+            - console
+            - --listen=0.0.0.0:9390
+            - --allow-host=semel-console,semel-console.log,semel-console.log.svc,semel-console.log.svc.cluster.local
+            - --login=none
+            - --session-lifetime=8h
+            - --read-only
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
+          ports:
+            - {name: console, containerPort: 9390}
+          livenessProbe:
+            httpGet: {path: /livez, port: console, scheme: HTTP}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /livez, port: console, scheme: HTTP}
+            timeoutSeconds: 5
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
 ---
 # Source: semel/templates/coordinators.yaml
 apiVersion: apps/v1

@@ -25,3 +25,9 @@ acls:
       - {cluster: true, operations: [describe]}
       - {topic: "*", operations: [write], deny: true, host: 10.2.0.0/16}
     User:retired: []
+console:
+  enabled: true
+  login: [scram, oidc]
+  url: https://semel.example.com
+  httpsSecretName: console-certificate
+  oidc: {clientId: console, secretName: console-client}

@@ -4,3 +4,4 @@ broker: {replicas: 1}
 transactionCoordinator: {replicas: 1}
 groupCoordinator: {replicas: 1}
 spread: {nodes: preferred}
+console: {enabled: true, login: [none], readOnly: true}
