@@ -11,6 +11,7 @@ const PUBLIC: &[&str] = &[
     "semel/v1/groups.proto",
     "semel/v1/health.proto",
     "semel/v1/security.proto",
+    "semel/v1/inspection.proto",
 ];
 
 const INTERNAL: &[&str] = &[

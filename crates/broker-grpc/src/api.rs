@@ -10,6 +10,7 @@ use semel_proto::{
     },
     v1::{
         acl_service_server::AclServiceServer, admin_service_server::AdminServiceServer,
+        broker_inspection_service_server::BrokerInspectionServiceServer,
         cluster_service_server::ClusterServiceServer, health_service_server::HealthServiceServer,
         log_service_server::LogServiceServer,
     },
@@ -19,7 +20,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
-    log::LogApi, shard_log::ShardLogApi,
+    inspection::InspectionApi, log::LogApi, shard_log::ShardLogApi,
 };
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
@@ -70,6 +71,10 @@ impl GrpcApi {
             .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
             .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
             .add_service(admission)
+            .add_service(
+                BrokerInspectionServiceServer::new(InspectionApi::new(gate()))
+                    .max_decoding_message_size(bytes_max),
+            )
             .add_service(AclServiceServer::new(AclApi { gate: gate() }).max_decoding_message_size(bytes_max))
             .add_service(
                 ShardLogServiceServer::new(ShardLogApi { gate: gate() })

@@ -14,6 +14,7 @@ mod fetch;
 mod fetch_many;
 mod gate;
 mod health;
+mod inspection;
 mod log;
 mod produce;
 mod shard_log;

@@ -29,8 +29,18 @@ impl KafkaBackend {
     /// `clock` ages the fetch sessions.
     #[must_use]
     pub fn new(operations: Operations, sessions: SessionCache, clock: Arc<dyn Clock>) -> Self {
-        let Operations { access, cluster, admin, records, log_dirs, coordinators, shares, quotas, health: _ } =
-            operations;
+        let Operations {
+            access,
+            cluster,
+            admin,
+            records,
+            log_dirs,
+            coordinators,
+            shares,
+            quotas,
+            health: _,
+            inspection: _,
+        } = operations;
         let fetch_sessions = Arc::new(FetchSessions { cache: sessions, clock });
         let held_heartbeats = Arc::default();
         Self {

@@ -53,6 +53,11 @@ impl Access {
         Ok(self.of(context).require(operation, CLUSTER)?)
     }
 
+    pub(crate) fn recent_denials(&self, context: &RequestContext) -> Vec<v1::Denial> {
+        let image = self.membership.metadata.image();
+        self.authorizer.recent_denials(&image, &self.by(&image, context))
+    }
+
     /// Errors: SECURITY_DISABLED.
     pub(crate) fn in_force(&self, image: &ClusterImage) -> Result<Arc<AccessControl>, Failure> {
         let none = || Failure::new(ErrorCode::SecurityDisabled, "No Authorizer is configured on the broker");

@@ -12,6 +12,7 @@ mod cluster;
 mod context;
 mod coordinators;
 mod diagnostics;
+mod inspection;
 mod log_dirs;
 mod operations;
 mod producer_ids;
@@ -19,6 +20,7 @@ mod quotas;
 mod rates;
 mod records;
 mod shares;
+mod throttles;
 
 pub use access::Access;
 pub use admin::{
@@ -32,6 +34,7 @@ pub use cluster::{Cluster, ids, offline};
 pub use context::{Origin, RequestContext};
 pub use coordinators::{Coordinators, GroupProtocol};
 pub use diagnostics::Diagnostics;
+pub use inspection::Inspection;
 pub use log_dirs::LogDirAdmin;
 pub use operations::Operations;
 pub use quotas::{QuotaKind, Quotas};

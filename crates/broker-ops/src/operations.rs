@@ -10,7 +10,7 @@ use semel_env::Clock;
 
 use crate::{
     access::Access, admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
-    log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
+    inspection::Inspection, log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
 };
 
 /// The services that the APIs call. A handler is given only those that it needs.
@@ -34,6 +34,8 @@ pub struct Operations {
     pub quotas: Arc<Quotas>,
     /// Health checks.
     pub health: Arc<Diagnostics>,
+    /// Evidence for diagnosis.
+    pub inspection: Arc<Inspection>,
 }
 
 impl Operations {
@@ -77,6 +79,12 @@ impl Operations {
             }),
             shares: Arc::new(shares),
             health: Arc::new(Diagnostics { access: access.clone(), check: health }),
+            inspection: Arc::new(Inspection {
+                membership: membership.clone(),
+                access: access.clone(),
+                quotas: quotas.clone(),
+                metrics: partitions.metrics().clone(),
+            }),
             access,
             coordinators,
             quotas,

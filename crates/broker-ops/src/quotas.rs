@@ -14,12 +14,15 @@ use semel_metadata::config::{
         PRODUCER_IDS_RATE, REQUEST_PERCENTAGE,
     },
 };
-use semel_model::ProducerId;
+use semel_model::{ProducerId, TopicName};
 use semel_partition::throttle::Quota;
+use semel_proto::v1;
+use semel_service::access::Rights;
 
 use crate::{
     context::{Origin, RequestContext},
     rates::{Bucket, Buckets, Rate},
+    throttles::Throttles,
 };
 
 /// Clients give a request up after 30 s. What is still owed then makes the next rest as long.
@@ -46,6 +49,16 @@ pub enum QuotaKind {
     RequestTime,
 }
 
+impl QuotaKind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Produce => PRODUCER_BYTE_RATE,
+            Self::Fetch => CONSUMER_BYTE_RATE,
+            Self::RequestTime => REQUEST_PERCENTAGE,
+        }
+    }
+}
+
 /// What clients have used of their quotas at this broker, by both protocols together.
 pub struct Quotas {
     membership: Arc<Membership>,
@@ -57,6 +70,7 @@ pub struct Quotas {
     producers: Mutex<Buckets<Entity, BTreeMap<ProducerId, Duration>>>,
     /// Of the broker, and of each address.
     connections: Mutex<(Bucket, Buckets<IpAddr>)>,
+    throttles: Throttles,
 }
 
 /// Work for a gRPC client, which is charged to its `request_percentage` when this is dropped. The Kafka listener times its own.
@@ -82,6 +96,7 @@ impl Quotas {
             mutations: Mutex::default(),
             producers: Mutex::default(),
             connections: Mutex::default(),
+            throttles: Throttles::new(),
         }
     }
 
@@ -126,12 +141,37 @@ impl Quotas {
             let middle = *times.select_nth_unstable(KNOWN_MAX / 2).1;
             known.retain(|_, (_, owes_until)| *owes_until > middle);
         }
-        let (used, owes_until) = known.entry((kind, entity)).or_default();
+        let (used, owes_until) = known.entry((kind, entity.clone())).or_default();
         used.room(rate, now);
         used.take(bytes);
         let rest = if used.room(rate, now) > 0 { 0 } else { used.wait(rate).0.unsigned_abs() };
         *owes_until = now.saturating_add(Duration::from_millis(rest));
-        Duration::from_millis(rest).min(REST_MAX)
+        drop(known);
+        let rest = Duration::from_millis(rest).min(REST_MAX);
+        if bytes > 0 && !rest.is_zero() {
+            self.throttles.throttled((principal, client_id), kind.name(), &entity, rest);
+        }
+        rest
+    }
+
+    /// Notes that a client writes or reads a topic, so that its throttling can be told to whoever asks about the topic.
+    pub(crate) fn note_use(
+        &self,
+        context: &RequestContext,
+        topic: &TopicName,
+        transactional_id: Option<&str>,
+    ) {
+        if context.is_client() && self.has_any() {
+            self.throttles.used(context, topic, transactional_id);
+        }
+    }
+
+    /// The clients that were throttled lately by a quota that is still set.
+    pub(crate) fn recent_throttles(&self, context: &RequestContext, rights: &Rights) -> Vec<v1::Throttle> {
+        let image = self.membership.metadata.image();
+        self.throttles.list(context, rights, |name, user, client_id| {
+            quota::resolve_as(&image, name, user, client_id).map(|(_, limit)| limit)
+        })
     }
 
     /// Whether any user or client id has a quota.
@@ -211,10 +251,16 @@ impl Quotas {
     ) -> Result<(), Failure> {
         let Some((entity, burst)) = self.rate(context, PRODUCER_IDS_RATE) else { return Ok(()) };
         let (now, mut known) = (self.clock.monotonic(), self.producers.lock());
-        let (bucket, seen) = known.of(entity);
+        let (bucket, seen) = known.of(entity.clone());
         let wait =
             bucket.wait(1.0, Rate { per_second: burst / PRODUCER_IDS_PERIOD.as_secs_f64(), burst }, now);
-        if is_charged {
+        if is_charged && !wait.is_zero() {
+            self.throttles.throttled(
+                (&context.principal, &context.client_id),
+                PRODUCER_IDS_RATE,
+                &entity,
+                wait,
+            );
             exceeded(PRODUCER_IDS_RATE, wait)?;
         }
         let Some(id) = id else { return Ok(()) };

@@ -44,7 +44,8 @@ pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription, Update};
 pub use partition::{
     Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Ending, Fed, Found, Isolation, Partition,
-    Position, Protocol, Read, ReadSpec, ServedBy, Slice, Watermarks, Written, appended, storage_failure,
+    Position, Protocol, Read, ReadSpec, ReadableRecords, ServedBy, Slice, Watermarks, Written, appended,
+    storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;

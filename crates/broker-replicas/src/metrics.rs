@@ -7,8 +7,14 @@ use crate::producer_budget::ProducerBudget;
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {
     pub(crate) duplicates: IntCounter,
-    bytes_in: IntCounter,
-    records_in: IntCounter,
+    /// Bytes of batches appended as a leader.
+    pub bytes_in: IntCounter,
+    /// Records appended as a leader.
+    pub records_in: IntCounter,
+    /// Bytes of batches read for consumers.
+    pub bytes_out: IntCounter,
+    /// The time from a produce request to the outcome of each of its batches.
+    pub produce_seconds: Histogram,
     batches_in: IntCounter,
     pub(crate) fsync_seconds: Histogram,
     pub(crate) journal_commits: IntCounter,
@@ -43,6 +49,12 @@ impl PartitionMetrics {
             ),
             bytes_in: registry.counter("log_append_bytes_total", "Bytes of batches appended"),
             records_in: registry.counter("log_append_records_total", "Records appended"),
+            bytes_out: registry.counter("log_read_bytes_total", "Bytes of batches read for consumers"),
+            produce_seconds: registry.histogram(
+                "produce_seconds",
+                "From a produce request to the outcome of each of its batches, by both protocols",
+                LATENCY_BUCKETS,
+            ),
             batches_in: registry.counter("log_append_batches_total", "Batches appended"),
             fsync_seconds: registry.histogram(
                 "log_fsync_seconds",

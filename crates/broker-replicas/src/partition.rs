@@ -11,6 +11,7 @@ mod coordinated;
 mod deleted;
 mod durable;
 mod offsets;
+mod readable;
 mod relocated;
 mod replicated;
 
@@ -51,6 +52,7 @@ pub use semel_store::read::ReadSpec;
 pub use self::append::{Append, Appended, Asked, Claim, Protocol, appended};
 pub use self::coordinated::{Coordinated, Ending, Written};
 pub use self::offsets::{Found, Position};
+pub use self::readable::ReadableRecords;
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;
@@ -200,6 +202,11 @@ impl Partition {
         drop(state);
         read.slice.iter().for_each(page_in);
         Ok(read)
+    }
+
+    /// Counts bytes that go to a consumer. A long poll may read them several times before.
+    pub fn count_sent(&self, bytes: u32) {
+        self.metrics.bytes_out.inc_by(bytes.into());
     }
 
     fn fetch_failed(&self, store: &DiskStore, error: &FetchError) -> Failure {

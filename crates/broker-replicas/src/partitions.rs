@@ -249,6 +249,12 @@ impl Partitions {
         self.hosted.load().all().cloned().collect()
     }
 
+    /// The counters that all of them share.
+    #[must_use]
+    pub const fn metrics(&self) -> &Arc<PartitionMetrics> {
+        &self.metrics
+    }
+
     /// The open partitions of one directory.
     pub(crate) fn all_in(&self, directory: &Arc<Directory>) -> Vec<Arc<Partition>> {
         let hosted = self.hosted.load();

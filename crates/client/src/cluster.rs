@@ -53,6 +53,8 @@ struct Inner {
     entropy: Arc<dyn Entropy>,
     /// As given, checked.
     bootstrap: Vec<String>,
+    /// See [`Connector::via`].
+    via: Option<String>,
     state: Mutex<State>,
     /// Held while metadata are fetched, so that a hundred waiting partitions ask once.
     refresh: tokio::sync::Mutex<()>,
@@ -215,7 +217,7 @@ impl Cluster {
     /// Checks the addresses, and asks nobody.
     pub(crate) fn unconnected(
         servers: &[impl AsRef<str>],
-        Connector { config, credentials, client_id }: Connector,
+        Connector { config, credentials, client_id, via }: Connector,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Result<Self, Error> {
@@ -240,6 +242,7 @@ impl Cluster {
             clock,
             entropy,
             bootstrap,
+            via,
             state: Mutex::default(),
             refresh: tokio::sync::Mutex::default(),
         };
@@ -611,7 +614,7 @@ impl Cluster {
     }
 
     /// Learns of the brokers from the one at `address`; whether that one lags.
-    async fn look_at(&self, address: &str) -> Result<bool, Failed> {
+    pub(crate) async fn look_at(&self, address: &str) -> Result<bool, Failed> {
         Ok(self.learn_brokers(&self.brokers_at(address).await?))
     }
 
@@ -670,8 +673,9 @@ impl Cluster {
             fate: crate::error::Fate::Answered,
         };
         // A broker's own address comes from its configuration, so it is as untrusted as the user's.
-        check_address(address).map_err(|error| refused(error.to_string()))?;
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        let target = self.inner.via.as_deref().unwrap_or(address);
+        check_address(target).map_err(|error| refused(error.to_string()))?;
+        let endpoint = Endpoint::from_shared(format!("http://{target}"))
             .and_then(|endpoint| endpoint.user_agent(config.user_agent.clone()))
             .map_err(|cause| refused(format!("{address} is not an address: {cause}")))?
             .connect_timeout(config.connect_timeout)

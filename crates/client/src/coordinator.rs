@@ -145,7 +145,7 @@ impl Cluster {
 }
 
 /// The largest answer of a coordinator: a list of a million groups or transactions. tonic's own limit is 4 MiB.
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) fn transactions(channel: Channel) -> TransactionServiceClient<Channel> {
     TransactionServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)

@@ -37,6 +37,7 @@ mod groups;
 #[doc = include_str!("../GUIDE.md")]
 pub mod guide {}
 mod health;
+mod inspection;
 mod login;
 mod offsets;
 mod partitioner;
@@ -68,6 +69,7 @@ pub use dead_letter::{
 pub use error::{Error, Tried};
 pub use groups::{Group, GroupPosition};
 pub use health::check_health;
+pub use inspection::{Inspector, NodeResult};
 pub use login::{Credentials, Token};
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};

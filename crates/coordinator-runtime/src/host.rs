@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::RwLock;
 use semel_env::{Clock, Entropy};
 use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId};
-use semel_model::PartitionIndex;
+use semel_model::{PartitionIndex, Timestamp};
 use semel_service::{
     controllers::{ControllerClient, MetadataWatcher, Proofs},
     grpc::LoginVerifier,
@@ -43,6 +43,7 @@ struct Inner<R: Role> {
     performer: Arc<dyn Perform<R>>,
     id: CoordinatorId,
     nodes: Nodes,
+    clock: Arc<dyn Clock>,
     controllers: ControllerClient,
     image: watch::Sender<ClusterImage>,
     shards: Arc<Shards<R>>,
@@ -116,6 +117,7 @@ impl<R: Role> Host<R> {
             performer: Arc::new(performer),
             id: membership.id,
             nodes: Nodes::new(),
+            clock: surroundings.clock.clone(),
             controllers: controllers.clone(),
             image,
             shards: Arc::default(),
@@ -197,6 +199,29 @@ impl<R: Role> Host<R> {
         let inbox = self.inner.shards.read().get(&shard)?.inbox.clone();
         inbox.try_send(Asked::State(to)).ok()?;
         state.await.ok().flatten()
+    }
+
+    /// The committed state of one shard, or of all that are held here. Errors: the one is not held here; one is busy, or being loaded.
+    pub async fn states(&self, only: Option<PartitionIndex>) -> Result<Vec<R::Machine>, Unavailable> {
+        let mut shards = self.shards();
+        shards.retain(|shard| only.is_none_or(|only| only == *shard));
+        if only.is_some() && shards.is_empty() {
+            return Err(Unavailable::NotCoordinator);
+        }
+        let served = |shard| async move {
+            let (to, state) = oneshot::channel();
+            let inbox =
+                self.inner.shards.read().get(&shard).ok_or(Unavailable::NotCoordinator)?.inbox.clone();
+            inbox.try_send(Asked::Served(to)).map_err(|_| Unavailable::Busy)?;
+            state.await.ok().flatten().ok_or(Unavailable::Loading)
+        };
+        futures::future::try_join_all(shards.into_iter().map(served)).await
+    }
+
+    /// The time by the clock that the shards read.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        self.inner.clock.now()
     }
 
     /// The shards that are held here, loaded or not.

@@ -49,6 +49,8 @@ pub(crate) enum Asked<R: Role> {
     Request(Request<R>, Caller<R>),
     /// For what the shard has committed.
     State(oneshot::Sender<Option<R::Machine>>),
+    /// The same only while the shard serves, when it is complete.
+    Served(oneshot::Sender<Option<R::Machine>>),
 }
 
 /// Everything that can happen to a shard.
@@ -233,6 +235,7 @@ impl<R: Role> Worker<R> {
                 self.metrics.requests.inc();
                 self.shard.request(at, request, caller);
             }
+            Event::Asked(Asked::Served(to)) => drop(to.send(self.shard.served())),
             Event::Asked(Asked::State(to)) => {
                 // Whoever asked may have gone.
                 let _ = to.send(self.shard.committed().map(|(state, _)| state));

@@ -34,8 +34,10 @@ use tonic::{Request, Response, Status};
 
 use crate::front::{Failure, Front, Shards, partitions_of, unexpected};
 
-/// What gRPC clients are called where Kafka's have a `client.id`.
+/// The `client.id` of a gRPC client that does not name itself.
 const CLIENT_ID: &str = "grpc";
+/// A member's client id is stored, and a classic member's id begins with it.
+const CLIENT_ID_BYTES_MAX: usize = 256;
 
 /// The service.
 pub(crate) struct Groups<S> {
@@ -127,7 +129,7 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::GroupHeartbeatRequest>,
     ) -> Result<Response<v1::GroupHeartbeatResponse>, Status> {
-        let client_host = host(&request);
+        let (client_id, client_host) = (client_id(&request), host(&request));
         let viewer = match Caller::of(&request) {
             Caller::Node => Viewer::Node,
             Caller::User(name) => {
@@ -159,7 +161,7 @@ impl<S: Shards> GroupService for Groups<S> {
             regex: request.topic_regex.map(Arc::from),
             assignor: request.assignor.map(Arc::from),
             owned: if joins { Some(owned.unwrap_or_default()) } else { owned },
-            client_id: CLIENT_ID.into(),
+            client_id,
             client_host: client_host.into(),
             viewer,
         };
@@ -422,8 +424,8 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::JoinGroupRequest>,
     ) -> Result<Response<v1::JoinGroupResponse>, Status> {
-        let client_host = host(&request);
-        self.join(self.admit(request, Operation::Read, |asked| &asked.group_id)?.0, client_host)
+        let (client_id, client_host) = (client_id(&request), host(&request));
+        self.join(self.admit(request, Operation::Read, |asked| &asked.group_id)?.0, client_id, client_host)
             .await
             .map(Response::new)
     }
@@ -456,6 +458,13 @@ impl<S: Shards> GroupService for Groups<S> {
         self.leave(request).await?;
         Ok(Response::new(v1::LeaveGroupResponse {}))
     }
+}
+
+/// The name that a client gives itself in the header `client-id`.
+fn client_id<T>(request: &Request<T>) -> Arc<str> {
+    let named =
+        request.metadata().get("client-id").and_then(|value| value.to_str().ok()).filter(|id| !id.is_empty());
+    named.map_or(CLIENT_ID, |id| &id[..id.floor_char_boundary(CLIENT_ID_BYTES_MAX)]).into()
 }
 
 /// Where a client calls from, as Kafka writes it.

@@ -12,6 +12,7 @@
 
 mod front;
 mod grpc;
+mod inspection;
 mod kafka;
 mod markers;
 mod metrics;
@@ -30,13 +31,18 @@ use semel_group::GroupRole;
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
     internal::v1::group_coordinator_service_server::GroupCoordinatorServiceServer,
-    v1::group_service_server::GroupServiceServer,
+    v1::{
+        group_inspection_service_server::GroupInspectionServiceServer,
+        group_service_server::GroupServiceServer,
+    },
 };
 use semel_service::grpc::{LoginVerifier, Server};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::{front::Front, grpc::Groups, kafka::Calls, metrics::Metrics, role::Hosted};
+use crate::{
+    front::Front, grpc::Groups, inspection::Inspection, kafka::Calls, metrics::Metrics, role::Hosted,
+};
 
 /// A request may be as large as a client's: 100 MiB.
 const MESSAGE_BYTES_MAX: usize = 101 << 20;
@@ -81,7 +87,8 @@ impl Coordinator for GroupCoordinator {
         let calls = GroupCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        server.add_service(calls).add_service(
+        let inspection = Inspection { host: self.host.clone(), authorizer: self.authorizer.clone() };
+        server.add_service(calls).add_service(GroupInspectionServiceServer::new(inspection)).add_service(
             GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))
                 .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
         )

@@ -21,6 +21,7 @@ use crate::{
     groups::{
         delete::DeleteGroup,
         describe::{DescribeGroup, Described},
+        history::{Event, History},
         list::{ListGroups, ListedGroup},
     },
     ids::{GroupId, MemberId},
@@ -52,6 +53,8 @@ pub struct Group {
     pub(crate) image: Arc<ClusterImage>,
     /// How many rebalances there were since the shard was loaded. Soft.
     pub(crate) rebalances: u64,
+    /// The recent past of groups. Soft.
+    pub(crate) history: OrdMap<GroupId, History>,
 }
 
 /// A group with a protocol. A group that only has offsets has no entry of its own.
@@ -251,6 +254,8 @@ pub enum Record {
     Ordered(ProducerId, semel_model::ProducerEpoch, crate::offsets::order::Order),
     /// Soft: look at this group's offsets again then; `None`: when something changes.
     ExpiryChecked(GroupId, Option<Timestamp>),
+    /// Soft: an entry of a group's history.
+    History(GroupId, Event),
     /// Soft: the cluster as it is now.
     Image(Arc<ClusterImage>),
     /// Soft: the settings as they are now.
@@ -275,6 +280,7 @@ impl Group {
             progress: OrdMap::new(),
             image: Arc::new(ClusterImage::new()),
             rebalances: 0,
+            history: OrdMap::new(),
         }
     }
 
@@ -314,10 +320,10 @@ impl StateMachine for Group {
     type Effect = std::convert::Infallible;
 
     fn handle(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
-        match request {
+        let mut outcome = match request {
             Request::Activated(image) => Ok(self.activated(ctx, *image)),
             Request::Metadata(image) => Ok(self.metadata(ctx, *image)),
-            Request::Configured(config, request) => self.configured(ctx, config, *request),
+            Request::Configured(config, request) => return self.configured(ctx, config, *request),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Fired(Timer::Topics) => Ok(self.forget_lost_topics(ctx)),
             Request::Fired(Timer::Consumer(timer)) => self.consumer_fired(ctx, timer),
@@ -346,12 +352,17 @@ impl StateMachine for Group {
             Request::Consumer(request) => self.consumer(ctx, request),
             Request::Streams(request) => self.streams(ctx, request),
             Request::Share(request) => self.share(ctx, request),
-        }
+        }?;
+        let history = self.history_of(ctx.now, &outcome.records);
+        outcome.records.extend(history);
+        Ok(outcome)
     }
 
     fn apply(&mut self, record: &Record) {
         self.rebalances += u64::from(self.is_rebalance(record));
+        self.apply_history(record);
         match record {
+            Record::History(..) => {}
             Record::Classic { group_id, group, stored } => self.apply_classic(group_id, group, *stored),
             Record::ClassicRemoved(group_id) => self.apply_classic_removed(group_id),
             Record::Offset { key, offset } => {

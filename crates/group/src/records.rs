@@ -75,6 +75,7 @@ impl Stored for Group {
             | Record::Verifying(..)
             | Record::Ordered(..)
             | Record::ExpiryChecked(..)
+            | Record::History(..)
             | Record::Configured(_)
             | Record::Image(_) => Entry::Soft,
         }

@@ -1,5 +1,7 @@
 //! A client's rights at one moment: [`semel_acl`] decides, and denials are counted and go to the audit log.
 
+mod denied;
+
 use std::{net::SocketAddr, sync::Arc};
 
 use parking_lot::Mutex;
@@ -10,6 +12,7 @@ use tokio::time::Instant;
 use tonic::{Request, Status};
 use tracing::field::display;
 
+use self::denied::RecentDenials;
 use crate::{
     audit,
     caller::Caller,
@@ -29,6 +32,7 @@ pub struct Authorizer {
 struct Denials {
     counted: IntCounterVec,
     logged: Mutex<Logged>,
+    recent: Mutex<RecentDenials>,
 }
 
 /// What one client may do, by the ACLs of the moment in which this was made.
@@ -57,7 +61,8 @@ impl Authorizer {
     pub fn new(registry: &Registry, own: Option<AccessControl>) -> Self {
         let help = "Requests that ACLs deny, by the kind of resource and the operation; not enforced with semel.acl.mode=log";
         let counted = registry.counter_vec("acl_denials_total", help, &["resource", "operation", "enforced"]);
-        Self { denials: Arc::new(Denials { counted, logged: Mutex::default() }), own: own.map(Arc::new) }
+        let denials = Denials { counted, logged: Mutex::default(), recent: Mutex::new(RecentDenials::new()) };
+        Self { denials: Arc::new(denials), own: own.map(Arc::new) }
     }
 
     /// The settings in force; `None` without an authorizer.
@@ -211,6 +216,7 @@ impl Checked {
         if !is_enforced {
             return Ok(());
         }
+        self.denials.recent.lock().add(user, self.subject().host, operation, resource);
         Err(Denied {
             kind: resource.kind,
             message: format!("User:{} lacks {operation} on {resource}", user.escape_debug()),

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use semel_model::ANONYMOUS;
+use semel_proto::v1::ClientIdentity;
 use tonic::Request;
 
 /// The sender of a gRPC call. The server puts it into the extensions of each request.
@@ -20,6 +21,20 @@ impl Caller {
     pub fn of<T>(request: &Request<T>) -> Self {
         static NOBODY: LazyLock<Arc<str>> = LazyLock::new(|| ANONYMOUS.into());
         request.extensions().get().cloned().unwrap_or_else(|| Self::User(NOBODY.clone()))
+    }
+
+    /// The sender of a call, with the name that it gives itself in the header `client-id`.
+    #[must_use]
+    pub fn identity_of<T>(request: &Request<T>) -> ClientIdentity {
+        let client_id = request.metadata().get("client-id").and_then(|value| value.to_str().ok());
+        ClientIdentity {
+            user: match Self::of(request) {
+                Self::Node => String::new(),
+                Self::User(user) => user.to_string(),
+            },
+            client_id: client_id.unwrap_or_default().to_owned(),
+            host: request.remote_addr().map(|at| at.ip().to_canonical().to_string()).unwrap_or_default(),
+        }
     }
 
     /// The sender of a call and its address, for the audit log.

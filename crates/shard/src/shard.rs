@@ -305,6 +305,11 @@ impl<R: Role, T> Shard<R, T> {
         (at > Offset::ZERO).then(|| (self.driver.committed_state().clone(), at))
     }
 
+    /// The committed state while the shard serves, also if its log is empty; `None` while it may be incomplete.
+    pub fn served(&self) -> Option<R::Machine> {
+        matches!(self.stage, Stage::Active(_)).then(|| self.driver.committed_state().clone())
+    }
+
     /// Changes [`Limits::linger`] from the next append on.
     pub const fn set_linger(&mut self, linger: Duration) {
         self.limits.linger = linger;

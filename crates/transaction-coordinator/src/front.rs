@@ -4,12 +4,15 @@ use std::{future::Future, time::Duration};
 
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
-use semel_model::{PartitionIndex, ProducerId};
+use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
+use semel_proto::v1::ClientIdentity;
 use semel_txn::{
-    Error, Reply, Request,
+    Error, InitProducer, Reply, Request,
     asking::{Next, PATIENCE},
 };
 use tokio::time::Instant;
+
+use crate::fencings::Fencings;
 
 /// The shards: the runtime's host, or a test's.
 pub(crate) trait Shards: Send + Sync + 'static {
@@ -48,21 +51,38 @@ pub(crate) enum Failure {
 pub(crate) struct Front<S> {
     shards: S,
     patience: Duration,
+    pub(crate) fencings: Fencings,
 }
 
 impl<S: Shards> Front<S> {
     pub(crate) fn new(shards: S) -> Self {
-        Self { shards, patience: PATIENCE }
+        Self { shards, patience: PATIENCE, fencings: Fencings::new() }
     }
 
     /// With another [`PATIENCE`].
     #[cfg(test)]
     pub(crate) fn patient(shards: S, patience: Duration) -> Self {
-        Self { shards, patience }
+        Self { shards, patience, fencings: Fencings::new() }
     }
 
     pub(crate) fn shards(&self) -> &S {
         &self.shards
+    }
+
+    /// Gives a producer its identity, and notes which client has it.
+    pub(crate) async fn init(
+        &self,
+        shard: PartitionIndex,
+        init: InitProducer,
+        client: ClientIdentity,
+    ) -> Result<Reply, Failure> {
+        // One that goes on after an error fences nobody.
+        let new = init.current.is_none().then(|| init.id.clone());
+        let reply = self.ask(shard, Request::InitProducer(init)).await?;
+        if let (Some(id), Reply::Producer(producer)) = (new, &reply) {
+            self.fencings.began(&id, client, producer.epoch != ProducerEpoch::FIRST);
+        }
+        Ok(reply)
     }
 
     /// Asks until there is an answer: brings a new producer id when one is needed, and repeats what had to wait for a
@@ -82,7 +102,12 @@ impl<S: Shards> Front<S> {
                     request = request.with_producer_id(fresh).ok_or(Error::ProducerIdNeeded)?;
                 }
                 Next::Done(Ok(reply)) => return Ok(reply),
-                Next::Done(Err(CallError::Refused(error))) => return Err(error.into()),
+                Next::Done(Err(CallError::Refused(error))) => {
+                    if let Error::ProducerFenced { transactional_id, .. } = &error {
+                        self.fencings.refused(transactional_id);
+                    }
+                    return Err(error.into());
+                }
                 Next::Done(Err(CallError::Unavailable(why))) => return Err(why.into()),
             }
         }

@@ -13,8 +13,8 @@ use semel_metadata::{CoordinatorKind, shard_of};
 use semel_model::{Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use semel_proto::v1::{self, ErrorCode, transaction_service_server::TransactionService};
 use semel_txn::{
-    AbortTransaction, AddOffsets, AddPartitions, Describe, EndTransaction, InitProducer, List, Partition,
-    Producer, Reply, Request as Ask, State, TransactionVersion, TransactionalId,
+    AbortTransaction, AddOffsets, AddPartitions, Describe, Description, EndTransaction, InitProducer, List,
+    Partition, Producer, Reply, Request as Ask, State, TransactionVersion, TransactionalId,
 };
 use tonic::{Request, Response, Status};
 
@@ -52,10 +52,13 @@ impl<S: Shards> Transactions<S> {
 
     /// Asks the shard of `id`; another coordinator's is refused by the runtime.
     async fn ask(&self, id: &str, request: Ask) -> Result<Reply, Status> {
+        self.front.ask(self.shard(id)?, request).await.map_err(Status::from)
+    }
+
+    fn shard(&self, id: &str) -> Result<PartitionIndex, Status> {
         let partitions =
             partitions_of(&self.front.shards().image(), CoordinatorKind::Transaction).map_err(status_of)?;
-        let shard = shard_of(id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))?;
-        self.front.ask(shard, request).await.map_err(Status::from)
+        shard_of(id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
     }
 }
 
@@ -105,6 +108,26 @@ fn state_to_wire(state: State) -> v1::TransactionState {
     }
 }
 
+/// Without the topics that the caller may not describe.
+pub(crate) fn description_to_wire(known: &Description, rights: &Rights) -> v1::DescribeTransactionResponse {
+    v1::DescribeTransactionResponse {
+        transactional_id: known.id.as_str().to_owned(),
+        producer: Some(to_wire(known.producer)),
+        state: state_to_wire(known.state).into(),
+        timeout_ms: i32::try_from(known.timeout.0).unwrap_or(i32::MAX),
+        started_ms: if known.state.is_open() { known.start.0 } else { -1 },
+        partitions: known
+            .partitions
+            .iter()
+            .filter(|partition| rights.sees(partition.topic.as_str()))
+            .map(|partition| v1::describe_transaction_response::Partition {
+                topic: partition.topic.to_string(),
+                partition: partition.index.0,
+            })
+            .collect(),
+    }
+}
+
 fn state_of(state: i32) -> Result<State, Status> {
     State::ALL
         .into_iter()
@@ -115,6 +138,7 @@ fn state_of(state: i32) -> Result<State, Status> {
 #[tonic::async_trait]
 impl<S: Shards> TransactionService for Transactions<S> {
     async fn init(&self, request: Request<v1::InitRequest>) -> Result<Response<v1::InitResponse>, Status> {
+        let client = Caller::identity_of(&request);
         let (request, _) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
 
         let id = TransactionalId::from(&*request.transactional_id);
@@ -130,7 +154,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
             keep_prepared: false,
             new_producer_id: None,
         };
-        match self.ask(id.as_str(), Ask::InitProducer(init)).await? {
+        match self.front.init(self.shard(id.as_str())?, init, client).await? {
             Reply::Producer(producer) => {
                 Ok(Response::new(v1::InitResponse { producer: Some(to_wire(producer)) }))
             }
@@ -263,33 +287,21 @@ impl<S: Shards> TransactionService for Transactions<S> {
 
         let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Describe(Describe { id: id.clone() })).await? {
-            Reply::Described(known) => Ok(Response::new(v1::DescribeTransactionResponse {
-                transactional_id: known.id.as_str().to_owned(),
-                producer: Some(to_wire(known.producer)),
-                state: state_to_wire(known.state).into(),
-                timeout_ms: i32::try_from(known.timeout.0).unwrap_or(i32::MAX),
-                started_ms: if known.state.is_open() { known.start.0 } else { -1 },
-                partitions: known
-                    .partitions
-                    .iter()
-                    .filter(|partition| rights.sees(partition.topic.as_str()))
-                    .map(|partition| v1::describe_transaction_response::Partition {
-                        topic: partition.topic.to_string(),
-                        partition: partition.index.0,
-                    })
-                    .collect(),
-            })),
+            Reply::Described(known) => Ok(Response::new(description_to_wire(&known, &rights))),
             reply => Err(unexpected(&reply)),
         }
     }
 
     async fn abort(&self, request: Request<v1::AbortRequest>) -> Result<Response<v1::AbortResponse>, Status> {
-        let by = Caller::name_of(&request);
+        let (by, client) = (Caller::name_of(&request), Caller::identity_of(&request));
         let (request, _) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
 
         let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Abort(AbortTransaction { id: id.clone() })).await? {
             Reply::Aborted(aborted) => {
+                if aborted {
+                    self.front.fencings.aborted(&id, client);
+                }
                 audit::change(&by, "abort_transaction", format_args!("{:?}", id.as_str()));
                 Ok(Response::new(v1::AbortResponse { aborted, error: None }))
             }

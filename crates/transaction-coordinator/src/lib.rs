@@ -10,8 +10,10 @@
 //!
 //! Start with `front.rs` (how a shard is asked), then `kafka/mod.rs`.
 
+mod fencings;
 mod front;
 mod grpc;
+mod inspection;
 mod kafka;
 mod markers;
 mod metrics;
@@ -27,14 +29,20 @@ use semel_coordinator_runtime::{Config, Coordinator, Host, StartError, Surroundi
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
     internal::v1::transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
-    v1::transaction_service_server::TransactionServiceServer,
+    v1::{
+        transaction_inspection_service_server::TransactionInspectionServiceServer,
+        transaction_service_server::TransactionServiceServer,
+    },
 };
 use semel_service::grpc::{LoginVerifier, Server};
 use semel_txn::TransactionRole;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::{front::Front, grpc::Transactions, kafka::Calls, markers::MarkerWriter, metrics::Metrics};
+use crate::{
+    front::Front, grpc::Transactions, inspection::Inspection, kafka::Calls, markers::MarkerWriter,
+    metrics::Metrics,
+};
 
 /// A request may be as large as a client's: 100 MiB.
 const MESSAGE_BYTES_MAX: usize = 101 << 20;
@@ -78,10 +86,18 @@ impl Coordinator for TransactionCoordinator {
             TransactionCoordinatorServiceServer::new(Calls::new(self.front.clone(), self.stopped.clone()))
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        server.add_service(calls).add_service(
-            TransactionServiceServer::new(Transactions::new(self.front.clone(), self.authorizer.clone()))
-                .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
-        )
+        let inspection = Inspection {
+            host: self.host.clone(),
+            front: self.front.clone(),
+            authorizer: self.authorizer.clone(),
+        };
+        server
+            .add_service(calls)
+            .add_service(TransactionInspectionServiceServer::new(inspection))
+            .add_service(
+                TransactionServiceServer::new(Transactions::new(self.front.clone(), self.authorizer.clone()))
+                    .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
+            )
     }
 
     fn login_verifier(&self) -> Arc<dyn LoginVerifier> {

@@ -41,6 +41,7 @@ pub struct Transactions {
     // Lost with the lease.
     pub(crate) waiting: OrdMap<TransactionalId, Arc<Vec<Wait>>>,
     pub(crate) unproven: OrdMap<TransactionalId, Arc<Unproven>>,
+    pub(crate) timed_out: OrdMap<TransactionalId, Timestamp>,
     pub(crate) totals: Totals,
 }
 
@@ -218,6 +219,7 @@ impl StateMachine for Transactions {
                 self.count(before.as_deref(), None);
                 self.waiting.remove(id);
                 self.unproven.remove(id);
+                self.timed_out.remove(id);
             }
             Record::Marked { id, partitions } => {
                 if let (Some(owed), Some(transaction)) = (self.owed.get_mut(id), self.by_id.get(id)) {
@@ -239,7 +241,10 @@ impl StateMachine for Transactions {
             Record::Unproven { id, unproven } => {
                 self.unproven.insert(id.clone(), unproven.clone());
             }
-            Record::TimedOut => self.totals.timed_out += 1,
+            Record::TimedOut(id) => {
+                self.totals.timed_out += 1;
+                self.timed_out.extend(self.by_id.get(id).map(|aborted| (id.clone(), aborted.last_update)));
+            }
         }
     }
 
@@ -259,6 +264,7 @@ impl Transactions {
             markers: OrdSet::new(),
             waiting: OrdMap::new(),
             unproven: OrdMap::new(),
+            timed_out: OrdMap::new(),
             totals: Totals::default(),
         }
     }

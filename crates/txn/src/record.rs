@@ -50,7 +50,7 @@ pub enum Record {
     /// The settings as they are now. Not written.
     Configured(Arc<crate::Config>),
     /// A transaction was open for too long. Not written: for the count alone.
-    TimedOut,
+    TimedOut(TransactionalId),
     /// A request was refused because it may be a late one. Not written.
     Unproven {
         /// About which id.
@@ -78,7 +78,7 @@ impl Stored for Transactions {
             | Record::Gone(_)
             | Record::Configured(_)
             | Record::Unproven { .. }
-            | Record::TimedOut => Entry::Soft,
+            | Record::TimedOut(_) => Entry::Soft,
         }
     }
 

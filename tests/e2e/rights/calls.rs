@@ -41,8 +41,8 @@ struct Servers {
 impl Servers {
     fn of(&self, method: &str) -> &Connection {
         match method.split('/').next() {
-            Some("GroupService") => &self.groups,
-            Some("TransactionService") => &self.transactions,
+            Some("GroupService" | "GroupInspectionService") => &self.groups,
+            Some("TransactionService" | "TransactionInspectionService") => &self.transactions,
             _ => &self.broker,
         }
     }

@@ -10,7 +10,7 @@ use semel_tests::typed::Client;
 use sha2::{Digest as _, Sha256};
 
 pub(super) const MECHANISM: &str = "SCRAM-SHA-256";
-pub(super) const NODE_SECRET: &str = "the-secret-of-this-test";
+pub(crate) const NODE_SECRET: &str = "the-secret-of-this-test";
 
 /// Every user's. Neither side needs the password itself, so hundreds of logins cost no key derivation.
 const SALTED_PASSWORD: &[u8] = b"thirty-two bytes for every user.";

@@ -116,7 +116,7 @@ impl Fetch {
     #[must_use]
     pub fn try_now(&self, may_wait: bool) -> Option<Vec<Result<Fetched, Failure>>> {
         let attempt = self.attempt(false);
-        (!attempt.needs_read_index && (attempt.is_complete || !may_wait)).then_some(attempt.results)
+        (!attempt.needs_read_index && (attempt.is_complete || !may_wait)).then(|| self.sent(attempt))
     }
 
     /// The results as they are, however few bytes there are.
@@ -153,9 +153,22 @@ impl Fetch {
     /// A leader that was replaced and does not know it must not tell a reader that its offset is out of range.
     async fn settled(&self, attempt: Attempt) -> Vec<Result<Fetched, Failure>> {
         if !attempt.needs_read_index {
-            return attempt.results;
+            return self.sent(attempt);
         }
-        self.attempt(self.records.membership.reach_read_index().await).results
+        self.sent(self.attempt(self.records.membership.reach_read_index().await))
+    }
+
+    /// The results of the attempt that goes to the reader, which are counted.
+    fn sent(&self, attempt: Attempt) -> Vec<Result<Fetched, Failure>> {
+        for ((partition, _), result) in self.targets.iter().zip(&attempt.results) {
+            if let (Ok(partition), Ok(Fetched { read: Read { slice: Some(slice), .. }, .. })) =
+                (partition, result)
+            {
+                partition.count_sent(slice.len);
+                self.records.quotas.note_use(&self.context, &partition.topic, None);
+            }
+        }
+        attempt.results
     }
 
     fn attempt(&self, is_proven: bool) -> Attempt {

@@ -2,6 +2,7 @@
 
 mod confirm;
 pub(crate) mod fetch;
+mod inspect;
 pub(crate) mod markers;
 pub(crate) mod offsets;
 pub(crate) mod produce;

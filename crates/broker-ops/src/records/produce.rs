@@ -13,7 +13,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{Offset, ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
-use semel_service::access::Rights;
+use semel_service::{access::Rights, metrics::Histogram};
 use tokio::time::Instant;
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
@@ -29,6 +29,7 @@ pub struct Produce<'a> {
     acks: Acks,
     transaction: Option<Arc<Claim>>,
     now: Timestamp,
+    began: Instant,
     unverified: Vec<Asked>,
     _wakeups: DeferredWakeups,
 }
@@ -45,10 +46,22 @@ pub struct Receipt {
 }
 
 /// A batch that was accepted.
-pub struct PendingAppend(Append);
+pub struct PendingAppend(Append, LatencyTimer);
 
 /// A batch that is in the leader's log.
-pub struct PendingAck(Appended);
+pub struct PendingAck(Appended, LatencyTimer);
+
+/// Observes a batch's latency when it is dropped, whatever the outcome was.
+struct LatencyTimer {
+    histogram: Histogram,
+    began: Instant,
+}
+
+impl Drop for LatencyTimer {
+    fn drop(&mut self) {
+        self.histogram.observe(self.began.elapsed().as_secs_f64());
+    }
+}
 
 impl Records {
     /// Begins a request; `transaction` is the one that it names.
@@ -67,6 +80,7 @@ impl Records {
             acks,
             transaction: transaction.map(Arc::new),
             now: self.clock.now(),
+            began: Instant::now(),
             unverified: Vec::new(),
             _wakeups: DeferredWakeups::begin(),
         }
@@ -126,6 +140,11 @@ impl Produce<'_> {
                 )?;
             }
             let (quotas, id) = (&self.records.quotas, header.producer_id);
+            quotas.note_use(
+                self.context,
+                &partition.topic,
+                self.transaction.as_ref().map(|claim| &*claim.transactional_id),
+            );
             if header.is_idempotent() && quotas.is_new_producer(self.context, id) {
                 // After a restart or a change of leaders, producers that have run for long are new to this broker.
                 quotas.admit_producer(self.context, id, !partition.knows_producer(id))?;
@@ -135,7 +154,8 @@ impl Produce<'_> {
         if let Append::Waiting { asked, .. } = &mut append {
             self.unverified.extend(asked.take());
         }
-        Ok(PendingAppend(append))
+        let histogram = self.records.partitions.metrics().produce_seconds.clone();
+        Ok(PendingAppend(append, LatencyTimer { histogram, began: self.began }))
     }
 }
 
@@ -175,9 +195,10 @@ impl PendingAppend {
 
     /// Waits until it is in the log. The coordinator's time is bounded by itself.
     pub async fn appended(self) -> Result<PendingAck, Failure> {
-        match self.0 {
-            Append::Done(appended) => Ok(PendingAck(appended)),
-            Append::Waiting { outcome, .. } => appended(outcome).await.map(PendingAck),
+        let Self(append, timer) = self;
+        match append {
+            Append::Done(appended) => Ok(PendingAck(appended, timer)),
+            Append::Waiting { outcome, .. } => Ok(PendingAck(appended(outcome).await?, timer)),
         }
     }
 }
@@ -185,8 +206,9 @@ impl PendingAppend {
 impl PendingAck {
     /// Waits until it is replicated as its acks demand. Errors: REQUEST_TIMED_OUT at `deadline`, and the batch stays in the log.
     pub async fn acknowledged(self, deadline: Instant) -> Result<Receipt, Failure> {
-        let receipt = receipt(&self.0);
-        if let Some(ack) = self.0.ack
+        let Self(appended, _timer) = self;
+        let receipt = receipt(&appended);
+        if let Some(ack) = appended.ack
             && !ack.acknowledged_by(deadline).await?
         {
             let why = format!("appended at offset {}, but not acknowledged in time", receipt.base_offset);

@@ -211,7 +211,7 @@ impl ShareFetch {
             };
             let is_over = Instant::now() >= bounds.deadline;
             let is_enough = least == 1 || is_over || ahead().sum::<u64>() >= least.into();
-            if is_enough && self.take(bounds, queues) || is_over {
+            if is_enough && self.take(context, bounds, queues) || is_over {
                 return;
             }
             // After the deadline it looks once more.
@@ -224,6 +224,7 @@ impl ShareFetch {
     /// Whether there is anything to tell.
     fn take(
         &mut self,
+        context: &RequestContext,
         bounds: ShareBounds,
         queues: Vec<(TopicPartition, Result<Arc<Shared>, Failure>)>,
     ) -> bool {
@@ -232,9 +233,15 @@ impl ShareFetch {
         let (now, mut has_result) = (self.shares.clock.monotonic(), false);
         for (of, queue) in queues {
             let is_first = !wanted.has_others;
-            match queue
-                .and_then(|queue| queue.acquire(&self.member.id, now, &self.settings, wanted, room, is_first))
-            {
+            let taken = queue.and_then(|queue| {
+                let taken = queue.acquire(&self.member.id, now, &self.settings, wanted, room, is_first)?;
+                if let Some(taken) = &taken {
+                    queue.partition.count_sent(taken.batches.len);
+                    self.shares.quotas.note_use(context, &queue.partition.topic, None);
+                }
+                Ok(taken)
+            });
+            match taken {
                 Ok(None) => continue,
                 Ok(Some(taken)) => {
                     wanted.records -=

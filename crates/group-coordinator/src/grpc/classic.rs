@@ -24,7 +24,7 @@ use semel_proto::v1::{
 };
 use tonic::Status;
 
-use super::{CLIENT_ID, Groups, wrong};
+use super::{Groups, wrong};
 use crate::front::{Failure, Shards};
 
 /// The version of Kafka's consumer protocol that has all that a subscription says. Its clients read newer ones than theirs.
@@ -85,6 +85,7 @@ impl<S: Shards> Groups<S> {
     pub(super) async fn join(
         &self,
         request: v1::JoinGroupRequest,
+        client_id: Arc<str>,
         client_host: String,
     ) -> Result<v1::JoinGroupResponse, Status> {
         let protocols = request.protocols.into_iter().map(|Protocol { name, subscription }| {
@@ -94,7 +95,7 @@ impl<S: Shards> Groups<S> {
             group_id: GroupId::from(&*request.group_id),
             member_id: Some(&*request.member_id).filter(|id| !id.is_empty()).map(MemberId::from),
             instance_id: instance(request.instance_id),
-            client_id: CLIENT_ID.into(),
+            client_id,
             client_host: client_host.into(),
             session_timeout: Millis(request.session_timeout_ms.into()),
             rebalance_timeout: Millis(request.rebalance_timeout_ms.into()),

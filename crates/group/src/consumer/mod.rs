@@ -111,12 +111,12 @@ pub enum Change {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConsumerGroup {
     // Persisted.
-    epoch: GroupEpoch,
+    pub(crate) epoch: GroupEpoch,
     target_epoch: TargetEpoch,
-    members: OrdMap<MemberId, Arc<Member>>,
+    pub(crate) members: OrdMap<MemberId, Arc<Member>>,
     regexes: OrdMap<Arc<str>, Arc<Resolved>>,
     targets: OrdMap<MemberId, Arc<Partitions>>,
-    currents: OrdMap<MemberId, Arc<Current>>,
+    pub(crate) currents: OrdMap<MemberId, Arc<Current>>,
 
     // Follows from what is persisted.
     statics: OrdMap<InstanceId, MemberId>,

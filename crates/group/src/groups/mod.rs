@@ -3,4 +3,6 @@
 pub mod count;
 pub mod delete;
 pub mod describe;
+pub mod history;
+pub mod inspect;
 pub mod list;

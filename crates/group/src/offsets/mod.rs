@@ -4,6 +4,7 @@ pub mod commit;
 pub mod delete;
 mod expire;
 pub mod fetch;
+mod inspect;
 pub mod joining;
 pub mod order;
 mod producers;
@@ -85,6 +86,8 @@ struct Placed {
     offset: Arc<CommittedOffset>,
     /// Its group or topic has gone since: it will not count. Kept, so that it is known that the transaction is open.
     is_void: bool,
+    /// When the offset took this value. Consumers commit the same one again and again.
+    changed: Timestamp,
 }
 
 /// What a transaction has written here.
@@ -212,7 +215,12 @@ impl Offsets {
         match offset {
             Some(offset) => {
                 self.written += 1;
-                let placed = Placed { written: self.written, offset: offset.clone(), is_void: false };
+                let placed = Placed {
+                    written: self.written,
+                    offset: offset.clone(),
+                    is_void: false,
+                    changed: offset.commit_timestamp,
+                };
                 self.place(config, key, placed);
             }
             None => self.remove(key),
@@ -225,7 +233,9 @@ impl Offsets {
             offset.expire_timestamp.unwrap_or(offset.commit_timestamp.plus(config.offsets_retention));
         // Most commits move an offset that is there already: two lookups, and one place changed.
         if let Some(earlier) = self.committed.get_mut(key) {
-            *earlier = placed;
+            let changed =
+                if earlier.offset.offset == offset.offset { earlier.changed } else { placed.changed };
+            *earlier = Placed { changed, ..placed };
             if offset_expires_early(self.groups.get(&key.group_id), expiry) {
                 self.look_again(&key.group_id, expiry);
             }

@@ -237,7 +237,12 @@ impl Offsets {
         offset: &Arc<CommittedOffset>,
     ) {
         self.written += 1;
-        let placed = Placed { written: self.written, offset: offset.clone(), is_void: false };
+        let placed = Placed {
+            written: self.written,
+            offset: offset.clone(),
+            is_void: false,
+            changed: offset.commit_timestamp,
+        };
         let key = self.interned(key);
         self.undecided.insert((key.clone(), id));
         let new = OpenTransaction { producer_epoch: epoch, offsets: OrdMap::new() };

@@ -69,7 +69,7 @@ pub enum Change {
 pub struct ShareGroup {
     /// Rises when a member comes or goes, or is assigned something else.
     epoch: i32,
-    members: OrdMap<MemberId, Arc<Member>>,
+    pub(crate) members: OrdMap<MemberId, Arc<Member>>,
     currents: OrdMap<MemberId, Arc<Current>>,
 }
 

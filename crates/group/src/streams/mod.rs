@@ -92,12 +92,12 @@ pub enum Change {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StreamsGroup {
     // Persisted.
-    epoch: GroupEpoch,
+    pub(crate) epoch: GroupEpoch,
     topology: Option<Arc<Topology>>,
-    members: OrdMap<MemberId, Arc<Member>>,
+    pub(crate) members: OrdMap<MemberId, Arc<Member>>,
     target_epoch: i32,
     targets: OrdMap<MemberId, Arc<Tasks>>,
-    currents: OrdMap<MemberId, Arc<Current>>,
+    pub(crate) currents: OrdMap<MemberId, Arc<Current>>,
 
     soft: Soft,
 }

@@ -182,6 +182,16 @@ impl Registry {
     }
 }
 
+/// A histogram's upper bounds, each with the number of values up to it, and the number of all values.
+#[must_use]
+pub fn cumulative_buckets(histogram: &Histogram) -> (Vec<(f64, u64)>, u64) {
+    let metric = prometheus::core::Metric::metric(histogram);
+    let histogram = metric.get_histogram();
+    let buckets =
+        histogram.get_bucket().iter().map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
+    (buckets.collect(), histogram.get_sample_count())
+}
+
 fn catalog_lines(collector: &dyn Collector) -> Vec<(String, String)> {
     // Only a family knows its type, and only a descriptor the labels of a family that is empty.
     let families = collector.collect();

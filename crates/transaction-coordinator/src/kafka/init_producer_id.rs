@@ -6,7 +6,8 @@ use semel_kafka_wire::{
     messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
 };
 use semel_model::{Millis, ProducerEpoch, ProducerId};
-use semel_txn::{InitProducer, Producer, Reply, Request};
+use semel_proto::v1::ClientIdentity;
+use semel_txn::{InitProducer, Producer, Reply};
 
 use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
@@ -39,7 +40,9 @@ pub(super) async fn answer<S: Shards>(
         keep_prepared: request.keep_prepared_txn,
         new_producer_id: None,
     };
-    Ok(match front.ask(asked.shard, Request::InitProducer(init)).await {
+    let host = asked.client_host.trim_start_matches('/').to_owned();
+    let client = ClientIdentity { user: asked.principal, client_id: asked.client_id, host };
+    Ok(match front.init(asked.shard, init, client).await {
         Ok(Reply::Producer(producer)) => InitProducerIdResponse {
             producer_id: producer.id.0,
             producer_epoch: producer.epoch.0,

@@ -43,6 +43,6 @@ impl Transactions {
         };
 
         let record = Record::Put { id: id.clone(), transaction: Arc::new(known.aborted(ctx.now)) };
-        Outcome::write(vec![record, Record::TimedOut], Reply::Aborted(true))
+        Outcome::write(vec![record, Record::TimedOut(id.clone())], Reply::Aborted(true))
     }
 }

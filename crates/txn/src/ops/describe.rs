@@ -42,9 +42,27 @@ impl Transactions {
         if id.as_str().is_empty() {
             return Err(Error::InvalidRequest("the transactional id is empty"));
         }
-        let known = self.by_id.get(id).ok_or_else(|| Error::TransactionalIdNotFound(id.clone()))?;
+        let description = self.description(id).ok_or_else(|| Error::TransactionalIdNotFound(id.clone()))?;
+        Ok(Outcome::read(Reply::Described(description)))
+    }
+
+    /// The ids whose transaction is open, or still owes markers.
+    pub fn open_ids(&self) -> impl Iterator<Item = &TransactionalId> {
+        self.by_id.iter().filter(|(_, known)| known.state.is_open()).map(|(id, _)| id)
+    }
+
+    /// When a transaction of the id last timed out, if one has since the shard was loaded.
+    #[must_use]
+    pub fn last_timeout(&self, id: &TransactionalId) -> Option<Timestamp> {
+        self.timed_out.get(id).copied()
+    }
+
+    /// One id; `None` if it does not exist.
+    #[must_use]
+    pub fn description(&self, id: &TransactionalId) -> Option<Description> {
+        let known = self.by_id.get(id)?;
         let partitions = self.owed.get(id).map_or_else(|| known.partitions.clone(), |owed| (**owed).clone());
-        Ok(Outcome::read(Reply::Described(Description {
+        Some(Description {
             id: id.clone(),
             producer: known.producer,
             state: known.state,
@@ -52,6 +70,6 @@ impl Transactions {
             // Of the producer before.
             start: if known.state == State::Empty { Timestamp::NONE } else { known.start },
             partitions,
-        })))
+        })
     }
 }

@@ -10,8 +10,8 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The package `semel.v1`, which nodes also describe by gRPC reflection. Brokers serve every service but `TransactionService` and
-`GroupService`, which the coordinators serve. A failed call's status has an [Error](#error) as its detail.
+The package `semel.v1`, which nodes also describe by gRPC reflection. The coordinators serve the services whose names begin
+with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [clients.md](../clients.md#grpc) points to examples.";
 
 /// Enums whose values are Kafka's and need no comment.

@@ -1,0 +1,77 @@
+//! `BrokerInspectionService`.
+
+use std::sync::Arc;
+
+use semel_broker_ops::{Operations, QuotaKind};
+use semel_proto::v1::{self, broker_inspection_service_server::BrokerInspectionService};
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status};
+
+use crate::{
+    context::{context, split},
+    gate::Gate,
+};
+
+/// Calls that read logs at the same time; others wait, so that diagnosis never takes the disks from producers.
+const INSPECTIONS_MAX: usize = 4;
+
+pub(crate) struct InspectionApi {
+    gate: Arc<Gate<Operations>>,
+    permits: Arc<Semaphore>,
+}
+
+impl InspectionApi {
+    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+        Self { gate, permits: Arc::new(Semaphore::new(INSPECTIONS_MAX)) }
+    }
+}
+
+#[tonic::async_trait]
+impl BrokerInspectionService for InspectionApi {
+    async fn inspect_partitions(
+        &self,
+        request: Request<v1::InspectPartitionsRequest>,
+    ) -> Result<Response<v1::InspectPartitionsResponse>, Status> {
+        let (ops, (context, request)) = (self.gate.get()?, split(request));
+        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
+        let permit = self.permits.clone().acquire_owned().await;
+        let inspect = move || {
+            let _permit = permit;
+            ops.records.inspect(&context, &request.partitions)
+        };
+        let partitions = tokio::task::spawn_blocking(inspect)
+            .await
+            .map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(v1::InspectPartitionsResponse { partitions }))
+    }
+
+    async fn list_shards(
+        &self,
+        request: Request<v1::ListShardsRequest>,
+    ) -> Result<Response<v1::ListShardsResponse>, Status> {
+        Ok(Response::new(self.gate.get()?.inspection.shards(&context(&request))?))
+    }
+
+    async fn describe_traffic(
+        &self,
+        request: Request<v1::DescribeTrafficRequest>,
+    ) -> Result<Response<v1::DescribeTrafficResponse>, Status> {
+        Ok(Response::new(self.gate.get()?.inspection.traffic(&context(&request))?))
+    }
+
+    async fn list_throttles(
+        &self,
+        request: Request<v1::ListThrottlesRequest>,
+    ) -> Result<Response<v1::ListThrottlesResponse>, Status> {
+        let throttles = self.gate.get()?.inspection.throttles(&context(&request));
+        Ok(Response::new(v1::ListThrottlesResponse { throttles }))
+    }
+
+    async fn list_broker_denials(
+        &self,
+        request: Request<v1::ListBrokerDenialsRequest>,
+    ) -> Result<Response<v1::ListBrokerDenialsResponse>, Status> {
+        let denials = self.gate.get()?.inspection.denials(&context(&request));
+        Ok(Response::new(v1::ListBrokerDenialsResponse { denials }))
+    }
+}
