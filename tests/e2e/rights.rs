@@ -7,7 +7,7 @@ pub(crate) mod fixture;
 pub(crate) mod grpc;
 mod kafka;
 mod log_mode;
-mod login;
+pub(crate) mod login;
 mod policy;
 mod requests;
 mod revocation;

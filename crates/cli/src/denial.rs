@@ -1,6 +1,8 @@
 //! The advice after a refused login or a missing right.
 
-use crate::{Global, acl::quoted};
+use semel_explain::quoted;
+
+use crate::Global;
 
 /// Kafka's names of denials, with the resource as `semel acl explain` takes it.
 const DENIALS: [(&str, &str); 4] = [

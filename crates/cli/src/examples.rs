@@ -12,7 +12,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("dev", &["semel dev", "semel dev --data /tmp/semel --set num.partitions=4"]),
-    ("demo bank", &["semel demo bank --seconds 2m"]),
+    ("console", &["semel console", "semel console --server broker-1:9190 --read-only"]),
+    ("demo bank", &["semel demo bank --seconds 2m", "semel demo bank --console"]),
     ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
     (
         "topic create",
@@ -82,6 +83,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "txn abort",
         &["semel txn abort billing-1", "semel txn abort -t orders -p 0 --producer 1042 --offset 5300"],
     ),
+    ("explain group", &["semel explain group billing", "semel explain group billing --stuck-after 2m"]),
+    ("explain topic", &["semel explain topic orders"]),
+    ("explain txn", &["semel explain txn billing-1 --output json"]),
     ("config list", &["semel config list --changed", "semel config list --topic orders --verbose"]),
     ("config get", &["semel config get num.partitions", "semel config get retention.ms --topic orders"]),
     (

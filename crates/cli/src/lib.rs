@@ -28,6 +28,7 @@ mod database;
 mod denial;
 mod dlq;
 mod examples;
+mod explain;
 mod failure;
 mod flags;
 mod format;
@@ -78,6 +79,7 @@ pub use consume::ConsumeArgs;
 pub use copy::CopyArgs;
 pub use database::{OutboxCommand, SinkCommand};
 pub use dlq::{DlqCommand, ListArgs, ReplayArgs};
+pub use explain::{ExplainCommand, ExplainThresholds};
 use failure::Failure;
 pub use group::GroupCommand;
 pub use health::HealthArgs;
@@ -183,6 +185,9 @@ pub enum Command {
     /// List, describe and abort transactions, and find hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),
+    /// Say why a group, a topic or a transaction is stuck, and what mends it
+    #[command(subcommand)]
+    Explain(ExplainCommand),
     /// Manage the users that log in by password
     #[command(subcommand)]
     User(UserCommand),
@@ -240,6 +245,17 @@ pub fn confirm(action: &str, options: &Options) -> Result<(), Box<dyn std::error
     Io::real(options.clone()).confirm(&[action.to_owned()]).map_err(|failure| failure.to_string().into())
 }
 
+/// For a binary's own commands: the bootstrap addresses and the certificates that the flags and the profile name.
+///
+/// Errors: the profile can't be read, or an address is none.
+pub fn endpoints(
+    mut global: Global,
+    options: &Options,
+) -> Result<(Vec<String>, Option<TlsSettings>), Box<dyn std::error::Error + Send + Sync>> {
+    let servers = profile::apply(&mut global, &mut Io::real(options.clone())).and_then(|()| global.servers());
+    Ok((servers.map_err(|failure| semel_model::causes::one_line(&failure))?, global.tls()))
+}
+
 async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
     let topic = command.topic().map(str::to_owned);
     io.is_json = global.output == Output::Json;
@@ -280,6 +296,7 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
         Command::Outbox(command) => database::relay(command, global, io).await,
         Command::Group(command) => group::run(command, global, io).await,
         Command::Txn(command) => txn::run(command, global, io).await,
+        Command::Explain(command) => explain::run(command, global, io).await,
         Command::User(command) => user::run(command, global, io).await,
         Command::Acl(command) => acl::run(command, global, io).await,
         Command::Whoami => login::who_am_i(global, io).await,
@@ -319,6 +336,7 @@ impl Command {
             | Self::Outbox(_)
             | Self::Group(_)
             | Self::Txn(_)
+            | Self::Explain(_)
             | Self::User(_)
             | Self::Acl(_)
             | Self::Whoami

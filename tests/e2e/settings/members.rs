@@ -11,11 +11,11 @@ use super::cases::same;
 use super::node::Node;
 
 /// The topic that every member subscribes to.
-pub(super) const INPUT: &str = "input";
+pub(crate) const INPUT: &str = "input";
 const CHANGELOG: &str = "changelog";
 
 /// A node with the members' topics and a group coordinator that has loaded its state.
-pub(super) fn start(settings: &[&str]) -> Result<Node> {
+pub(crate) fn start(settings: &[&str]) -> Result<Node> {
     let node = Node::start(settings)?;
     node.conn()?.create_topic(INPUT, 1, &[])?;
     node.conn()?.create_topic(CHANGELOG, 1, &[])?;
@@ -25,12 +25,12 @@ pub(super) fn start(settings: &[&str]) -> Result<Node> {
 }
 
 /// Repeats a request while its coordinator is not ready.
-pub(super) fn patiently<T>(mut ask: impl FnMut() -> Result<(E, T)>) -> Result<(E, T)> {
+pub(crate) fn patiently<T>(mut ask: impl FnMut() -> Result<(E, T)>) -> Result<(E, T)> {
     wait::until("a coordinator", wire::LIMIT, || Ok(Some(ask()?).filter(|(code, _)| !is_early(*code))))
 }
 
 /// Commits offset 1 of partition 0 for a group without members.
-pub(super) fn commit(client: &mut Client, group: &str, topic: &str, metadata: &str) -> Result<E> {
+pub(crate) fn commit(client: &mut Client, group: &str, topic: &str, metadata: &str) -> Result<E> {
     let partitions = vec![m::offset_commit::OffsetCommitRequestPartition {
         committed_offset: 1,
         committed_metadata: Some(metadata.into()),
@@ -46,21 +46,21 @@ pub(super) fn commit(client: &mut Client, group: &str, topic: &str, metadata: &s
 }
 
 /// A group's entry in ListGroups.
-pub(super) fn listed(client: &mut Client, group: &str) -> Result<Option<m::list_groups::ListedGroup>> {
+pub(crate) fn listed(client: &mut Client, group: &str) -> Result<Option<m::list_groups::ListedGroup>> {
     let answer = client.ask(5, m::ListGroupsRequest::default())?;
     same(answer.error_code, E::None)?;
     Ok(answer.groups.into_iter().find(|listed| listed.group_id == group))
 }
 
 /// A member of the classic protocol.
-pub(super) struct Classic {
-    pub(super) client: Client,
+pub(crate) struct Classic {
+    pub(crate) client: Client,
     request: m::JoinGroupRequest,
     generation: i32,
 }
 
 impl Classic {
-    pub(super) fn new(node: &Node, group: &str, session_timeout_ms: i32) -> Result<Self> {
+    pub(crate) fn new(node: &Node, group: &str, session_timeout_ms: i32) -> Result<Self> {
         // A subscription of version 0, without user data.
         let metadata = Body::new().i16(0).i32(1).str(INPUT).i32(-1).0.into();
         let request = m::JoinGroupRequest {
@@ -75,11 +75,11 @@ impl Classic {
     }
 
     /// The first JoinGroup of a newer client, which gets MEMBER_ID_REQUIRED if the member is acceptable.
-    pub(super) fn request_id(&mut self) -> Result<E> {
+    pub(crate) fn request_id(&mut self) -> Result<E> {
         Ok(self.client.ask(7, self.request.clone())?.error_code)
     }
 
-    pub(super) fn join(&mut self) -> Result<E> {
+    pub(crate) fn join(&mut self) -> Result<E> {
         // Version 3 needs no id first, so the group is never empty in between.
         let answer = self.client.ask(3, self.request.clone())?;
         (self.request.member_id, self.generation) = (answer.member_id, answer.generation_id);
@@ -87,7 +87,7 @@ impl Classic {
     }
 
     /// Joins a group as its only member, and makes it stable.
-    pub(super) fn lead(&mut self) -> Result<()> {
+    pub(crate) fn lead(&mut self) -> Result<()> {
         same(self.join()?, E::None).context("JoinGroup")?;
         let assignment = Body::new().i16(0).i32(1).str(INPUT).i32(1).i32(0).i32(-1).0.into();
         let member_id = self.request.member_id.clone();
@@ -101,7 +101,7 @@ impl Classic {
         same(self.client.ask(4, request)?.error_code, E::None).context("SyncGroup")
     }
 
-    pub(super) fn heartbeat(&mut self) -> Result<E> {
+    pub(crate) fn heartbeat(&mut self) -> Result<E> {
         let request = m::HeartbeatRequest {
             group_id: self.request.group_id.clone(),
             generation_id: self.generation,
@@ -111,7 +111,7 @@ impl Classic {
         Ok(self.client.ask(4, request)?.error_code)
     }
 
-    pub(super) fn leave(&mut self) -> Result<()> {
+    pub(crate) fn leave(&mut self) -> Result<()> {
         let (group_id, member_id) = (self.request.group_id.clone(), self.request.member_id.clone());
         same(
             self.client
@@ -124,29 +124,29 @@ impl Classic {
 
 /// The protocols whose members join by a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Consumer,
     Share,
     Streams,
 }
 
 /// A member of one of those. A streams member runs one stateful task.
-pub(super) struct Member {
-    pub(super) client: Client,
+pub(crate) struct Member {
+    pub(crate) client: Client,
     protocol: Protocol,
     group: String,
     id: String,
     /// 0 joins, -1 leaves.
-    pub(super) epoch: i32,
-    pub(super) assignor: Option<&'static str>,
+    pub(crate) epoch: i32,
+    pub(crate) assignor: Option<&'static str>,
     /// From the last response.
-    pub(super) interval_ms: i32,
-    pub(super) active: Vec<TaskIds>,
-    pub(super) standby: Vec<TaskIds>,
+    pub(crate) interval_ms: i32,
+    pub(crate) active: Vec<TaskIds>,
+    pub(crate) standby: Vec<TaskIds>,
 }
 
 impl Member {
-    pub(super) fn new(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
+    pub(crate) fn new(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
         Ok(Self {
             client: node.client()?,
             protocol,
@@ -160,13 +160,13 @@ impl Member {
         })
     }
 
-    pub(super) fn joined(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
+    pub(crate) fn joined(node: &Node, protocol: Protocol, group: &str, id: &str) -> Result<Self> {
         let mut member = Self::new(node, protocol, group, id)?;
         same(member.heartbeat()?, E::None).context("joining")?;
         Ok(member)
     }
 
-    pub(super) fn heartbeat(&mut self) -> Result<E> {
+    pub(crate) fn heartbeat(&mut self) -> Result<E> {
         let (code, (epoch, interval_ms)) = patiently(|| match self.protocol {
             Protocol::Consumer => self.as_consumer(),
             Protocol::Share => self.as_share_consumer(),

@@ -51,10 +51,11 @@ pub(super) type Configs<'a> = &'a [(&'a str, &'a str)];
 /// A topic setting, and the broker setting that is its default.
 pub(super) type Names<'a> = [&'a str; 2];
 
-pub(super) struct Node {
+pub(crate) struct Node {
     /// The mutex lets cases that run side by side share the node.
     _process: Mutex<Dev>,
     address: SocketAddr,
+    pub(crate) grpc: SocketAddr,
     log_dir: PathBuf,
     names: AtomicU32,
 }
@@ -68,15 +69,15 @@ impl Node {
         let base = SMALL.iter().chain(peer).filter(|base| !is_given(base));
         let settings: Vec<_> = base.chain(settings).copied().collect();
         let dev = Dev::set(&settings)?;
-        let (address, log_dir) = (dev.kafka(), dev.data().join("log"));
-        Ok(Self { _process: Mutex::new(dev), address, log_dir, names: AtomicU32::new(0) })
+        let (address, grpc, log_dir) = (dev.kafka(), dev.addresses().grpc, dev.data().join("log"));
+        Ok(Self { _process: Mutex::new(dev), address, grpc, log_dir, names: AtomicU32::new(0) })
     }
 
-    pub(super) fn client(&self) -> Result<Client> {
+    pub(crate) fn client(&self) -> Result<Client> {
         Client::open(self.address)
     }
 
-    pub(super) fn conn(&self) -> Result<Conn> {
+    pub(crate) fn conn(&self) -> Result<Conn> {
         Conn::open(self.address)
     }
 

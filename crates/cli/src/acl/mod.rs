@@ -14,7 +14,6 @@ use semel_client::v1::{self, AclOperation, AclPatternType, AclPermission, AclRes
 pub use explain::ExplainArgs;
 pub(crate) use explain::is_denied;
 pub use grant::GrantArgs;
-pub(crate) use rule::quoted;
 
 use self::{change::Change, rule::OPERATIONS};
 use crate::{Global, failure::Failure, output::Io};

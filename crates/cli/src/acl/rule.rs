@@ -1,6 +1,7 @@
 //! One ACL as people and programs write it.
 
 use semel_client::v1::{self, AclOperation, AclPatternType, AclPermission, AclResourceType};
+use semel_explain::quoted;
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
@@ -194,14 +195,4 @@ pub(super) fn arguments(acl: &v1::Acl) -> String {
         words.push("--deny".to_owned());
     }
     words.join(" ")
-}
-
-/// One word for a POSIX shell. Clients choose names, and administrators paste the lines that have them.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/@".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }

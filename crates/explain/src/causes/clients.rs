@@ -1,0 +1,255 @@
+//! Clients that are fenced, throttled or denied.
+
+use std::collections::BTreeSet;
+
+use semel_client::v1;
+use semel_metadata::config::quota::{self, Entity, Who};
+
+use super::{Case, grouped, members::identity};
+use crate::{
+    evidence::Group,
+    finding::{Cause, Finding, Kind, Severity},
+    words::{capitalized, client, list, many, span},
+};
+
+/// A fencing or a throttled request is news for this long; then it is a note.
+const FENCING_RECENT_MS: i64 = 600_000;
+const THROTTLE_RECENT_MS: i64 = 60_000;
+/// So many new producers of one id within minutes are no restart: instances take it from each other.
+const CONTENDING_SUCCESSORS_MIN: u32 = 3;
+/// The client id that a coordinator gives a gRPC member which names none.
+const UNNAMED_MEMBER: &str = "grpc";
+
+pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+    let topics = group.topics();
+    let members: Vec<_> = group.members().iter().filter_map(|member| identity(member).client).collect();
+    // A consumer that is denied its topic often ends, and leaves no member to compare with.
+    let mut findings = denied(case, |denial| {
+        let may_be_member = members.is_empty()
+            || members.iter().any(|member| Some(&member.host) == denial.client.as_ref().map(|it| &it.host));
+        denial.resource_type == "topic"
+            && matches!(&*denial.operation, "READ" | "DESCRIBE")
+            && topics.contains(&*denial.resource_name)
+            && may_be_member
+    });
+    findings.extend(throttled(case, |throttle, throttled| {
+        let id = if throttled.client_id.is_empty() { UNNAMED_MEMBER } else { &throttled.client_id };
+        let is_member = members.iter().any(|member| member.client_id == id && member.host == throttled.host);
+        is_member && throttle.topics.iter().any(|topic| topics.contains(&**topic))
+    }));
+    findings
+}
+
+pub(super) fn of_topic(case: &Case<'_>) -> Vec<Finding> {
+    let mut findings = denied(case, |_| false);
+    findings.extend(throttled(case, |throttle, _| throttle.topics.iter().any(|topic| topic == case.name)));
+    findings
+}
+
+pub(super) fn of_transaction(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Vec<Finding> {
+    let mut findings = denied(case, |denial| {
+        let is_needed = matches!(
+            (&*denial.resource_type, &*denial.operation),
+            ("topic", "WRITE" | "DESCRIBE") | ("group", "READ")
+        );
+        let clients = denial.client.as_ref().zip(transaction.client.as_ref());
+        is_needed
+            && clients.is_some_and(|(denied, own)| {
+                denied.host == own.host && (own.user.is_empty() || denied.user == own.user)
+            })
+    });
+    findings.extend(throttled(case, |throttle, _| throttle.transactional_id == case.name));
+    findings
+}
+
+pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Finding> {
+    let fencing = transaction.fencing.as_ref()?;
+    let (id, ago, by) = (case.name, span(fencing.age_ms), client(fencing.by.as_ref()));
+    let whom = fencing
+        .fenced
+        .as_ref()
+        .map_or_else(|| "an earlier producer".to_owned(), |fenced| client(Some(fenced)));
+    let timeout = span(transaction.transaction.as_ref().map_or(0, |known| known.timeout_ms).into());
+    let is_contended = fencing.recent_successors >= CONTENDING_SUCCESSORS_MIN;
+    let (message, remedy, is_wrong) = match &*fencing.cause {
+        "timeout" => (
+            format!(
+                "{whom} was fenced {ago} ago by its coordinator, because a transaction of {id} was open for longer than its timeout of {timeout}."
+            ),
+            "The transaction was aborted, and the producer must begin again. Make its transactions shorter, or raise its transaction.timeout.ms.",
+            true,
+        ),
+        "operator" => (
+            format!(
+                "{whom} was fenced {ago} ago by {by}, which aborted the transaction of {id} as an operator."
+            ),
+            "The producer must begin again; restart it if it does not.",
+            true,
+        ),
+        _ => (
+            format!("{whom} was fenced {ago} ago by {by}, which began with the same transactional id {id}."),
+            "That is as it should be after a restart. If both are meant to run, give each its own transactional id; else stop the earlier one.",
+            fencing.refused_requests > 0 || is_contended,
+        ),
+    };
+    let producer = transaction.transaction.as_ref().and_then(|known| known.producer);
+    let evidence = [
+        producer.map(|now| {
+            format!(
+                "the id now has producer id {} and epoch {}; earlier epochs are refused",
+                now.producer_id, now.producer_epoch
+            )
+        }),
+        (fencing.refused_requests > 0).then(|| {
+            format!(
+                "its coordinator has since refused {} as fenced",
+                many(fencing.refused_requests, "request")
+            )
+        }),
+        is_contended.then(|| {
+            format!("at least {} new producers took the id in the last 10 min", fencing.recent_successors)
+        }),
+    ];
+    let finding = Finding::new(
+        Cause::Fenced,
+        Severity::warning_if(is_wrong && fencing.age_ms < FENCING_RECENT_MS),
+        capitalized(message),
+    );
+    Some(
+        finding
+            .evidence(evidence.into_iter().flatten())
+            .remedy(remedy, [case.command("txn describe").argument(id).finish()]),
+    )
+}
+
+/// The denials of the subject itself, and those of other resources that are `related` to it.
+pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> Vec<Finding> {
+    let own_type = match case.kind {
+        Kind::Group => "group",
+        Kind::Topic => "topic",
+        Kind::Txn => "transactional-id",
+    };
+    let denials = case.evidence.denials.iter().filter(|denial| {
+        denial.resource_type == own_type && denial.resource_name == case.name || related(denial)
+    });
+    let by_right = grouped(denials.filter_map(|denial| {
+        Some((
+            (&*denial.client.as_ref()?.user, &denial.resource_type, &denial.resource_name, &denial.operation),
+            denial,
+        ))
+    }));
+    by_right.into_iter().map(|((user, ..), denials)| denied_user(case, user, &denials)).collect()
+}
+
+/// `denials` are of one right, from several hosts or nodes.
+fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding {
+    let v1::Denial { operation, resource_type, resource_name, .. } = denials[0];
+    let message =
+        format!("User:{user} is denied {operation} on {} {resource_name}.", resource_type.replace('-', " "));
+    let hosts: BTreeSet<&str> = denials
+        .iter()
+        .filter_map(|denial| Some(&*denial.client.as_ref()?.host))
+        .filter(|host| !host.is_empty())
+        .collect();
+    let (count, age_ms) = (
+        denials.iter().map(|denial| denial.count).sum::<u64>(),
+        denials.iter().map(|denial| denial.age_ms).min(),
+    );
+    let rule = denials.iter().map(|denial| &denial.rule).find(|rule| !rule.is_empty());
+    let finding = Finding::new(Cause::Denied, Severity::Warning, message)
+        .evidence([format!(
+            "refused: {} from {}, the last one {} ago",
+            many(count, "request"),
+            list(&hosts),
+            span(age_ms.unwrap_or(0))
+        )])
+        .evidence(rule.map(|rule| format!("this rule denies it: {rule}")));
+    // The resource's type is a node's word, and the flag of `semel acl`.
+    let flag =
+        ["group", "transactional-id"].into_iter().find(|flag| flag == resource_type).unwrap_or("topic");
+    let command = |subcommand, operation: &str| {
+        case.command(subcommand)
+            .argument(&format!("User:{user}"))
+            .argument(operation)
+            .flag(flag, resource_name)
+    };
+    let asked = operation.to_ascii_lowercase().replace('_', "-");
+    let explain = hosts
+        .first()
+        .into_iter()
+        .fold(command("acl explain", &asked), |line, host| line.flag("host", host))
+        .finish();
+    // `*` would grant the right on every resource, or to everybody.
+    if rule.is_some() || resource_name == "*" || user == "*" {
+        return finding.remedy(
+            "If the user should have this right, change the rules. The command names the one that decides.",
+            [explain],
+        );
+    }
+    // A client looks a resource up before it uses it, and DESCRIBE comes with the right that it needs next.
+    let needed = match (&*asked, flag, case.kind) {
+        ("describe", "group", _) | ("describe", "topic", Kind::Group) => "read",
+        ("describe", _, Kind::Txn) => "write",
+        (asked, ..) => asked,
+    };
+    let remedy = match needed {
+        "describe" => {
+            "If the user should use the topic, allow it that; a consumer needs read and a producer write, which both include describe."
+        }
+        _ => {
+            "If the user should have this right, add it with the second command. The first shows how the rules decide now."
+        }
+    };
+    finding.remedy(remedy, [explain, command("acl add", needed).finish()])
+}
+
+fn throttled(
+    case: &Case<'_>,
+    is_related: impl Fn(&v1::Throttle, &v1::ClientIdentity) -> bool,
+) -> Vec<Finding> {
+    let related = case.evidence.throttles.iter().filter_map(|(broker, throttle)| {
+        let client = throttle.client.as_ref().filter(|client| is_related(throttle, client))?;
+        Some(((&client.user, &client.client_id, &throttle.quota), (*broker, throttle)))
+    });
+    grouped(related).into_values().map(|at_brokers| throttled_client(case, &at_brokers)).collect()
+}
+
+/// `at_brokers` are of one client and quota.
+fn throttled_client(case: &Case<'_>, at_brokers: &[(i32, &v1::Throttle)]) -> Finding {
+    let (_, v1::Throttle { client: throttled, quota, entity, limit, .. }) = at_brokers[0];
+    let is_recent = at_brokers
+        .iter()
+        .any(|(_, throttle)| throttle.age_ms < throttle.delay_ms.saturating_add(THROTTLE_RECENT_MS));
+    let (flag, unit) = match &**quota {
+        quota::PRODUCER_BYTE_RATE => ("produce", "bytes a second"),
+        quota::CONSUMER_BYTE_RATE => ("consume", "bytes a second"),
+        quota::REQUEST_PERCENTAGE => ("request-percentage", "percent of a thread"),
+        quota::PRODUCER_IDS_RATE => ("producer-ids", "new producer ids an hour"),
+        _ => ("", ""),
+    };
+    let message = format!(
+        "{} {} throttled by its {quota} of {limit} {unit}.",
+        client(throttled.as_ref()),
+        if is_recent { "is" } else { "was" }
+    );
+    let lines = at_brokers.iter().map(|(broker, throttle)| {
+        let (requests, delay, ago) =
+            (many(throttle.count, "request"), span(throttle.delay_ms), span(throttle.age_ms));
+        format!("broker {broker} has throttled {requests}, the last one {ago} ago by {delay}")
+    });
+    let raise = Entity::parse(entity).filter(|_| !flag.is_empty()).map(|Entity { user, client }| {
+        let line = [("user", user), ("client", client)].into_iter().fold(
+            case.command("quota set"),
+            |line, (flag, who)| match who {
+                Who::All => line,
+                Who::Default => line.literal(format_args!("--default-{flag}")),
+                Who::Named(name) => line.flag(flag, name),
+            },
+        );
+        line.flag(flag, limit * 2.0).finish()
+    });
+    Finding::new(Cause::Throttled, Severity::warning_if(is_recent), capitalized(message))
+        .evidence(lines)
+        .evidence([format!("each broker counts the use of {entity} against this quota")])
+        .remedy("Have the client do less, or raise its quota; the command doubles it.", raise)
+}

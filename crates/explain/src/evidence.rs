@@ -1,0 +1,143 @@
+//! The facts that an explanation is made from: plain data, as the nodes gave it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use semel_client::v1;
+
+/// The group or transactional id that is asked about, as its coordinator knows it.
+#[derive(Clone, Debug)]
+pub(crate) enum Subject<T> {
+    Found(T),
+    Missing,
+    /// No coordinator responded, for this reason.
+    Unavailable(String),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Group {
+    pub(crate) inspection: v1::GroupInspection,
+    /// With the members' assignments; `None` if they could not be had.
+    pub(crate) description: Option<v1::DescribeGroupResponse>,
+}
+
+/// A partition that the subject uses.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Partition {
+    pub(crate) topic: String,
+    pub(crate) placement: v1::Partition,
+    /// From its leader, with the records that the group has yet to read.
+    pub(crate) log: v1::PartitionInspection,
+}
+
+/// The facts around a subject.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    /// By the clock of whoever asks.
+    pub(crate) now_ms: i64,
+    /// By topic and index.
+    pub(crate) partitions: Vec<Partition>,
+    pub(crate) missing_topics: Vec<String>,
+    pub(crate) brokers_in_service: BTreeSet<i32>,
+    /// As the coordinators list them, by producer id. Asked for only if a transaction is in the way.
+    pub(crate) open_transactions: BTreeMap<i64, v1::TransactionInspection>,
+    /// By topic, index and producer id: transactions that were open in a partition both before and after every coordinator said that
+    /// they were not.
+    pub(crate) hanging: BTreeSet<(String, i32, i64)>,
+    /// The groups that read the partitions, or have offsets in the transaction. Asked for only if a transaction is in the way.
+    pub(crate) groups: Vec<v1::GroupInspection>,
+    /// Each with its broker.
+    pub(crate) throttles: Vec<(i32, v1::Throttle)>,
+    pub(crate) denials: Vec<v1::Denial>,
+    pub(crate) gaps: Vec<String>,
+}
+
+impl Group {
+    pub(crate) fn members(&self) -> &[v1::describe_group_response::Member] {
+        self.description.as_ref().map_or(&[], |description| &description.members)
+    }
+
+    /// The topics that its members read; if that is not known, those that it has offsets in.
+    pub(crate) fn topics(&self) -> BTreeSet<&str> {
+        let assigned = self.members().iter().flat_map(|member| &member.assigned).map(|of| &*of.topic);
+        // A pattern stands among the subscribed topics.
+        let subscribed = self.members().iter().flat_map(|member| &member.subscribed).map(String::as_str);
+        let read: BTreeSet<&str> =
+            assigned.chain(subscribed.filter(|name| semel_model::TopicName::new(name).is_ok())).collect();
+        if !read.is_empty() {
+            return read;
+        }
+        let pending = self.inspection.pending_offsets.iter().map(|offset| &*offset.topic);
+        self.inspection.positions.iter().map(|position| &*position.topic).chain(pending).collect()
+    }
+
+    pub(crate) fn position(&self, topic: &str, partition: i32) -> Option<&v1::group_inspection::Position> {
+        position(&self.inspection, topic, partition)
+    }
+}
+
+pub(crate) fn position<'a>(
+    group: &'a v1::GroupInspection,
+    topic: &str,
+    partition: i32,
+) -> Option<&'a v1::group_inspection::Position> {
+    let at = group.positions.binary_search_by(|one| (&*one.topic, one.partition).cmp(&(topic, partition)));
+    group.positions.get(at.ok()?)
+}
+
+impl Partition {
+    pub(crate) const fn index(&self) -> i32 {
+        self.placement.partition
+    }
+
+    pub(crate) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.index())
+    }
+
+    /// Its offsets, if its leader has told them.
+    pub(crate) fn offsets(&self) -> Option<&v1::PartitionInspection> {
+        self.log.error.is_none().then_some(&self.log)
+    }
+
+    /// Whether its leader runs a release that cannot be inspected, which says nothing about the partition.
+    pub(crate) fn is_unchecked(&self) -> bool {
+        self.log.error.as_ref().is_some_and(|error| error.error_code() == v1::ErrorCode::UnsupportedVersion)
+    }
+
+    /// Whether an open transaction keeps its last stable offset below its high watermark.
+    pub(crate) fn is_held(&self) -> bool {
+        self.offsets().is_some_and(|log| log.last_stable_offset < log.high_watermark)
+    }
+
+    /// The producer whose transaction holds it, if the caller may know.
+    pub(crate) fn holder(&self) -> Option<i64> {
+        Some(self.log.open_transactions.first()?.producer?.producer_id)
+    }
+
+    pub(crate) fn is_in(&self, transaction: &v1::TransactionInspection) -> bool {
+        let mut partitions = transaction.transaction.iter().flat_map(|transaction| &transaction.partitions);
+        partitions.any(|one| one.partition == self.index() && one.topic == self.topic)
+    }
+}
+
+impl Evidence {
+    pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
+        let at = self.partitions.binary_search_by(|one| (&*one.topic, one.index()).cmp(&(topic, index)));
+        self.partitions.get(at.ok()?)
+    }
+
+    /// The transaction that holds a partition, as its coordinator lists it.
+    pub(crate) fn transaction_of(&self, partition: &Partition) -> Option<&v1::TransactionInspection> {
+        if let Some(producer_id) = partition.holder() {
+            return self.open_transactions.get(&producer_id).filter(|open| partition.is_in(open));
+        }
+        // Without READ on the topic the leader names no producer. The oldest transaction there is the best that can be said.
+        self.open_transactions
+            .values()
+            .filter(|open| partition.is_in(open))
+            .max_by_key(|open| open.open_for_ms)
+    }
+}
+
+pub(crate) fn producer_id(transaction: &v1::TransactionInspection) -> Option<i64> {
+    Some(transaction.transaction.as_ref()?.producer?.producer_id)
+}

@@ -1,0 +1,340 @@
+//! Asking the cluster for evidence. Only the subject itself must be had; whatever else fails becomes a gap.
+
+use std::{collections::BTreeSet, pin::Pin, time::Duration};
+
+use semel_client::{
+    Cluster, Error, NodeResult,
+    v1::{self, ErrorCode},
+};
+use semel_model::causes::one_line;
+
+use crate::{
+    evidence::{Evidence, Group, Partition, Subject, producer_id},
+    words,
+};
+
+/// The time for one question with its retries: long enough for a shard to move, and short enough to wait for during an outage.
+const TIMEOUT: Duration = Duration::from_secs(8);
+/// The topics of a transaction whose readers are looked up.
+const READ_TOPICS_MAX: usize = 8;
+
+pub(crate) async fn group(cluster: &Cluster, name: &str) -> Result<(Subject<Group>, Evidence), Error> {
+    let mut gathering = Gathering::new(cluster);
+    let subject = match subject(Box::pin(cluster.inspector().group(name))).await? {
+        Subject::Found(inspection) => Subject::Found(gathering.around_group(inspection).await),
+        Subject::Missing => Subject::Missing,
+        Subject::Unavailable(why) => Subject::Unavailable(why),
+    };
+    Ok((subject, gathering.finish().await))
+}
+
+pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<Evidence, Error> {
+    let mut gathering = Gathering::new(cluster);
+    match Box::pin(cluster.admin().describe_topic(name)).await {
+        Ok(topic) => gathering.partitions(&[topic], |_, _| Some(Vec::new())).await,
+        Err(error) if is_unknown_topic(error.code()) => {}
+        Err(error) => return Err(error),
+    }
+    if gathering.evidence.partitions.iter().any(Partition::is_held) {
+        gathering.open_transactions().await;
+        gathering
+            .groups(v1::InspectGroupsRequest { topic: Some(name.to_owned()), ..Default::default() })
+            .await;
+    }
+    Ok(gathering.finish().await)
+}
+
+pub(crate) async fn transaction(
+    cluster: &Cluster,
+    name: &str,
+) -> Result<(Subject<v1::TransactionInspection>, Evidence), Error> {
+    let mut gathering = Gathering::new(cluster);
+    let subject = subject(Box::pin(cluster.inspector().transaction(name))).await?;
+    if let Subject::Found(transaction) = &subject
+        && transaction.open_for_ms.is_some()
+    {
+        gathering.around_transaction(transaction).await;
+    }
+    Ok((subject, gathering.finish().await))
+}
+
+/// A coordinator that does not respond is a cause, not an error.
+async fn subject<T>(
+    call: Pin<Box<impl Future<Output = Result<Option<T>, Error>>>>,
+) -> Result<Subject<T>, Error> {
+    match tokio::time::timeout(TIMEOUT, call).await {
+        Ok(Ok(found)) => Ok(found.map_or(Subject::Missing, Subject::Found)),
+        Ok(Err(error)) if error.is_retriable() => Ok(Subject::Unavailable(one_line(&error))),
+        Ok(Err(error)) => Err(error),
+        Err(_) => Ok(Subject::Unavailable(silence())),
+    }
+}
+
+struct Gathering<'a> {
+    cluster: &'a Cluster,
+    evidence: Evidence,
+}
+
+impl<'a> Gathering<'a> {
+    fn new(cluster: &'a Cluster) -> Self {
+        Self { cluster, evidence: Evidence::default() }
+    }
+
+    async fn around_group(&mut self, inspection: v1::GroupInspection) -> Group {
+        let mut group = Group { inspection, description: None };
+        if group.inspection.members > 0 {
+            group.description = self
+                .optional("The group's members", self.cluster.group(&group.inspection.group_id).describe())
+                .await;
+        }
+        let topics = self.topics(group.topics()).await;
+        // The leader counts from the start of the log if that is later.
+        self.partitions(&topics, |topic, index| {
+            Some(vec![group.position(topic, index).map_or(0, |at| at.offset)])
+        })
+        .await;
+        if !group.inspection.pending_offsets.is_empty()
+            || self.evidence.partitions.iter().any(Partition::is_held)
+        {
+            self.open_transactions().await;
+        }
+        group
+    }
+
+    async fn around_transaction(&mut self, transaction: &v1::TransactionInspection) {
+        let partitions = transaction.transaction.iter().flat_map(|transaction| &transaction.partitions);
+        let written: BTreeSet<(&str, i32)> = partitions.map(|one| (&*one.topic, one.partition)).collect();
+        let names: BTreeSet<&str> = written.iter().map(|(topic, _)| *topic).collect();
+        let topics = self.topics(names).await;
+        self.partitions(&topics, |topic, index| written.contains(&(topic, index)).then(Vec::new)).await;
+        self.groups(v1::InspectGroupsRequest { producer_id: producer_id(transaction), ..Default::default() })
+            .await;
+        let read: Vec<String> =
+            topics.into_iter().filter(|topic| !topic.internal).map(|topic| topic.name).collect();
+        if read.len() > READ_TOPICS_MAX {
+            self.evidence.gaps.push(format!(
+                "Readers were looked up in only {READ_TOPICS_MAX} of its {} topics.",
+                read.len()
+            ));
+        }
+        for topic in read.into_iter().take(READ_TOPICS_MAX) {
+            if !self.groups(v1::InspectGroupsRequest { topic: Some(topic), ..Default::default() }).await {
+                break;
+            }
+        }
+    }
+
+    /// Those that exist and may be described, by name.
+    async fn topics(&mut self, names: BTreeSet<&str>) -> Vec<v1::Topic> {
+        let names = names.into_iter().map(str::to_owned).collect();
+        let mut topics = self
+            .optional("Its topics", self.cluster.admin().describe_topics(names))
+            .await
+            .unwrap_or_default();
+        for topic in topics.extract_if(.., |topic| topic.error.is_some()) {
+            let error = topic.error.unwrap_or_default();
+            if is_unknown_topic(Some(error.error_code())) {
+                self.evidence.missing_topics.push(topic.name);
+            } else {
+                self.gap(&format!("Topic {}", topic.name), &error.to_string());
+            }
+        }
+        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics
+    }
+
+    /// Inspects the partitions for which `count_from` gives offsets to count from, if only none.
+    async fn partitions(&mut self, topics: &[v1::Topic], count_from: impl Fn(&str, i32) -> Option<Vec<i64>>) {
+        let (mut queries, mut placements) = (Vec::new(), Vec::new());
+        for topic in topics {
+            for placement in &topic.partitions {
+                if let Some(count_from) = count_from(&topic.name, placement.partition) {
+                    queries.push(v1::PartitionQuery {
+                        topic: topic.name.clone(),
+                        partition: placement.partition,
+                        count_from,
+                    });
+                    placements.push(placement.clone());
+                }
+            }
+        }
+        let logs = self.cluster.inspector().partitions_of(topics, &queries).await;
+        let partitions = placements.into_iter().zip(logs);
+        self.evidence.partitions = partitions
+            .map(|(placement, log)| Partition { topic: log.topic.clone(), placement, log })
+            .collect();
+        let unchecked: Vec<_> =
+            self.evidence.partitions.iter().filter(|one| one.is_unchecked()).map(Partition::name).collect();
+        if !unchecked.is_empty() {
+            self.gap(
+                &format!("The offsets of {}", words::list(unchecked)),
+                "the leader runs an earlier release",
+            );
+        }
+    }
+
+    /// Whether they could be had.
+    async fn groups(&mut self, filter: v1::InspectGroupsRequest) -> bool {
+        let Some(response) =
+            self.optional("The groups that wait", self.cluster.inspector().groups(filter)).await
+        else {
+            return false;
+        };
+        self.evidence.groups.extend(response.groups);
+        true
+    }
+
+    async fn open_transactions(&mut self) {
+        let Some(open) =
+            self.optional("The open transactions", self.cluster.inspector().open_transactions()).await
+        else {
+            return;
+        };
+        self.evidence.open_transactions =
+            open.into_iter().filter_map(|one| Some((producer_id(&one)?, one))).collect();
+        let evidence = &self.evidence;
+        let unlisted = evidence
+            .partitions
+            .iter()
+            .filter(|one| one.holder().is_some() && evidence.transaction_of(one).is_none());
+        let query = |one: &Partition| v1::PartitionQuery {
+            topic: one.topic.clone(),
+            partition: one.index(),
+            count_from: Vec::new(),
+        };
+        let queries: Vec<_> = unlisted.map(query).collect();
+        if !queries.is_empty() {
+            self.look_again(&queries).await;
+        }
+    }
+
+    /// A transaction that no coordinator lists has ended meanwhile, or is hidden from the caller, or hangs.
+    async fn look_again(&mut self, queries: &[v1::PartitionQuery]) {
+        let sees_all = tokio::time::timeout(TIMEOUT, Box::pin(sees_every_transaction(self.cluster)))
+            .await
+            .unwrap_or(false);
+        let logs = self
+            .optional("The partitions", self.cluster.inspector().partitions(queries))
+            .await
+            .unwrap_or_default();
+        let Evidence { partitions, hanging, .. } = &mut self.evidence;
+        for log in logs {
+            let Ok(at) = partitions
+                .binary_search_by(|one| (&one.topic, one.index()).cmp(&(&log.topic, log.partition)))
+            else {
+                continue;
+            };
+            let partition = &mut partitions[at];
+            let first = |log: &v1::PartitionInspection| {
+                log.open_transactions.first().map(|open| (open.producer, open.first_offset))
+            };
+            if first(&log) != first(&partition.log) {
+                partition.log =
+                    v1::PartitionInspection { readable: std::mem::take(&mut partition.log.readable), ..log };
+            } else if sees_all {
+                hanging.extend(partition.holder().map(|producer_id| (log.topic, log.partition, producer_id)));
+            }
+        }
+    }
+
+    /// Adds the clients that were throttled or denied.
+    async fn finish(mut self) -> Evidence {
+        let inspector = self.cluster.inspector();
+        let clients = async { tokio::join!(Box::pin(inspector.throttles()), Box::pin(inspector.denials())) };
+        let (throttles, denials) = self
+            .optional("Throttled and denied clients", async { Ok(clients.await) })
+            .await
+            .unwrap_or_default();
+        for (broker, response) in self.responses("Throttled clients", throttles) {
+            self.evidence.throttles.extend(response.throttles.into_iter().map(|throttle| (broker, throttle)));
+        }
+        self.evidence.denials =
+            self.responses("Denied clients", denials).into_iter().flat_map(|(_, denials)| denials).collect();
+        let in_service = self.cluster.brokers().into_iter().filter(|broker| !broker.fenced);
+        Evidence {
+            now_ms: self.cluster.now().get(),
+            brokers_in_service: in_service.map(|broker| broker.id.get()).collect(),
+            ..self.evidence
+        }
+    }
+
+    /// Each with its broker's id, or -1.
+    fn responses<T>(&mut self, what: &str, nodes: Vec<NodeResult<T>>) -> Vec<(i32, T)> {
+        let mut responses = Vec::new();
+        for node in nodes {
+            match node.result {
+                Ok(response) => responses.push((node.broker.map_or(-1, |id| id.get()), response)),
+                Err(error) => self.gap(what, &one_line(&error)),
+            }
+        }
+        responses
+    }
+
+    fn optional<T>(
+        &mut self,
+        what: &str,
+        call: impl Future<Output = Result<T, Error>>,
+    ) -> impl Future<Output = Option<T>> {
+        // Boxed at once: each future around it would hold it twice more, until it overflows a worker's stack.
+        let call = Box::pin(call);
+        async move {
+            match tokio::time::timeout(TIMEOUT, call).await {
+                Ok(Ok(value)) => return Some(value),
+                Ok(Err(error)) => self.gap(what, &one_line(&error)),
+                Err(_) => self.gap(what, &silence()),
+            }
+            None
+        }
+    }
+
+    fn gap(&mut self, what: &str, why: &str) {
+        self.evidence.gaps.push(format!("{what} could not be checked: {}.", why.trim_end_matches('.')));
+    }
+}
+
+/// Whether the coordinators' lists are complete for this caller: no ACL hides an id, and no shard lacks an owner.
+async fn sees_every_transaction(cluster: &Cluster) -> bool {
+    let admin = cluster.admin();
+    let request = v1::ExplainAccessRequest {
+        operation: v1::AclOperation::Describe.into(),
+        resource_type: v1::AclResourceType::TransactionalId.into(),
+        name: "*".to_owned(),
+        ..Default::default()
+    };
+    let hides_none = match admin.explain_access(request).await {
+        Ok(access) if !access.enforced => true,
+        Ok(access) => access.allowed && !may_be_denied_an_id(cluster).await,
+        Err(error) => error.code() == Some(ErrorCode::SecurityDisabled),
+    };
+    let is_served = |shard: &v1::list_shards_response::Shard| {
+        shard.r#type() != v1::CoordinatorType::Transaction || !shard.owner.is_empty()
+    };
+    hides_none && cluster.inspector().shards().await.is_ok_and(|listed| listed.shards.iter().all(is_served))
+}
+
+/// Whether rules about single transactional ids could hide one from a caller who may describe the others.
+async fn may_be_denied_an_id(cluster: &Cluster) -> bool {
+    let filter =
+        v1::AclFilter { resource_type: v1::AclResourceType::TransactionalId.into(), ..Default::default() };
+    let Ok(rules) = cluster.admin().describe_acls(filter).await else { return true };
+    for name in rules.into_iter().map(|rule| rule.name).collect::<BTreeSet<_>>() {
+        let request = v1::ExplainAccessRequest {
+            operation: v1::AclOperation::Describe.into(),
+            resource_type: v1::AclResourceType::TransactionalId.into(),
+            name,
+            ..Default::default()
+        };
+        if !cluster.admin().explain_access(request).await.is_ok_and(|access| access.allowed) {
+            return true;
+        }
+    }
+    false
+}
+
+fn is_unknown_topic(code: Option<ErrorCode>) -> bool {
+    code == Some(ErrorCode::UnknownTopicOrPartition)
+}
+
+fn silence() -> String {
+    format!("no response within {}", words::span(TIMEOUT.as_secs().cast_signed() * 1000))
+}
