@@ -24,7 +24,9 @@ export function explanation(view, kind, name) {
     try {
       const { summary, findings, gaps } = await get("/api/explain", { kind, name }, signal);
       return [
-        findings.length === 0 ? notice(gaps.length === 0 ? "good" : "plain", sentence(summary)) : findings.map(finding),
+        findings.length === 0
+          ? notice(gaps.length === 0 ? "good" : "plain", sentence(summary))
+          : findings.map((found) => finding(found, kind)),
         gaps.length > 0 && h("details", {}, h("summary", {}, "Some evidence could not be had"), bullets(gaps)),
       ];
     } catch (error) {
@@ -35,13 +37,17 @@ export function explanation(view, kind, name) {
   });
 }
 
-/** @param {Finding} found */
-function finding({ severity, message, evidence, remedy, commands }) {
+/**
+ * @param {Finding} found
+ * @param {string} kind
+ */
+function finding({ cause, severity, message, evidence, remedy, commands }, kind) {
+  const link = cause === "open_transaction" && kind !== "txn" && [" ", h("a", { href: "/transactions" }, "See the open transactions.")];
   return notice(
     TONES[severity] ?? "info",
     sentence(message),
     bullets(evidence),
-    remedy && h("p", {}, sentence(remedy)),
+    remedy && h("p", {}, sentence(remedy), link),
     commands.map(command),
   );
 }

@@ -2,7 +2,7 @@
 
 import { h } from "../lib/dom.js";
 import { address } from "../lib/location.js";
-import { chips, muted } from "./parts.js";
+import { muted } from "./parts.js";
 
 const TOPICS_SHOWN = 3;
 
@@ -18,7 +18,10 @@ export function topicLink(topic) {
 
 /** @param {string[]} topics */
 export function topicLinks(topics) {
-  return chips(topics.slice(0, TOPICS_SHOWN).map(topicLink), topics.length > TOPICS_SHOWN && muted("and more"));
+  return [
+    ...topics.slice(0, TOPICS_SHOWN).flatMap((topic, index) => [index > 0 && ", ", topicLink(topic)]),
+    topics.length > TOPICS_SHOWN && muted(" and more"),
+  ];
 }
 
 /**

@@ -123,9 +123,8 @@ export function failure(error, extra) {
   const message = sentence(error instanceof Error ? error.message : String(error));
   const code = error instanceof ApiError ? error.code : "";
   const title = failureTitle(error);
-  const details = h("p", {}, title && `${message} `, muted(mono(code)));
   const tone = code.endsWith("AUTHORIZATION_FAILED") ? "warn" : "bad";
-  return h("div", { role: "alert" }, notice(tone, title ?? message, (title || code) && details, extra));
+  return h("div", { role: "alert" }, notice(tone, title ?? message, title && h("p", {}, message), extra));
 }
 
 /** @param {unknown} error */

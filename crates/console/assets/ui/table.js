@@ -13,7 +13,8 @@ import { empty } from "./parts.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(row: Row) => Child} cell
- * @property {string} [kind] The class of its cells: `number`, `name`, `nowrap`, `wide`, `clip` or `actions`.
+ * @property {string} [kind] The class of its cells: `number`, `name`, `nowrap`, `wide`, `clip`, `actions`, or `secondary`,
+ * which a narrow window leaves out.
  * @property {string} [sort] The server's name for this order.
  */
 

@@ -2,14 +2,14 @@
 
 import { get, post } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { compact, count, plural, sentence, UNKNOWN } from "../lib/format.js";
+import { compact, count, duration, plural, sentence, UNKNOWN } from "../lib/format.js";
 import { navigate } from "../lib/location.js";
 import { legend, lineChart, offsetBar } from "../ui/chart.js";
 import { action, formDialog } from "../ui/dialog.js";
 import { explanation } from "../ui/explanation.js";
 import { recordsLink, topicLink } from "../ui/links.js";
 import { live } from "../ui/live.js";
-import { card, empty, facts, figures, heading, mono, muted, padded } from "../ui/parts.js";
+import { card, empty, figures, heading, mono, muted, padded } from "../ui/parts.js";
 import { pagedTable, paging, table } from "../ui/table.js";
 import { groupState, lag } from "./groups.js";
 import { resetOffsets } from "./reset.js";
@@ -23,15 +23,23 @@ import { resetOffsets } from "./reset.js";
 export function groupView(view, id) {
   /** @type {string[]} */
   let topics = [];
-  const actions = [action("Reset offsets", () => resetOffsets(id, topics)), action("Delete group", () => remove(id), { kind: "danger" })];
+  const resetting = action("Reset offsets", () => resetOffsets(id, topics));
+  const actions = [resetting, action("Delete group", () => remove(id), { kind: "danger" })];
   return [
     heading(id || "Group", { parent: ["Groups", "/groups"], actions }),
     explanation(view, "group", id),
     live(view, 2000, async (signal) => {
       const group = await get("/api/group", { id, ...paging() }, signal);
+      if (resetting) resetting.hidden = group.type === "share";
       topics = [...new Set([...group.topics, ...group.partitionPage.rows.map((row) => row.topic)])];
       return [
-        figures({ State: groupState(group), Type: group.type, Members: count(group.members), "Lag in readable records": lag(group) }),
+        figures({
+          State: groupState(group),
+          Type: group.type,
+          Members: count(group.members),
+          "Readable lag": lag(group),
+          "Offsets held": count(group.blocked),
+        }),
         h("div", { class: "columns" }, lagChart(group), rebalance(group)),
         partitions(group),
         members(group),
@@ -57,11 +65,26 @@ function lagChart({ lagHistory }) {
 }
 
 /** @param {Group} group */
-function rebalance({ lastRebalance, type, epoch, assignor }) {
-  const reason = lastRebalance ? h("p", { class: "name" }, sentence(lastRebalance)) : muted("The coordinator knows of no rebalance.");
+function rebalance({ lastRebalance, rebalances, type, epoch, assignor }) {
+  const history = table(rebalances, {
+    label: "Rebalances",
+    key: (row) => rebalances.indexOf(row),
+    empty: lastRebalance
+      ? empty("The last rebalance", sentence(lastRebalance))
+      : empty("No rebalance is known", "A coordinator remembers the rebalances since it took over the group."),
+    columns: [
+      { title: "When", kind: "nowrap", cell: (row) => `${duration(row.ageMs)} ago` },
+      {
+        title: "Why",
+        kind: "name",
+        cell: ({ reason, member }) => [sentence(reason), member && !reason.includes(member) && muted(" ", mono(member))],
+      },
+    ],
+  });
   return card(
-    "Last rebalance",
-    padded(reason, facts({ [type === "classic" ? "Generation" : "Group epoch"]: epoch, Assignor: assignor || UNKNOWN })),
+    "Rebalances",
+    history,
+    muted(`${type === "classic" ? "Generation" : "Group epoch"} ${epoch}`, assignor && `, assignor ${assignor}`),
   );
 }
 

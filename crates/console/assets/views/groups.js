@@ -2,12 +2,12 @@
 
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { count } from "../lib/format.js";
+import { count, plural } from "../lib/format.js";
 import { choiceParameter, parameter } from "../lib/location.js";
 import { filters, select } from "../ui/form.js";
 import { groupLink, topicLinks } from "../ui/links.js";
 import { live } from "../ui/live.js";
-import { badge, card, empty, heading } from "../ui/parts.js";
+import { badge, card, chips, empty, heading } from "../ui/parts.js";
 import { listing, pagedTable } from "../ui/table.js";
 
 /** @import { GroupRow } from "../api.js" */
@@ -25,7 +25,11 @@ export function groupsView(view) {
     ),
     live(view, 5000, async (signal) => {
       const chosen = { type: choiceParameter("type", TYPES), state: parameter("state") };
-      const page = await get("/api/groups", { ...listing(), ...chosen, sort: choiceParameter("sort", ["name", "type", "state"]) }, signal);
+      const page = await get(
+        "/api/groups",
+        { ...listing(), ...chosen, sort: choiceParameter("sort", ["name", "type", "state", "members", "lag"]) },
+        signal,
+      );
       const nothing =
         chosen.type || chosen.state
           ? empty("Nothing matches the filter")
@@ -48,11 +52,11 @@ export function groupTable(nothing, isWholeList) {
     empty: nothing,
     columns: [
       { title: "Group", kind: "name", sort: sort("name"), cell: (group) => groupLink(group.id) },
-      { title: "State", sort: sort("state"), cell: groupState },
+      { title: "State", sort: sort("state"), cell: (group) => chips(groupState(group), blocked(group)) },
       { title: "Type", sort: sort("type"), cell: (group) => group.type },
       isWholeList && { title: "Topics", kind: "name", cell: (group) => topicLinks(group.topics) },
-      { title: "Members", kind: "number", cell: (group) => count(group.members) },
-      { title: "Lag", kind: "number", cell: lag },
+      { title: "Members", kind: "number", sort: sort("members"), cell: (group) => count(group.members) },
+      { title: "Lag", kind: "number", sort: sort("lag"), cell: lag },
     ],
   };
 }
@@ -63,8 +67,13 @@ export function groupState({ state }) {
   return badge(state === "Empty" || state === "Dead" ? "plain" : "warn", state);
 }
 
+/** @param {GroupRow} group */
+function blocked(group) {
+  return group.blocked > 0 && badge("warn", `${plural(group.blocked, "offset")} held`, "They lie behind an open transaction.");
+}
+
 /** @param {{ lag: number | null, lagExact: boolean }} row */
 export function lag(row) {
   if (row.lag === null || row.lagExact) return count(row.lag);
-  return h("span", { title: "An upper bound: it may count markers and aborted records." }, `≤ ${count(row.lag)}`);
+  return h("span", { title: "An estimate: it may count markers and aborted records, or lack partitions." }, `≈ ${count(row.lag)}`);
 }

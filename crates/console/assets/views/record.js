@@ -17,7 +17,7 @@ const PREVIEW_MAX = 200;
 const SHOWN_MAX = 65_536;
 const HEADERS_MAX = 200;
 
-const TONES = /** @type {const} */ ({ committed: "good", aborted: "bad", open: "warn" });
+const TONES = /** @type {const} */ ({ committed: "good", aborted: "bad", open: "warn", unknown: "plain" });
 
 /**
  * @param {string} topic
@@ -42,7 +42,7 @@ export function recordTable(topic, records, nothing) {
       { title: "Partition", kind: "number", cell: (record) => record.partition },
       { title: "Offset", kind: "number", cell: open },
       { title: "State", kind: "nowrap", cell: state },
-      { title: "Time", kind: "nowrap", cell: (record) => muted(timestamp(record.timestamp)) },
+      { title: "Local time", kind: "nowrap secondary", cell: (record) => muted(timestamp(record.timestamp)) },
       { title: "Key", kind: "clip key", cell: (record) => !record.marker && preview(record.key) },
       {
         title: "Value",
@@ -56,7 +56,7 @@ export function recordTable(topic, records, nothing) {
       },
     ],
   });
-  return records.length > 0 ? h("div", { class: "scroll records" }, content) : content;
+  return records.length > 0 ? h("div", { class: "records" }, content) : content;
 }
 
 /**
@@ -100,6 +100,7 @@ function meaning(record) {
   if (record.marker) return "It ends a transaction in this partition. No consumer gets it.";
   if (record.state === "aborted") return "Its transaction was aborted. Consumers with read_committed never get it.";
   if (record.state === "open") return "Its transaction has not ended. Consumers with read_committed wait for that.";
+  if (record.state === "unknown") return "It lies behind an open transaction, and its own marker is too far ahead to be looked for.";
   if (record.held) return "Consumers with read_committed get it when an earlier transaction has ended.";
   return record.transactional ? "Its transaction was committed." : "It was written outside of a transaction.";
 }
@@ -111,7 +112,7 @@ function meaning(record) {
 function details(record, fileName) {
   const about = facts({
     State: chips(state(record), meaning(record)),
-    Time: timestamp(record.timestamp),
+    "Local time": timestamp(record.timestamp),
     Producer: record.producerId !== null && `${record.producerId}, epoch ${record.producerEpoch}`,
   });
   if (record.marker) return about;

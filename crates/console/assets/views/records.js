@@ -3,11 +3,11 @@
 import { apiUrl, get } from "../lib/api.js";
 import { h, replace } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
-import { changed, choiceParameter, locationEvents, numberParameter, parameter, refresh } from "../lib/location.js";
+import { changed, choiceParameter, locationEvents, navigate, numberParameter, parameter, refresh } from "../lib/location.js";
 import { action, openDialog } from "../ui/dialog.js";
 import { checkbox, input, positionField, positionValue, select, values } from "../ui/form.js";
 import { live } from "../ui/live.js";
-import { card, empty } from "../ui/parts.js";
+import { card, empty, notice } from "../ui/parts.js";
 import { pager, step } from "../ui/table.js";
 import { produce } from "./produce.js";
 import { openRecord, recordTable } from "./record.js";
@@ -32,10 +32,9 @@ export function recordsView(view, topic) {
     shown = new AbortController();
     const query = selection(topic);
     const isFollowing = Boolean(parameter("follow"));
-    const isFiltered = Boolean(parameter("q") ?? query.state);
     following.ariaPressed = String(isFollowing);
-    if (isFollowing) replace(results, follow(shown.signal, query, isFiltered));
-    else replace(results, isFiltered ? search(shown.signal, query) : browse(shown.signal, query));
+    if (isFollowing) replace(results, follow(shown.signal, query, isFiltered()));
+    else replace(results, isFiltered() ? search(shown.signal, query) : browse(shown.signal, query));
   }
 
   view.addEventListener("abort", () => shown.abort());
@@ -49,7 +48,16 @@ export function recordsView(view, topic) {
 }
 
 function toggleFollowing() {
-  refresh(changed({ follow: parameter("follow") ? null : 1, cursor: null }));
+  navigate(changed({ follow: parameter("follow") ? null : 1, from: null, cursor: null }));
+}
+
+function isFiltered() {
+  return Boolean(parameter("q") ?? choiceParameter("state", STATES));
+}
+
+/** The start that is in force. A search reads forwards, so it can't begin at the newest record. */
+function start() {
+  return parameter("from") ?? (isFiltered() && !parameter("follow") ? "earliest" : undefined);
 }
 
 /**
@@ -73,7 +81,9 @@ function controls() {
     event.preventDefault();
     const chosen = values(form);
     const { partition, q, state, noMarkers } = chosen;
-    refresh(changed({ partition, from: positionValue(chosen), q, in: chosen.in, state, noMarkers, cursor: null }));
+    const from = positionValue(chosen);
+    refresh(changed({ partition, from, q, in: chosen.in, state, noMarkers, cursor: null, follow: from ? null : parameter("follow") }));
+    if (!from) form.positionKind.value = start() ?? "";
   }
 
   const form = h(
@@ -86,7 +96,7 @@ function controls() {
         ["", "Newest"],
         ["earliest", "Oldest"],
       ],
-      parameter("from"),
+      start(),
     ),
     input("Search", "q", { type: "search", value: parameter("q"), placeholder: "Text, or NAME=TEXT of a header" }),
     select(
@@ -118,11 +128,14 @@ function browse(shown, { topic, partition, from, markers }) {
       ? empty("No records from there on")
       : empty("No records yet", "Produce one, or follow the topic to see them arrive.");
     const links = [page.older && step("Older", { cursor: page.older }), page.newer && step("Newer", { cursor: page.newer })];
-    return card(null, [
+    const missing =
+      page.unavailable.length > 0 && notice("warn", `Partitions without a leader are left out: ${page.unavailable.join(", ")}.`);
+    const content = card(null, [
       recordTable(topic, from ? page.records : page.records.toReversed(), nothing),
       (page.records.length > 0 || links.some(Boolean)) &&
         pager(`${plural(page.records.length, "offset")}, the ${from ? "oldest" : "newest"} first`, links),
     ]);
+    return [missing, content];
   });
 }
 

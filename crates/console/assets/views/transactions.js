@@ -64,14 +64,15 @@ export function transactionView(view, id) {
     live(view, 2000, async (signal) => {
       const transaction = await get("/api/transaction", { id }, signal);
       if (aborting) aborting.disabled = transaction.state !== "Ongoing";
+      const unknown = transaction.groupsKnown ? null : "The group coordinators do not respond";
       return [
         summary(transaction),
         partitions(transaction),
         h(
           "div",
           { class: "columns" },
-          groupOffsets("Groups that wait for it", transaction.waitingGroups, "No group waits for it"),
-          groupOffsets("Offsets that it commits", transaction.offsets, "It commits no offsets"),
+          groupOffsets("Groups that wait for it", transaction.waitingGroups, unknown ?? "No group waits for it"),
+          groupOffsets("Offsets that it commits", transaction.offsets, unknown ?? "It commits no offsets"),
         ),
       ];
     }),

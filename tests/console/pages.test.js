@@ -1,0 +1,295 @@
+// The main paths, in a cluster without logins that scene.py has filled. Later tests change what earlier ones have looked at.
+
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit } from "./browser.js";
+
+/** @import { Page } from "playwright-core" */
+
+const home = setting("CONSOLE_URL");
+
+/**
+ * @param {Page} page
+ * @param {string} section
+ */
+function menu(page, section) {
+  return follow(page.getByRole("navigation", { name: "Main" }), section);
+}
+
+/**
+ * @param {Page} page
+ * @param {number} offset In partition 0.
+ */
+function record(page, offset) {
+  return page.locator(`tr[data-key="0/${offset}"]`);
+}
+
+/**
+ * One column of a table, from the top.
+ * @param {Page} page
+ * @param {string} table
+ * @param {number} column From 1.
+ */
+function cells(page, table, column) {
+  return rows(page, table).locator(`td:nth-child(${column})`).allInnerTexts();
+}
+
+pageTest("a topic's partitions are drawn to scale, and the open transaction is named", `${home}/topics`, async (page) => {
+  await audit(page, "topics");
+  await page.getByLabel("Filter").fill("ORD");
+  await rows(page, "Topics", "clicks").waitFor({ state: "detached" });
+  assert.deepEqual(await cells(page, "Topics", 1), ["orders"]);
+  await follow(page, "orders");
+  await sees(page.locator(".notice"), "checkout-7");
+  await rows(page, "Groups", "billing").waitFor();
+  await rows(page, "Partitions").first().waitFor();
+  assert.deepEqual(await cells(page, "Partitions", 5), ["67", "40", "25"]);
+  assert.deepEqual(await cells(page, "Partitions", 6), ["72", "40", "25"]);
+  const widths = await page.locator("rect.stable, rect.pending").evaluateAll((all) => all.map((one) => one.getBoundingClientRect().width));
+  const offsets = widths.map((width) => Math.round((width / (widths[0] ?? 1)) * 67));
+  assert.deepEqual(offsets, [67, 5, 40, 25]);
+  await audit(page, "topic");
+  await page.goBack();
+  assert.equal(await page.getByLabel("Filter").inputValue(), "ORD");
+});
+
+pageTest("records are marked, paged, searched and exported", `${home}/topics/orders/records?partition=0`, async (page) => {
+  await record(page, 71).waitFor();
+  const newest = [
+    "committed held",
+    "committed held",
+    "committed held",
+    "open",
+    "open",
+    "abort marker",
+    "aborted",
+    "aborted",
+    "commit marker",
+    "committed",
+  ];
+  assert.deepEqual((await cells(page, "Records", 3)).slice(0, 10), newest);
+  await audit(page, "records");
+  await follow(page, "Older");
+  await record(page, 0).waitFor();
+
+  await page.getByLabel("Start at").selectOption("offset");
+  await page.getByLabel("Offset", { exact: true }).fill("64");
+  await press(page, "Show");
+  await sees(page, "8 offsets, the oldest first");
+  await press(page, "Offset 64 of partition 0");
+  await page.reload();
+  await sees(page.locator("dialog"), "Its transaction was aborted", '"customer"', "t0064");
+  await audit(page, "record");
+  await press(page, "Value as Hex");
+  await sees(page.locator("dialog"), "7b 22 6f 72");
+  await page.keyboard.press("Escape");
+
+  // The browser's zone is not UTC, and the field takes the time that the table shows.
+  const time = (await record(page, 67).locator("td").nth(3).innerText()).replace(" ", "T").replace(/(:00)?\.?0*$/, "");
+  await page.getByLabel("Start at").selectOption("time");
+  await page.getByLabel("Local time", { exact: true }).fill(time);
+  await press(page, "Show");
+  await record(page, 64).waitFor({ state: "detached" });
+  await record(page, 67).waitFor();
+
+  await page.getByLabel("Start at").selectOption("");
+  await page.getByLabel("Search", { exact: true }).fill("trace=t0065");
+  await page.getByLabel("Search in").selectOption("header");
+  await press(page, "Show");
+  await sees(page, "Searched to the end: 1 found");
+  await sees(record(page, 65), "aborted");
+  assert.equal(await page.getByLabel("Start at").inputValue(), "earliest");
+  await audit(page, "search");
+  await press(page, "Export");
+  const [download] = await Promise.all([page.waitForEvent("download"), follow(page, "JSON lines")]);
+  const exported = JSON.parse(await readFile(await download.path(), "utf8"));
+  assert.deepEqual([exported.offset, exported.state], [65, "aborted"]);
+});
+
+pageTest("groups of all kinds are listed, and one is reset after a preview", `${home}/groups`, async (page) => {
+  for (const [group, type] of Object.entries({ billing: "classic", analytics: "consumer", workers: "share", totals: "streams" })) {
+    await rows(page, "Groups", group, type).waitFor();
+  }
+  await audit(page, "groups");
+  for (const group of ["analytics", "workers", "totals"]) {
+    await follow(page, group);
+    await rows(page, "Members").first().waitFor();
+    await page.goBack();
+  }
+  await follow(page, "billing");
+  await sees(page.locator(".notice"), "checkout-7");
+  await rows(page, "Members", "billing-1", "orders 0–2").waitFor();
+  await rows(page, "Rebalances", "billing-1", "join").first().waitFor();
+  await audit(page, "group");
+
+  await menu(page, "Groups");
+  await follow(page, "reporting");
+  await rows(page, "Offsets").first().waitFor();
+  // From 50 to the last stable offset lie 17 offsets, of which two are markers and two aborted.
+  assert.deepEqual(await cells(page, "Offsets", 8), ["13", "30", "0"]);
+  await press(page, "Reset offsets");
+  await submit(page, { Partitions: "1" }, "Preview");
+  await rows(page, "Preview", "reads 10 offsets again").waitFor();
+  await audit(page, "reset");
+  assert.deepEqual(await cells(page, "Offsets", 5), ["50", "10", "25"]);
+  await submit(page, {}, "Reset");
+  await page.locator('tr[data-key="orders/1"]').getByRole("link", { name: "0", exact: true }).waitFor();
+  await press(page, "Delete group");
+  await submit(page, {}, "Delete");
+  await rows(page, "Groups", "billing").waitFor();
+  assert.equal(await rows(page, "Groups", "reporting").count(), 0);
+});
+
+pageTest("the overview shows nodes and traffic, and shards move to a new coordinator", home, async (page) => {
+  await rows(page, "Controllers", "leader").waitFor();
+  await sees(page, "The cluster is healthy.", "2 of 2");
+  const coordinators = page.locator("section", { hasText: "Group coordinators" });
+  await sees(coordinators, "4 shards");
+  // The end-to-end test waits for this line.
+  console.log("add a group coordinator");
+  await coordinators.getByText("2 shards", { exact: true }).nth(1).waitFor();
+  await page.getByRole("img", { name: /^Records since .* Written [1-9]/ }).waitFor();
+  await page.getByRole("img", { name: /^Produce latency since .* Median \d/ }).waitFor();
+  await audit(page, "overview");
+});
+
+pageTest("a transaction is aborted, and its records change while they are followed", `${home}/transactions`, async (page) => {
+  await rows(page, "Transactions", "checkout-7", "open").waitFor();
+  await audit(page, "transactions");
+  await follow(page, "checkout-7");
+  await rows(page, "Partitions", "orders", "holds readers back", "67").waitFor();
+  await rows(page, "Groups that wait for it", "billing").waitFor();
+  await rows(page, "Offsets that it commits", "invoicing", "12").waitFor();
+  await audit(page, "transaction");
+
+  const watcher = await page.context().newPage();
+  await watcher.goto(`${home}/topics/orders/records?partition=0&follow=1`);
+  await sees(record(watcher, 68), "open");
+  await press(page, "Abort transaction");
+  await submit(page, {}, "Abort");
+  await sees(page, "The transaction is aborted.");
+  await sees(record(watcher, 72), "abort marker");
+  await sees(record(watcher, 68), "aborted");
+  await watcher.close();
+});
+
+pageTest("a topic is created, written to, changed, deleted and restored", `${home}/topics`, async (page) => {
+  await press(page, "Create topic");
+  await submit(page, { Name: "notes", Partitions: "1", Settings: "no.such.setting=1" }, "Create");
+  await sees(page.locator("dialog").getByRole("alert"), "no.such.setting");
+  await audit(page, "create");
+  await submit(page, { Settings: "retention.ms=86400000" }, "Create");
+  await follow(page, "Records");
+  await sees(page, "No records yet");
+  await press(page, "Produce");
+  await submit(page, { Key: "greeting", Value: "grüß dich", Headers: "a=b=c" }, "Produce");
+  await sees(record(page, 0), "greeting", "grüß dich", "committed");
+
+  await follow(page, "Settings");
+  await rows(page, "Settings", "retention.ms", "86400000", "topic").waitFor();
+  await audit(page, "settings");
+  await press(page, "Change retention.ms");
+  await sees(page.locator("dialog"), "deleted for good");
+  await submit(page, { Value: "7200000" }, "Change");
+  await rows(page, "Settings", "retention.ms", "2 h").waitFor();
+
+  await follow(page, "Partitions");
+  await press(page, "Add partitions");
+  await submit(page, { "Partitions in all": "2" }, "Add partitions");
+  await rows(page, "Partitions", "Partition 1").waitFor();
+  await press(page, "Delete topic");
+  await submit(page, { "Type the topic's name to confirm": "note" }, "Delete");
+  await sees(page, "That is not the topic's name");
+  await submit(page, { "Type the topic's name to confirm": "notes" }, "Delete");
+  await follow(page, "Deleted");
+  await rows(page, "Deleted topics", "notes").waitFor();
+  await audit(page, "deleted");
+  await press(page, "Restore notes");
+  await submit(page, {}, "Restore");
+  await sees(page, "No deleted topics");
+  await page.goto(`${home}/topics/notes/records`);
+  await sees(record(page, 0), "grüß dich");
+});
+
+pageTest("dead letters are replayed after a preview", `${home}/dead-letters`, async (page) => {
+  await follow(page, "refunds.dlq");
+  await rows(page, "Letters", MARKUP).waitFor();
+  await audit(page, "dead-letters");
+  await follow(page, "no such customer");
+  await press(page, "Replay these");
+  await submit(page, {}, "Preview");
+  await sees(page, "refunds: 2 letters");
+  await submit(page, {}, "Replay");
+  await rows(page, "Letters", "replayed").nth(1).waitFor();
+  await page.goto(`${home}/topics/refunds/records?noMarkers=1`);
+  await record(page, 1).waitFor();
+  assert.deepEqual(await cells(page, "Records", 5), ["order-7", "order-3"]);
+});
+
+pageTest("markup in keys, headers and ids stays text", `${home}/topics/hostile/records`, async (page) => {
+  const hasNoMarkup = async () =>
+    assert.equal(await page.locator("main :is(img, script, b:not(.legend b)), dialog :is(img, script)").count(), 0);
+  await sees(record(page, 0), MARKUP);
+  await sees(record(page, 1), "invoiceU+202Efdp.exeU+001B[2J", "ff 00 01");
+  await press(page, "Offset 0 of partition 0");
+  await sees(page.locator("dialog"), "9223372036854775807");
+  await sees(page.locator("dialog dt"), MARKUP);
+  await sees(page.locator("dialog dd"), MARKUP);
+  await hasNoMarkup();
+  await page.keyboard.press("Escape");
+
+  for (const section of ["Groups", "Transactions"]) {
+    await menu(page, section);
+    await follow(page, MARKUP);
+    await sees(page.locator(".notice"), "onerror");
+    await rows(page, section === "Groups" ? "Members" : "Groups that wait for it", MARKUP).waitFor();
+    assert.equal(await page.locator("h1").innerText(), MARKUP);
+    assert.equal(await page.title(), `${MARKUP} · Semel`);
+    await hasNoMarkup();
+  }
+  await audit(page, "markup");
+  await menu(page, "Groups");
+  await follow(page, "..");
+  await rows(page, "Offsets", "hostile").waitFor();
+});
+
+pageTest("the keyboard reaches everything, and a refresh keeps the focus", `${home}/topics`, async (page) => {
+  const focused = () => page.evaluate(() => document.activeElement?.textContent);
+  await rows(page, "Topics", "clicks").waitFor();
+  await page.keyboard.press("Tab");
+  assert.equal(await focused(), "Skip to the content");
+  for (const key of ["Enter", "Tab", "Enter"]) await page.keyboard.press(key);
+  await sees(page, "Create a topic");
+  await page.keyboard.press("Escape");
+  assert.equal(await focused(), "Create topic");
+  for (let presses = 0; presses < 20 && (await focused()) !== "Name"; presses += 1) await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  await page.locator('th[aria-sort="descending"]').waitFor();
+  assert.equal((await cells(page, "Topics", 1)).at(-1), "clicks");
+  assert.equal(await focused(), "Name");
+});
+
+pageTest("what is missing or out of reach is said", `${home}/topics/missing`, async (page) => {
+  await sees(page.getByRole("alert"), "Not found.");
+  await audit(page, "missing");
+  for (const [path, text] of Object.entries({
+    "/group?id=missing": "Not found.",
+    "/transaction?id=missing": "Not found.",
+    "/nowhere": "no page at this address",
+    "/acls": "This cluster checks no ACLs",
+    "/topics?offset=999": "The list ends before this page",
+  })) {
+    await page.goto(home + path);
+    await sees(page, text);
+  }
+  await menu(page, "Transactions");
+  await rows(page, "Transactions", MARKUP).waitFor();
+  await page.context().setOffline(true);
+  try {
+    await sees(page, "The console does not answer", "What follows is from");
+    assert.equal(await rows(page, "Transactions", MARKUP).count(), 1);
+  } finally {
+    await page.context().setOffline(false);
+  }
+  await page.getByRole("alert").waitFor({ state: "detached" });
+});

@@ -1,0 +1,142 @@
+//! The console's pages in Chromium. The clusters are made here, and the tests of `tests/console/` drive the browser.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use semel_kafka_wire::ErrorCode;
+use semel_kafka_wire::messages::streams_group_heartbeat::{Subtopology, Topology};
+use semel_kafka_wire::messages::{ShareGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
+use semel_tests::cluster::{Cluster, Kind};
+use semel_tests::node::{Dev, Process, binary};
+use semel_tests::typed::Client;
+use semel_tests::{tools, wait};
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_secs(240);
+
+/// A `semel console`, which ends when it is dropped.
+struct Console {
+    _process: Process,
+    url: String,
+}
+
+impl Console {
+    fn start(server: SocketAddr, flags: &[&str], log: &Path) -> Result<Self> {
+        let mut command = Command::new(binary("semel")?);
+        command.args(["console", &format!("--server={server}"), "--listen=127.0.0.1:0"]).args(flags);
+        let mut process = Process::spawn("console", command, log)?;
+        let url = process.line("the ready line", LIMIT, |line| {
+            Some(line.strip_prefix("semel console ")?.trim_end_matches('/').to_owned())
+        })?;
+        Ok(Self { _process: process, url })
+    }
+}
+
+/// The browser tests of one file.
+fn browser_tests(file: &str, console: &Console) -> Command {
+    let mut command = Command::new("node");
+    command.arg("--test-reporter=spec").arg(tools::root().join("tests/console").join(file));
+    command.env("CONSOLE_URL", &console.url);
+    command
+}
+
+/// A share group and a streams group, which the Python client can't make. Each has one member, whose session outlasts the test.
+fn join_share_and_streams_groups(broker: SocketAddr) -> Result<()> {
+    let share = ShareGroupHeartbeatRequest {
+        group_id: "workers".into(),
+        member_id: "worker-1".into(),
+        subscribed_topic_names: Some(vec!["invoices".into()]),
+        ..Default::default()
+    };
+    let subtopology = Subtopology {
+        subtopology_id: "0".into(),
+        source_topics: vec!["clicks".into()],
+        ..Default::default()
+    };
+    let streams = StreamsGroupHeartbeatRequest {
+        group_id: "totals".into(),
+        member_id: "totals-1".into(),
+        process_id: Some("totals-1".into()),
+        rebalance_timeout_ms: 600_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    };
+    let mut client = Client::open(broker)?;
+    wait::until("a share and a streams group", LIMIT, || {
+        let codes = [client.ask(1, share.clone())?.error_code, client.ask(0, streams.clone())?.error_code];
+        Ok((codes == [ErrorCode::None; 2]).then_some(()))
+    })
+}
+
+#[test]
+fn the_main_paths_work_in_chromium() -> Result<()> {
+    let settings = [
+        ("offsets.topic.num.partitions", "4"),
+        ("transaction.state.log.num.partitions", "4"),
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("group.share.session.timeout.ms", "300000"),
+        ("group.streams.session.timeout.ms", "300000"),
+    ];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    for kind in Kind::ALL {
+        cluster.add(kind)?;
+    }
+    let console = Console::start(cluster.grpc_of(0), &[], &cluster.path("console.log"))?;
+    let mut python = Command::new(tools::root().join(".tools/clients/bin/python"));
+    python.arg(tools::root().join("tests/console/scene.py")).arg(cluster.bootstrap());
+    let mut scene = Process::spawn("scene", python, &cluster.path("scene.log"))?;
+    scene.line("the scene", LIMIT, |line| (line == "ready").then_some(()))?;
+    join_share_and_streams_groups(cluster.kafka())?;
+
+    let log = cluster.path("browser.log");
+    let mut browser = Process::spawn("browser", browser_tests("pages.test.js", &console), &log)?;
+    // If the line never comes, the log below says why.
+    let asked = browser.line("the overview", LIMIT, |line| line.contains("add a group").then_some(()));
+    if asked.is_ok() {
+        cluster.add(Kind::Group)?;
+    }
+    let status = browser.wait("end", LIMIT)?;
+    ensure!(status.success(), "{}", fs::read_to_string(log)?);
+    asked
+}
+
+#[test]
+fn each_user_acts_under_their_own_rights_in_chromium() -> Result<()> {
+    let dir = TempDir::new()?;
+    let [secret, password, record] = ["secret", "password", "record"].map(|name| dir.path().join(name));
+    fs::write(&secret, "a secret of more than sixteen bytes\n")?;
+    fs::write(&password, "pencil\n")?;
+    fs::write(&record, "top secret\n")?;
+    let node = Dev::set(&[
+        &format!("semel.node.secret.file={}", secret.display()),
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512",
+        "super.users=User:admin",
+        "offsets.topic.num.partitions=2",
+        "transaction.state.log.num.partitions=2",
+    ])?;
+    let server = node.addresses().grpc;
+    let users = ["admin", "nobody"].map(|user| format!("user set {user} --password-file password"));
+    let data = ["topic create salaries -p 1", "produce salaries"];
+    for words in users.iter().map(String::as_str).chain(data) {
+        let mut command = Command::new(binary("semel")?);
+        command.current_dir(dir.path()).env("XDG_CONFIG_HOME", dir.path());
+        command.arg(format!("--server={server}")).arg("--node-secret-file=secret").args(words.split(' '));
+        tools::run(command, Some(&record), LIMIT)?.ok()?;
+    }
+
+    let console = Console::start(server, &[], &dir.path().join("console.log"))?;
+    let read_only = Console::start(server, &["--read-only"], &dir.path().join("read-only.log"))?;
+    let mut command = browser_tests("rights.test.js", &console);
+    command.env("READ_ONLY_URL", &read_only.url);
+    let output = tools::run(command, None, LIMIT)?;
+    ensure!(output.code == Some(0), "{}{}", output.stdout, output.stderr);
+    Ok(())
+}
