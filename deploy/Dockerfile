@@ -38,5 +38,5 @@ FROM base AS semel-dev
 COPY semel-dev/ /
 ENV SEMEL_KAFKA__LISTEN=0.0.0.0:9092 SEMEL_KAFKA__ADVERTISED=localhost:9092 SEMEL_GRPC__LISTEN=0.0.0.0:9190 SEMEL_HTTP__LISTEN=0.0.0.0:9290
 VOLUME /var/lib/semel
-EXPOSE 9092 9190 9290
+EXPOSE 9092 9190 9290 9390
 ENTRYPOINT ["/usr/bin/semel", "dev", "--config", "/etc/semel/dev.toml"]

@@ -89,7 +89,7 @@ fn token(expires_ms: i64) -> String {
     signed(json!({"iss": "issuer", "aud": "semel", "sub": "alice", "exp": expires_ms as f64 / 1000.0}))
 }
 
-fn signed(claims: serde_json::Value) -> String {
+pub(crate) fn signed(claims: serde_json::Value) -> String {
     let signed = [json!({"alg": "EdDSA"}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
     format!("{signed}.{}", BASE64.encode(signer().sign(signed.as_bytes())))
 }

@@ -24,6 +24,7 @@ pub struct Connector {
     pub(crate) config: Config,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) client_id: Option<String>,
+    pub(crate) via: Option<String>,
 }
 
 impl Connector {
@@ -34,7 +35,7 @@ impl Connector {
     /// ```
     #[must_use]
     pub const fn new(config: Config) -> Self {
-        Self { config, credentials: None, client_id: None }
+        Self { config, credentials: None, client_id: None, via: None }
     }
 
     /// Logs in with these.
@@ -46,6 +47,17 @@ impl Connector {
     #[must_use]
     pub fn credentials(self, credentials: Credentials) -> Self {
         Self { credentials: Some(credentials), ..self }
+    }
+
+    /// Makes every connection to this `HOST:PORT`, whatever addresses the cluster tells: for a single node, such as `semel dev`, that
+    /// is not reached where it is advertised.
+    ///
+    /// ```
+    /// let connector = semel_client::Connector::default().via("127.0.0.1:9190");
+    /// ```
+    #[must_use]
+    pub fn via(self, address: impl Into<String>) -> Self {
+        Self { via: Some(address.into()), ..self }
     }
 
     /// Names the client for quotas and logs (`client.id`), in printable ASCII.
@@ -67,6 +79,19 @@ impl Connector {
     /// ```
     pub async fn connect(&self, servers: &[impl AsRef<str>]) -> Result<Cluster, Error> {
         self.unconnected(servers)?.bootstrap().await
+    }
+
+    /// A client that has asked nobody yet: its first call finds out whether the cluster is there, and takes the login.
+    ///
+    /// Errors: [`Error::NoServers`], [`Error::Address`].
+    ///
+    /// ```
+    /// let cluster = semel_client::Connector::default().connect_lazily(&["127.0.0.1:9190"])?;
+    /// assert!(cluster.brokers().is_empty());
+    /// # Ok::<_, semel_client::Error>(())
+    /// ```
+    pub fn connect_lazily(&self, servers: &[impl AsRef<str>]) -> Result<Cluster, Error> {
+        self.unconnected(servers)
     }
 
     pub(crate) fn unconnected(&self, servers: &[impl AsRef<str>]) -> Result<Cluster, Error> {

@@ -3,7 +3,11 @@
 use semel_proto::v1::{self, ErrorCode, health_service_client::HealthServiceClient};
 use tokio::task::JoinSet;
 
-use crate::{Config, Connector, Error, Tried, cluster::reason, error::Failed};
+use crate::{
+    Admin, Config, Connector, Error, Tried,
+    cluster::reason,
+    error::{Failed, Safety},
+};
 
 /// Has a broker check every node, and returns the causes of ill health that it found: none in a healthy cluster.
 ///
@@ -27,6 +31,25 @@ pub async fn check_health(
     request: v1::CheckHealthRequest,
 ) -> Result<v1::CheckHealthResponse, Error> {
     Connector::new(config).check_health(servers, request).await
+}
+
+impl Admin {
+    /// As [`check_health`], on this client's connections and with its login. One broker is asked at a time.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: semel_client::Admin) -> Result<(), Box<dyn std::error::Error>> {
+    /// let is_healthy = admin.check_health(Default::default()).await?.causes.is_empty();
+    /// # Ok(()) }
+    /// ```
+    pub async fn check_health(
+        &self,
+        request: v1::CheckHealthRequest,
+    ) -> Result<v1::CheckHealthResponse, Error> {
+        self.call_any("check the cluster's health", Safety::Read, |channel| async move {
+            HealthServiceClient::new(channel).check_health(request).await
+        })
+        .await
+    }
 }
 
 impl Connector {

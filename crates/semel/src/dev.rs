@@ -2,6 +2,7 @@
 //! over gRPC on loopback, as they do on separate hosts: there is no second code path.
 
 mod config;
+mod console;
 mod secret;
 
 use std::{
@@ -67,7 +68,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
         telemetry::init(&node.telemetry)?
     };
     report.log_warnings();
-    let served = runtime.block_on(serve(&node));
+    let served = runtime.block_on(serve(&node, arguments));
     telemetry.shutdown();
     served
 }
@@ -81,7 +82,7 @@ fn check(node: &Node) -> anyhow::Result<()> {
     Ok(GroupCoordinator::check(&groups)?)
 }
 
-async fn serve(node: &Node) -> anyhow::Result<()> {
+async fn serve(node: &Node, arguments: &Arguments) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
     RealDisk
@@ -91,6 +92,10 @@ async fn serve(node: &Node) -> anyhow::Result<()> {
     let http = net::bind(http).await.with_context(|| format!("cannot listen for HTTP on {http}"))?;
     let grpc = net::bind(grpc).await.with_context(|| format!("cannot listen for gRPC on {grpc}"))?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
+    let console = match &arguments.console {
+        Some(listen) => Some(console::at(listen, node, grpc_address).await?),
+        None => None,
+    };
     let stop_servers = CancellationToken::new();
     let http =
         tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
@@ -129,7 +134,16 @@ async fn serve(node: &Node) -> anyhow::Result<()> {
         Err(error) => return Err(error.into()),
     };
     if let Some(broker) = broker {
+        // Only now, so that it takes no port that one of the broker's listeners was told to.
+        let console = match console {
+            None if !arguments.no_console => console::by_default(node, grpc_address).await,
+            console => console,
+        };
         println!("semel ready {}", broker.ready_fields(grpc_address, http_address));
+        if let Some(console) = console {
+            crate::console::announce(&console);
+            tokio::spawn(console.serve(stop.clone()));
+        }
         stop.cancelled().await;
         health.set_stopping();
         // They write to the broker's logs until they have left.

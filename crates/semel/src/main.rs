@@ -1,5 +1,6 @@
 //! The `semel` binary: the command line over gRPC, and `semel dev`, every role in one process.
 
+mod console;
 mod dev;
 mod man;
 
@@ -24,6 +25,8 @@ struct Cli {
 enum Command {
     /// Run a controller, a broker and both coordinators in this process, for development
     Dev(dev::Arguments),
+    /// Serve the web console for a cluster
+    Console(semel_console::Arguments),
     /// Demonstrate exactly-once processing while processes are killed
     #[command(subcommand)]
     Demo(semel_demo::Command),
@@ -40,6 +43,7 @@ fn main() -> ExitCode {
         semel_cli::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let ran = match command {
         Command::Client(command) => client(command, global, options),
+        Command::Console(arguments) => console::run(arguments, global, &options).map(|()| ExitCode::SUCCESS),
         // A profile says how to reach a cluster, and must never change a node that is started here.
         _ if options.is_given("profile") || options.is_given("connect_wait") => Err(anyhow::anyhow!(
             "--profile and --connect-wait apply only to commands that connect to a cluster"

@@ -82,6 +82,9 @@ pub struct Arguments {
     /// Kill nothing
     #[arg(long)]
     no_kills: bool,
+    /// Serve a read-only web console on this machine while the bank runs
+    #[arg(long)]
+    console: bool,
     /// Use this cluster (brokers' gRPC addresses) instead of one of the bank's own, whose nodes are killed too
     // Not `--server`: that is the command line's own, and always has a value.
     #[arg(long, value_name = "HOST:PORT,…")]

@@ -132,7 +132,7 @@ pub(super) fn prepare(data: &Path) -> anyhow::Result<Nodes> {
         let arguments =
             ["dev", "--data", &path(data, "node"), "--kafka", &free_address()?, "--grpc", &server]
                 .into_iter()
-                .chain(["--http", "127.0.0.1:0"])
+                .chain(["--http", "127.0.0.1:0", "--no-console"])
                 .map(str::to_owned)
                 .collect();
         return Ok(Nodes { processes: vec![Process::new(data, "node", own, arguments)], server });

@@ -4,12 +4,14 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use semel_client::{Cluster, TransactionalConfig, v1};
+use semel_console::{Config, Console, DEFAULT_PORT, Logins, Upstream};
 use semel_env::{Entropy as _, RealEntropy};
 use sqlx::AnyPool;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::Instant,
 };
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{
     ABORTED, Arguments, Names, PARTITIONS, Service, books, connect, ledger,
@@ -66,6 +68,7 @@ pub(super) async fn run(
         all.push(process);
     }
 
+    let _console = if arguments.console { Some(console(arguments, &server, tls).await?) } else { None };
     let kills = havoc(arguments, &mut all).await?;
     let mut closed = Vec::new();
     let taken = close(&cluster, &names, arguments, &mut all, &mut closed).await?;
@@ -98,6 +101,26 @@ pub(super) async fn run(
     );
     println!("{}", if json { as_json(&counts).to_string() } else { format!("bank {counts}") });
     Ok(if audit.is_exact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Serves the console until the guard is dropped. It is read-only, since a change by hand would spoil the books.
+async fn console(
+    arguments: &Arguments,
+    server: &str,
+    tls: Option<&semel_client::TlsSettings>,
+) -> anyhow::Result<DropGuard> {
+    let servers = server.split(',').map(str::to_owned).collect();
+    let upstream = Upstream { servers, tls: tls.cloned(), is_single_node: false };
+    let config = Config {
+        read_only: true,
+        // The bank's own nodes have no users, and with TLS they ask for a certificate.
+        logins: if arguments.cluster.is_none() { Logins::None } else { Logins::Auto },
+        ..Config::new(upstream, format!("127.0.0.1:{DEFAULT_PORT}"))
+    };
+    let (console, stop) = (Console::bind_or_any_port(config).await?, CancellationToken::new());
+    eprintln!("watch the bank at {}", console.url());
+    tokio::spawn(console.serve(stop.clone()));
+    Ok(stop.drop_guard())
 }
 
 /// `name=value` words as an object, with numbers as numbers.

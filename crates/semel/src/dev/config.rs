@@ -41,6 +41,12 @@ pub(crate) struct Arguments {
     /// Where metrics and health are served [default: 127.0.0.1:9290]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
+    /// Where the web console is served [default: the host of --grpc, port 9390 or else a free one]
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_input::address(text, semel_console::DEFAULT_PORT))]
+    pub(crate) console: Option<String>,
+    /// Serve no web console
+    #[arg(long, conflicts_with = "console")]
+    pub(crate) no_console: bool,
     /// The address that Kafka clients are told, such as a container's mapped port; listeners then default to all interfaces
     #[arg(long, value_name = "HOST:PORT")]
     advertised: Option<String>,

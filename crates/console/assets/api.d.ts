@@ -1,0 +1,327 @@
+// The console's JSON API, which only its own pages use. It may change in any release.
+//
+// - A GET takes its parameters in the query, a POST as a JSON body. Names are never part of a path: a group may be called `..`.
+// - Every POST needs the header `X-CSRF-Token: <Session.csrfToken>`. In read-only mode all but login, logout and previews fail.
+// - A failure has a status of 400 or more, and `Failure` as its body. After 401 the page shows the login.
+// - Times are milliseconds since 1970. Producer ids are strings. `null` is "none" or "not known", such as without the right to know.
+// - Every string may be somebody's hostile text.
+
+export interface Get {
+  "/api/session": { query: {}; response: Session };
+  "/api/cluster": { query: {}; response: Cluster };
+  /** Takes up to 2 s while a node is down. */
+  "/api/health": { query: {}; response: Health };
+  "/api/shards": { query: {}; response: Shards };
+  /** Each call adds a point, at most one a second. The first call of a session has none yet. */
+  "/api/traffic": { query: {}; response: { points: TrafficPoint[] } };
+  "/api/explain": { query: { kind: "group" | "topic" | "txn"; name: string }; response: Explanation };
+
+  "/api/topics": { query: Paging<"name" | "partitions" | "problems"> & { internal?: boolean }; response: Page<TopicRow> };
+  /** `offset` and `limit` page the partitions. */
+  "/api/topic": { query: { name: string; offset?: number; limit?: number }; response: Topic };
+  "/api/topic/settings": { query: { name: string }; response: { settings: Setting[] } };
+  /** The groups that have offsets in it; `lag` counts this topic only. */
+  "/api/topic/groups": { query: { name: string; offset?: number; limit?: number }; response: Page<GroupRow> };
+  "/api/deleted-topics": { query: Paging<never>; response: Page<DeletedTopic> };
+
+  "/api/records": { query: Browse; response: RecordPage };
+  /** One record, with up to 8 MiB of its key, its value and its headers. */
+  "/api/record": { query: { topic: string; partition: number; offset: number }; response: LogRecord };
+  /** One `StreamEvent` a line (NDJSON), read with `fetch`. Aborting the fetch ends the search. */
+  "/api/records/search": { query: Search; response: StreamEvent };
+  /** The same for what is written from now on. It ends after 15 minutes, and can be taken up with the last `cursor`. */
+  "/api/records/follow": { query: Selection & Filter & { cursor?: string }; response: StreamEvent };
+  /** A download, for a plain link. `limit` is 10,000 by default and 100,000 at most. */
+  "/api/records/export": { query: Search & { format: "jsonl" | "csv" }; response: never };
+
+  /** Without `all` only the open ones, the oldest first; with it by id. */
+  "/api/transactions": { query: Paging<never> & { all?: boolean }; response: Page<TransactionRow> };
+  "/api/transaction": { query: { id: string }; response: Transaction };
+
+  "/api/groups": { query: Paging<"name" | "type" | "state" | "members" | "lag"> & { type?: GroupType; state?: string }; response: Page<GroupRow> };
+  /** `offset` and `limit` page the partitions. Each call adds a point to `lagHistory`, at most one a second. */
+  "/api/group": { query: { id: string; offset?: number; limit?: number }; response: Group };
+
+  /** Topics that look like dead-letter topics by name (dlq, dlt, dead), or in which letters were replayed. Any topic may be one. */
+  "/api/dead-letter-topics": { query: {}; response: { topics: string[] } };
+  "/api/dead-letters": { query: { topic: string; offset?: number; limit?: number } & LetterFilter; response: DeadLetters };
+
+  "/api/users": { query: Paging<never>; response: Page<User> };
+  /** Fails with the code SECURITY_DISABLED in a cluster without ACLs. */
+  "/api/acls": { query: Paging<never>; response: Page<Acl> };
+  "/api/quotas": { query: Paging<never>; response: Page<Quota> };
+}
+
+/** `/auth/login?next=PATH` is a plain link that begins an OIDC login. A failed one comes back to `/?loginError=TEXT`. */
+export interface Post {
+  "/api/login": { body: { user: string; password: string }; response: Session };
+  "/api/logout": { body: {}; response: {} };
+
+  /** Without `partitions` or `replicationFactor`: the cluster's default. */
+  "/api/topic/create": { body: { name: string; partitions?: number; replicationFactor?: number; settings?: Record<string, string> }; response: {} };
+  /** `null` takes a setting back to its default. */
+  "/api/topic/settings": { body: { name: string; settings: Record<string, string | null> }; response: {} };
+  "/api/topic/partitions": { body: { name: string; count: number }; response: {} };
+  /** `confirm` repeats the name, here and below. */
+  "/api/topic/delete": { body: { name: string; confirm: string }; response: {} };
+  "/api/topic/restore": { body: { id: string }; response: {} };
+  "/api/records/produce": { body: Produce; response: { partition: number; offset: number } };
+
+  "/api/transaction/abort": { body: { id: string; confirm: string }; response: { aborted: boolean } };
+
+  "/api/group/reset": { body: Reset; response: { changes: ResetChange[]; applied: boolean } };
+  "/api/group/delete": { body: { id: string; confirm: string }; response: {} };
+  /** Each letter is replayed exactly once. `letters` are `PARTITION/OFFSET`. */
+  "/api/dead-letters/replay": { body: { topic: string; preview: boolean; letters?: string[]; to?: string; uncertain?: boolean } & LetterFilter; response: Replayed };
+
+  /** Creates the user, or changes its password. */
+  "/api/user/set": { body: { name: string; password: string }; response: {} };
+  "/api/user/delete": { body: { name: string; confirm: string }; response: {} };
+  "/api/acl/create": { body: Acl; response: {} };
+  "/api/acl/delete": { body: Acl; response: {} };
+  /** `null` removes a rate. */
+  "/api/quota/set": { body: { entity: string; rates: Record<string, number | null> }; response: {} };
+}
+
+export interface Failure {
+  /** Kafka's name, such as TOPIC_AUTHORIZATION_FAILED, or BAD_REQUEST, NOT_FOUND, LOGIN_REQUIRED, FORBIDDEN, READ_ONLY, BUSY, UNAVAILABLE. */
+  code: string;
+  message: string;
+}
+
+/** `q` is a part of the name, in any case. `limit` is 50 by default and 500 at most. */
+export interface Paging<Sort extends string> { q?: string; offset?: number; limit?: number; sort?: Sort; desc?: boolean }
+export interface Page<Row> { rows: Row[]; total: number; offset: number }
+
+export interface Session {
+  /** False: the page shows the login. */
+  authenticated: boolean;
+  /** Empty where the cluster has no logins. */
+  loginMethods: ("scram" | "oidc")[];
+  /** Such as `User:alice`; null where the cluster has no logins. */
+  principal: string | null;
+  csrfToken: string;
+  readOnly: boolean;
+  version: string;
+}
+
+export interface Cluster {
+  id: string;
+  topics: number;
+  partitions: number;
+  brokers: { id: number; kafkaAddress: string; grpcAddress: string; rack: string | null; state: "serving" | "fenced" | "stopping"; release: string | null; leaders: number; replicas: number }[];
+  controllers: { id: number; address: string; role: "leader" | "voter" | "observer"; matchIndex: number; release: string | null }[];
+}
+
+/** No causes: healthy. */
+export interface Health {
+  causes: { kind: string; severity: "warning" | "critical"; subject: string; message: string; remedy: string; affected: string[]; affectedCount: number }[];
+}
+
+export interface Shards { transaction: ShardMap; group: ShardMap }
+export interface ShardMap {
+  /** The addresses of the live coordinators, also of those without a shard. */
+  coordinators: string[];
+  /** `successor`: the shard is moving there. */
+  shards: { shard: number; owner: string | null; successor: string | null }[];
+}
+
+/** Rates are for a second and the whole cluster, since the point before. Latencies are null without requests. At most 300 points. */
+export interface TrafficPoint { time: number; recordsIn: number; bytesIn: number; bytesOut: number; produceP50Ms: number | null; produceP99Ms: number | null }
+
+/** What `semel explain --output json` prints, with the same names. */
+export interface Explanation { kind: "group" | "topic" | "txn"; name: string; summary: string; findings: Finding[]; gaps: string[] }
+export interface Finding { cause: string; severity: "critical" | "warning" | "note"; message: string; evidence: string[]; remedy: string; commands: string[] }
+
+export interface TopicRow {
+  name: string;
+  internal: boolean;
+  partitions: number;
+  replicationFactor: number;
+  /** Partitions without a leader, and those with a replica out of sync. */
+  offline: number;
+  underReplicated: number;
+  /** From log start to high watermark, so with markers. */
+  offsets: number | null;
+  /** Of one replica of each partition. */
+  sizeBytes: number | null;
+}
+
+export interface Topic extends TopicRow { id: string; duplicatesDropped?: number | null; partitionPage: Page<Partition> }
+export interface Partition {
+  partition: number;
+  leader: number | null;
+  leaderEpoch: number;
+  logStartOffset: number | null;
+  lastStableOffset: number | null;
+  highWatermark: number | null;
+  sizeBytes: number | null;
+  duplicatesDropped?: number | null;
+  replicas: { broker: number; inSync: boolean; offline: boolean; logStartOffset: number | null; logEndOffset: number | null }[];
+}
+export interface Setting { name: string; value: string; source: "topic" | "broker" | "cluster" | "file" | "default" | "group"; readOnly: boolean; documentation: string }
+export interface DeletedTopic { id: string; name: string; partitions: number; deletedAt: number; restorableUntil: number }
+
+/** Without `partition`: all of them, which fails with BAD_REQUEST above 256. */
+export interface Selection { topic: string; partition?: number }
+/** All that are given must match. `header` is `NAME` or `NAME=TEXT`. `text` is looked for in key, value and headers. Each text may be a part, in any case. */
+export interface Filter { key?: string; header?: string; text?: string; state?: RecordState; markers?: boolean }
+/** `earliest`, `latest`, an offset, `-N` for the last N offsets of each partition, or `@MILLISECONDS`. */
+export type Position = string;
+
+/**
+ * Without `from` and `cursor`: the newest records. `cursor` is `older` or `newer` of an earlier page. `markers` is true by default.
+ * `limit` is 50 by default and 500 at most.
+ */
+export interface Browse extends Selection { from?: Position; cursor?: string; limit?: number; markers?: boolean }
+/** `records` are the oldest first. A cursor is null where the log ends. `end` is for following from where this page stops. */
+export interface RecordPage { records: LogRecord[]; older: string | null; newer: string | null; end: string; /** Partitions that were left out for lack of a leader. */ unavailable: number[] }
+
+/** `from` is `earliest` by default. It stops at `limit` matches (100; at most 1,000), after 1 GiB or after 60 s; `cursor` goes on from there. */
+export interface Search extends Selection, Filter { from?: Position; cursor?: string; limit?: number }
+export type StreamEvent =
+  | { type: "record"; record: LogRecord }
+  /** `scanned` and `total` count offsets. While following, `total` is null, and `skipped` counts what came too fast to be shown. */
+  | { type: "progress"; scanned: number; total: number | null; bytes: number; matches: number; skipped: number; cursor: string }
+  /** While following: the open records of this producer in this partition, before `offset`, have this state now. */
+  | { type: "outcome"; partition: number; offset: number; producerId: string; state: "committed" | "aborted" }
+  | { type: "end"; reason: "complete" | "matches" | "bytes" | "time"; cursor: string | null }
+  | { type: "error"; error: Failure };
+
+/** A record outside of any transaction is committed. `unknown`: it is held, and its marker lies too far ahead to be looked for. */
+export type RecordState = "committed" | "aborted" | "open" | "unknown";
+export interface LogRecord {
+  partition: number;
+  offset: number;
+  timestamp: number;
+  /** Not null: this is no record but a transaction's marker, without key, value and headers. */
+  marker: "commit" | "abort" | null;
+  state: RecordState;
+  transactional: boolean;
+  /** It lies at or after the last stable offset, so read_committed consumers don't get it yet. */
+  held: boolean;
+  producerId: string | null;
+  producerEpoch: number | null;
+  key: Data | null;
+  value: Data | null;
+  headers: { key: string; value: Data | null }[];
+  /** Something is shortened: in lists a key or value has at most 4 KiB. `/api/record` has more. */
+  truncated: boolean;
+}
+/** `text` if the bytes are UTF-8, else `base64`. `size` is the whole length in bytes. */
+export interface Data { size: number; text?: string; base64?: string }
+export interface Input { text?: string; base64?: string }
+export interface Produce { topic: string; partition?: number; key?: Input | null; value?: Input | null; headers?: { key: string; value: Input | null }[] }
+
+export interface TransactionRow {
+  id: string;
+  state: "Empty" | "Ongoing" | "PrepareCommit" | "PrepareAbort" | "CompleteCommit" | "CompleteAbort";
+  producerId: string;
+  producerEpoch: number;
+  /** Null unless it is open. */
+  startedAt: number | null;
+  openForMs: number | null;
+  timeoutMs: number | null;
+  partitionCount: number;
+  /** The first 10. */
+  topics: string[];
+}
+export interface Transaction extends TransactionRow {
+  /** The first 500. `firstOffset`: its first record there. `holdsBack`: the last stable offset waits for this one. */
+  partitions: { topic: string; partition: number; firstOffset: number | null; lastStableOffset: number | null; highWatermark: number | null; holdsBack: boolean }[];
+  /** The groups that read these partitions, and can't pass it. The first 100. */
+  waitingGroups: { group: string; topic: string; partition: number; offset: number }[];
+  /** False: the group coordinators did not respond, so `waitingGroups` and `offsets` are empty. */
+  groupsKnown: boolean;
+  /** The offsets that count when it commits. */
+  offsets: { group: string; topic: string; partition: number; offset: number }[];
+}
+
+export type GroupType = "classic" | "consumer" | "share" | "streams";
+export interface GroupRow {
+  id: string;
+  type: GroupType;
+  state: string;
+  members: number | null;
+  /** In readable records: markers and aborted records don't count. Without `lagExact` it is an estimate, or lacks some partitions. */
+  lag: number | null;
+  lagExact: boolean;
+  /** The offsets that it can't reach before an open transaction ends; `lag` leaves them out. */
+  blocked: number;
+  /** The first 10. */
+  topics: string[];
+}
+export interface Group extends GroupRow {
+  epoch: number;
+  assignor: string | null;
+  /** Why it last rebalanced, in words. */
+  lastRebalance: string | null;
+  /** The last 10, the newest first. `member` caused it. */
+  rebalances: { ageMs: number; reason: string; member: string | null }[];
+  /** The first 500. */
+  memberList: { id: string; instanceId: string | null; clientId: string; host: string; epoch: number; subscribed: string[]; assigned: { topic: string; partitions: number[] }[] }[];
+  partitionPage: Page<GroupPartition>;
+  lagHistory: { time: number; lag: number }[];
+}
+export interface GroupPartition {
+  topic: string;
+  partition: number;
+  /** Committed; of a share group, its start offset. */
+  offset: number | null;
+  logStartOffset: number | null;
+  lastStableOffset: number | null;
+  highWatermark: number | null;
+  lag: number | null;
+  lagExact: boolean;
+  /** The id of the member that has it. */
+  member: string | null;
+}
+
+/** With `preview` nothing changes. Without it, `offsets` are those of the preview, so that what was shown is what is done. */
+export type Reset =
+  | { id: string; topic: string; preview: true; to: Position; partitions?: number[] }
+  | { id: string; topic: string; preview: false; offsets: { partition: number; offset: number }[] };
+export interface ResetChange { partition: number; before: number | null; after: number }
+
+export interface LetterFilter { from?: string; group?: string; cause?: string }
+export interface DeadLetters {
+  /** By source topic, group and cause. */
+  summary: { topic: string; group: string | null; cause: string; letters: number; replayed: number; last: number | null }[];
+  letters: Page<DeadLetter>;
+  /** False: the topic has more than the 100,000 records that were read. */
+  complete: boolean;
+}
+export interface DeadLetter {
+  /** `PARTITION/OFFSET` in the dead-letter topic. */
+  id: string;
+  died: number | null;
+  replayed: boolean;
+  topic: string;
+  partition: number | null;
+  offset: number | null;
+  group: string | null;
+  attempts: number;
+  /** It may have arrived all the same; replayed only with `uncertain`. */
+  uncertain: boolean;
+  cause: string;
+  error: string;
+  key: Data | null;
+  value: Data | null;
+}
+/** `topics`: how many go to each. `uncertain`: how many were left out. `groups`: those that had failed. */
+export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[] }
+
+export interface User { name: string; mechanisms: string[] }
+export interface Acl {
+  principal: string;
+  host: string;
+  permission: "allow" | "deny";
+  /** all, read, write, create, delete, alter, describe, cluster_action, describe_configs, alter_configs, idempotent_write. */
+  operation: string;
+  /** topic, group, cluster, transactional_id. */
+  resourceType: string;
+  patternType: "literal" | "prefixed";
+  name: string;
+}
+/** `entity` is `users/NAME`, `clients/NAME` or `users/NAME/clients/NAME`. Rates: producer_byte_rate, consumer_byte_rate and others. */
+export interface Quota { entity: string; rates: Record<string, number> }

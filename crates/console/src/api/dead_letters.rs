@@ -1,0 +1,181 @@
+//! Dead letters, and their replay.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use axum::{Json, extract::State, http::StatusCode};
+use semel_client::{Offset, PartitionIndex, Timestamp};
+use semel_dlq::{Filter, Found, Letters, Place, Progress, Replay, ReplayError, Span, Summary, Tally};
+use semel_model::causes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::{
+    error::{Failure, Reply},
+    extract::{Body, Caller, Params},
+    page::{Paging, ROWS_MAX},
+    records::record::{Data, PREVIEW_BYTES},
+    state::{CALL_TIMEOUT, Shared},
+};
+
+/// The offsets that a list reads, and for how long.
+const OFFSETS_MAX: i64 = 100_000;
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The letters in one transaction of a replay.
+const AT_ONCE: usize = 500;
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Listing {
+    topic: String,
+    from: Option<String>,
+    group: Option<String>,
+    cause: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Request {
+    topic: String,
+    preview: bool,
+    letters: Option<Vec<String>>,
+    to: Option<String>,
+    #[serde(default)]
+    uncertain: bool,
+    from: Option<String>,
+    group: Option<String>,
+    cause: Option<String>,
+}
+
+pub(crate) async fn topics(Caller(session): Caller) -> Reply {
+    let cluster = &session.cluster;
+    let topics = cluster.admin().list_topics().await?;
+    // Only a hint, and so no reason to fail or to wait.
+    let inspector = cluster.inspector();
+    let group =
+        tokio::time::timeout(Duration::from_secs(1), Box::pin(inspector.group(semel_dlq::GROUP))).await;
+    let positions = group.into_iter().flatten().flatten().flat_map(|group| group.positions);
+    let replayed: BTreeSet<_> = positions.map(|position| position.topic).collect();
+    let is_one = |name: &String| {
+        let lower = name.to_ascii_lowercase();
+        replayed.contains(name) || ["dlq", "dlt", "dead"].iter().any(|word| lower.contains(word))
+    };
+    let names: Vec<_> = topics.into_iter().map(|topic| topic.name).filter(is_one).take(ROWS_MAX).collect();
+    Ok(Json(json!({"topics": names})))
+}
+
+pub(crate) async fn list(
+    Caller(session): Caller,
+    Params(paging): Params<Paging>,
+    Params(listing): Params<Listing>,
+) -> Reply {
+    let (cluster, topic) = (&session.cluster, &listing.topic);
+    let filter = filter([listing.from, listing.group, listing.cause], Vec::new());
+    let spans = Span::all(cluster, topic).await?;
+    let progress = Progress::load(cluster, topic, &spans).await?;
+    let (mut summary, mut rows, mut total) = (Summary::default(), Vec::new(), 0);
+    let (mut offsets_left, mut complete, deadline) = (OFFSETS_MAX, true, Instant::now() + LIST_TIMEOUT);
+    for span in spans {
+        let length = (span.until.get() - span.from.get()).clamp(0, offsets_left);
+        let until = Offset(span.from.get() + length);
+        (offsets_left, complete) = (offsets_left - length, complete && until >= span.until);
+        let mut letters = Letters::read(cluster, topic, Span { until, ..span });
+        while let Some(found) = letters.next().await? {
+            if Instant::now() >= deadline {
+                (offsets_left, complete) = (0, false);
+                break;
+            }
+            if filter.has(found.place, &found.letter) {
+                let is_replayed =
+                    progress.get(&span.partition).is_some_and(|progress| progress.has(found.place.offset));
+                summary.add(&found, is_replayed);
+                rows.extend(paging.range().contains(&total).then(|| row(&found, is_replayed)));
+                total += 1;
+            }
+        }
+    }
+    let summary = summary.iter().take(ROWS_MAX).map(|((topic, group, cause), count)| {
+        json!({
+            "topic": short(topic), "group": group.as_deref().map(short), "cause": short(cause),
+            "letters": count.letters, "replayed": count.put_back,
+            "last": count.last.map(Timestamp::get),
+        })
+    });
+    Ok(Json(
+        json!({"summary": summary.collect::<Value>(), "letters": paging.json(rows, total), "complete": complete}),
+    ))
+}
+
+pub(crate) async fn replay(
+    State(shared): State<Arc<Shared>>,
+    Caller(session): Caller,
+    Body(request): Body<Request>,
+) -> Reply {
+    if !request.preview {
+        shared.allow_change()?;
+    }
+    // To the filter no letter means any.
+    if request.letters.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Failure::bad_request("no dead letter is chosen"));
+    }
+    let place =
+        |text: &String| text.parse::<Place>().map_err(|why| Failure::bad_request(format!("{text:?}: {why}")));
+    let letters = request.letters.iter().flatten().map(place).collect::<Result<_, _>>()?;
+    let replay = Replay {
+        topic: request.topic,
+        filter: filter([request.from, request.group, request.cause], letters),
+        to: request.to.filter(|to| !to.is_empty()),
+        uncertain: request.uncertain,
+        at_once: AT_ONCE,
+        dry_run: request.preview,
+        timeout: CALL_TIMEOUT,
+    };
+    let permit = session.begin_job(&shared)?;
+    // A task of its own: a browser that leaves must not leave a transaction open, which would hold up the target's consumers.
+    let task = tokio::spawn(async move {
+        let (_permit, mut tally) = (permit, Tally::default());
+        let spans = Span::all(&session.cluster, &replay.topic).await?;
+        match replay.run(&session.cluster, &spans, &mut tally).await {
+            Ok(()) => Ok(tally),
+            Err(error) => Err(failure(error, tally.count())),
+        }
+    });
+    let tally = task.await??;
+    Ok(Json(
+        json!({"replayed": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain, "groups": tally.groups}),
+    ))
+}
+
+fn filter(texts: [Option<String>; 3], letters: Vec<Place>) -> Filter {
+    let [from, group, cause] = texts.map(|text| text.filter(|text| !text.is_empty()));
+    Filter { from, group, cause, letters }
+}
+
+fn failure(error: ReplayError, replayed: i64) -> Failure {
+    let message = causes::one_line_without_repeats(&error);
+    let refusal =
+        causes::chain(&error).find_map(|cause| cause.downcast_ref::<semel_client::Error>()).cloned();
+    let mut failure = match (error, refusal) {
+        (ReplayError::Client(error), _) | (_, Some(error)) => error.into(),
+        (_, None) => Failure::new(StatusCode::CONFLICT, "REPLAY_FAILED", message),
+    };
+    if replayed > 0 {
+        failure.message += &format!("; {replayed} were replayed, and another replay goes on with the rest");
+    }
+    failure
+}
+
+fn row(Found { place, died, letter }: &Found, is_replayed: bool) -> Value {
+    let data = |bytes: Option<&[u8]>| bytes.map(|bytes| Data::new(bytes, PREVIEW_BYTES));
+    json!({
+        "id": place.to_string(), "died": died.map(Timestamp::get), "replayed": is_replayed, "topic": short(&letter.topic),
+        "partition": letter.partition.map(PartitionIndex::get), "offset": letter.offset.map(Offset::get),
+        "group": letter.group.as_deref().map(short), "attempts": letter.attempts, "uncertain": letter.is_uncertain,
+        "cause": short(&letter.cause), "error": short(&letter.error),
+        "key": data(letter.record.key.as_deref()), "value": data(letter.record.value.as_deref()),
+    })
+}
+
+/// These texts come from headers, which anybody may have written.
+fn short(text: &str) -> &str {
+    &text[..text.floor_char_boundary(PREVIEW_BYTES)]
+}

@@ -1,0 +1,140 @@
+//! Who the caller is, logging in by password, and logging out.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Json,
+    extract::State,
+    http::{HeaderMap, header},
+    response::{IntoResponse as _, Response},
+};
+use semel_client::{Cluster, Credentials};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::SemaphorePermit;
+
+use super::Session;
+use crate::{
+    error::{Failure, Reply, Result},
+    extract::{Body, Caller},
+    guard::Cookie,
+    state::Shared,
+};
+
+/// A failed login keeps its permit for this long, which bounds the rate of guesses.
+const FAILURE_DELAY: Duration = Duration::from_millis(250);
+/// The searches, exports, live views and replays of one user's session.
+const JOBS_OF_SESSION_MAX: usize = 8;
+const CREDENTIAL_BYTES_MAX: usize = 1024;
+/// For asking the cluster whether it serves the caller.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Password {
+    user: String,
+    password: String,
+}
+
+pub(crate) async fn session(
+    State(shared): State<Arc<Shared>>,
+    headers: HeaderMap,
+    caller: Result<Caller>,
+) -> Reply {
+    let session = match caller {
+        Ok(Caller(session)) => {
+            // While the cluster is silent the pages are shown, with their errors.
+            let asked = tokio::time::timeout(PROBE_TIMEOUT, session.cluster.admin().who_am_i()).await;
+            Some(session).filter(|_| !matches!(asked, Ok(Err(error)) if error.is_unauthenticated()))
+        }
+        Err(_) => None,
+    };
+    if session.is_none() && !shared.takes_passwords && shared.oidc.is_none() {
+        return Err(Failure::unavailable(
+            "the cluster asks for a login, but the console runs with --login none",
+        ));
+    }
+    Ok(Json(describe(&shared, session.as_deref(), shared.site.session_id(&headers))))
+}
+
+pub(crate) async fn login(
+    State(shared): State<Arc<Shared>>,
+    headers: HeaderMap,
+    Body(given): Body<Password>,
+) -> Result<Response> {
+    if !shared.takes_passwords {
+        return Err(Failure::forbidden("this console takes no passwords"));
+    }
+    if [&given.user, &given.password].iter().any(|text| text.is_empty() || text.len() > CREDENTIAL_BYTES_MAX)
+    {
+        return Err(Failure::bad_request(format!(
+            "a user and a password have 1 to {CREDENTIAL_BYTES_MAX} bytes"
+        )));
+    }
+    let login = {
+        let shared = Arc::clone(&shared);
+        // A task of its own: hanging up must not end the delay.
+        tokio::spawn(async move { connect_by_password(&shared, &given).await }).await??
+    };
+    let (id, session) = open_session(&shared, &headers, login)?;
+    let cookie = [(header::SET_COOKIE, shared.site.set_cookie(Cookie::Session, Some(&id)))];
+    Ok((cookie, Json(describe(&shared, Some(&session), Some(&id)))).into_response())
+}
+
+pub(crate) async fn logout(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
+    if let Some(id) = shared.site.session_id(&headers) {
+        shared.sessions.remove(id);
+    }
+    ([(header::SET_COOKIE, shared.site.set_cookie(Cookie::Session, None))], Json(json!({}))).into_response()
+}
+
+pub(super) fn login_permit(shared: &Shared) -> Result<SemaphorePermit<'_>> {
+    shared.logins.try_acquire().map_err(|_| Failure::busy("too many logins are being checked: try again"))
+}
+
+/// Makes a session of a client that has logged in, in place of the browser's earlier one. Returns its id too.
+pub(super) fn open_session(
+    shared: &Shared,
+    headers: &HeaderMap,
+    (cluster, principal): (Cluster, String),
+) -> Result<(String, Arc<Session>)> {
+    if let Some(earlier) = shared.site.session_id(headers) {
+        shared.sessions.remove(earlier);
+    }
+    tracing::info!(?principal, "logged in to the console");
+    let session = Arc::new(Session::new(cluster, Some(principal), JOBS_OF_SESSION_MAX));
+    Ok((shared.sessions.insert(Arc::clone(&session), shared.monotonic())?, session))
+}
+
+async fn connect_by_password(
+    shared: &Shared,
+    Password { user, password }: &Password,
+) -> Result<(Cluster, String)> {
+    let _permit = login_permit(shared)?;
+    // The cluster, or the user, may have only one of the mechanisms.
+    for credentials in
+        [Credentials::scram_sha_512(user, password), Credentials::scram_sha_256(user, password)]
+    {
+        match shared.log_in(credentials).await {
+            Err(failure) if failure.needs_login() => {}
+            result => return result,
+        }
+    }
+    tokio::time::sleep(FAILURE_DELAY).await;
+    Err(Failure::login_failed("the user or the password is wrong"))
+}
+
+fn describe(shared: &Shared, session: Option<&Session>, id: Option<&str>) -> Value {
+    let is_open = session.is_some_and(|session| session.principal.is_none());
+    let methods = [("scram", shared.takes_passwords), ("oidc", shared.oidc.is_some())];
+    let methods: Vec<_> =
+        methods.into_iter().filter(|(_, is_on)| *is_on && !is_open).map(|(name, _)| name).collect();
+    json!({
+        "authenticated": session.is_some(),
+        "loginMethods": methods,
+        "principal": session.and_then(|session| session.principal.as_ref()),
+        "csrfToken": shared.site.csrf_token(id),
+        "readOnly": shared.read_only,
+        "version": env!("CARGO_PKG_VERSION"),
+    })
+}

@@ -1,0 +1,299 @@
+//! What every request passes: the checks of its host, origin and CSRF token, the read-only mode, a time limit, and the headers that
+//! keep a browser from running anything but the console's own files.
+
+use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+
+use axum::{
+    extract::{Request, State},
+    http::{HeaderMap, HeaderValue, Method, header, uri::Authority},
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use hmac::{Hmac, Mac as _};
+use semel_service::http_client::Endpoint;
+use sha2::Sha256;
+use subtle::ConstantTimeEq as _;
+
+use crate::{
+    Config,
+    error::{Failure, Result},
+    state::{Shared, random_token},
+};
+
+/// From a request's head to that of its response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The POSTs that a read-only console lets in. Those with a preview refuse all but the preview themselves.
+const READ_ONLY_POSTS: [&str; 4] =
+    ["/api/login", "/api/logout", "/api/group/reset", "/api/dead-letters/replay"];
+
+const RESPONSE_HEADERS: [(&str, &str); 7] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+         form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+    ),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+    ("referrer-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cache-control", "no-store"),
+];
+
+/// The console as browsers see it: its names, its cookies and its CSRF tokens.
+pub(crate) struct Site {
+    /// `SCHEME://HOST[:PORT]` of [`Config::url`], as browsers write it.
+    public_origin: Option<String>,
+    /// In lower case.
+    hosts: Vec<String>,
+    is_encrypted: bool,
+    cookie_prefix: String,
+    csrf: Hmac<Sha256>,
+}
+
+/// The console's cookies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cookie {
+    /// The id of a session.
+    Session,
+    /// An OIDC login that is under way.
+    PendingLogin,
+}
+
+pub(crate) async fn check(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
+    let session = shared.site.session_id(request.headers()).map(str::to_owned);
+    let mut response = match admit(&shared, &request) {
+        Ok(()) => tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
+            Failure::unavailable(
+                "the cluster did not respond in time; a change may have been made all the same",
+            )
+            .into_response()
+        }),
+        Err(failure) => failure.into_response(),
+    };
+    // The cluster no longer takes its login: the password was changed, or the token has expired.
+    if let Some(id) = session.filter(|_| response.status() == axum::http::StatusCode::UNAUTHORIZED) {
+        shared.sessions.remove(&id);
+    }
+    for (name, value) in RESPONSE_HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+fn admit(shared: &Shared, request: &Request) -> Result<()> {
+    let (site, headers, path) = (&shared.site, request.headers(), request.uri().path());
+    let host = site.check_host(headers)?;
+    if path.starts_with("/api/") {
+        site.check_origin(headers, host)?;
+    }
+    if matches!(*request.method(), Method::GET | Method::HEAD) {
+        return Ok(());
+    }
+    let token = text(headers, "x-csrf-token").unwrap_or_default();
+    if !is_same_secret(token, &site.csrf_token(site.session_id(headers))) {
+        return Err(Failure::forbidden("the CSRF token is missing or out of date: load the page again"));
+    }
+    if READ_ONLY_POSTS.contains(&path) { Ok(()) } else { shared.allow_change() }
+}
+
+impl Site {
+    pub(crate) fn new(config: &Config, port: u16) -> Result<Self, String> {
+        let public = config.url.as_deref().map(public_url).transpose()?;
+        let listen = config.listen.parse::<Authority>().ok();
+        let mut hosts = vec!["localhost".to_owned()];
+        hosts.extend(listen.iter().map(|listen| listen.host().to_ascii_lowercase()));
+        hosts.extend(public.iter().filter_map(|url| url.uri().host()).map(str::to_ascii_lowercase));
+        for name in &config.allowed_hosts {
+            let name = name.trim();
+            if name.is_empty()
+                || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+            {
+                return Err(format!("{name:?} is no host name: give one without scheme, port or wildcard"));
+            }
+            hosts.push(name.to_ascii_lowercase());
+        }
+        let is_encrypted = public.as_ref().map_or(config.https_dir.is_some(), Endpoint::is_encrypted);
+        Ok(Self {
+            public_origin: public.as_ref().map(origin),
+            hosts,
+            is_encrypted,
+            // Cookies ignore ports, and one host may have several consoles.
+            cookie_prefix: format!("{}semel-{port}", if is_encrypted { "__Host-" } else { "" }),
+            csrf: Hmac::new_from_slice(random_token().as_bytes()).map_err(|error| error.to_string())?,
+        })
+    }
+
+    pub(crate) fn public_origin(&self) -> Option<&str> {
+        self.public_origin.as_deref()
+    }
+
+    pub(crate) const fn is_encrypted(&self) -> bool {
+        self.is_encrypted
+    }
+
+    /// The origin to which a browser that sent these headers is led back.
+    pub(crate) fn origin(&self, headers: &HeaderMap) -> Result<String> {
+        let scheme = if self.is_encrypted { "https" } else { "http" };
+        let host = self.check_host(headers)?;
+        Ok(self.public_origin.clone().unwrap_or_else(|| format!("{scheme}://{host}")))
+    }
+
+    /// Another site's name that resolves to the console's address (DNS rebinding) would make that site's scripts the console's own.
+    fn check_host<'a>(&self, headers: &'a HeaderMap) -> Result<&'a str> {
+        let host = text(headers, "host").unwrap_or_default();
+        let authority = host.parse::<Authority>().ok().filter(|_| !host.contains('@'));
+        let name = authority.as_ref().map_or("", Authority::host).to_ascii_lowercase();
+        if self.hosts.contains(&name) || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
+            return Ok(host);
+        }
+        Err(Failure::forbidden(format!(
+            "the console does not know the host name {name:?}: name it with --allow-host"
+        )))
+    }
+
+    fn check_origin(&self, headers: &HeaderMap, host: &str) -> Result<()> {
+        let is_own = |origin: &HeaderValue| {
+            let origin = origin.to_str().unwrap_or_default();
+            let authority = origin.strip_prefix("https://").or_else(|| origin.strip_prefix("http://"));
+            Some(origin) == self.public_origin() || authority.is_some_and(|it| it.eq_ignore_ascii_case(host))
+        };
+        // A GET from another site has no Origin, and could start a search.
+        let is_own_site =
+            text(headers, "sec-fetch-site").is_none_or(|site| matches!(site, "same-origin" | "none"));
+        if is_own_site && headers.get(header::ORIGIN).is_none_or(is_own) {
+            return Ok(());
+        }
+        Err(Failure::forbidden("the request comes from another site"))
+    }
+
+    /// Bound to the session, so that one user's token is of no use against another.
+    pub(crate) fn csrf_token(&self, session_id: Option<&str>) -> String {
+        let mac = self.csrf.clone().chain_update(session_id.unwrap_or_default());
+        URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes())
+    }
+
+    pub(crate) fn session_id<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
+        self.cookie(Cookie::Session, headers)
+    }
+
+    pub(crate) fn cookie<'a>(&self, cookie: Cookie, headers: &'a HeaderMap) -> Option<&'a str> {
+        let name = self.cookie_name(cookie);
+        let lines = headers.get_all(header::COOKIE).into_iter().filter_map(|line| line.to_str().ok());
+        lines
+            .flat_map(|line| line.split(';'))
+            .find_map(|pair| pair.trim().strip_prefix(&name)?.strip_prefix('='))
+    }
+
+    /// The value of a `Set-Cookie` header; `None` removes the cookie.
+    pub(crate) fn set_cookie(&self, cookie: Cookie, value: Option<&str>) -> String {
+        let attributes = match (cookie, value) {
+            (_, None) => "Max-Age=0",
+            (Cookie::Session, _) => "SameSite=Strict",
+            // It must come along when the provider leads the browser back.
+            (Cookie::PendingLogin, _) => "SameSite=Lax; Max-Age=600",
+        };
+        let secure = if self.is_encrypted { "; Secure" } else { "" };
+        format!(
+            "{}={}; Path=/; HttpOnly; {attributes}{secure}",
+            self.cookie_name(cookie),
+            value.unwrap_or_default()
+        )
+    }
+
+    fn cookie_name(&self, cookie: Cookie) -> String {
+        match cookie {
+            Cookie::Session => format!("{}-session", self.cookie_prefix),
+            Cookie::PendingLogin => format!("{}-login", self.cookie_prefix),
+        }
+    }
+}
+
+impl fmt::Debug for Site {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Site").field("hosts", &self.hosts).finish_non_exhaustive()
+    }
+}
+
+/// A comparison whose time tells nothing of the secret.
+pub(crate) fn is_same_secret(given: &str, expected: &str) -> bool {
+    given.as_bytes().ct_eq(expected.as_bytes()).into()
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn public_url(url: &str) -> Result<Endpoint, String> {
+    let endpoint =
+        Endpoint::parse(url, None).map_err(|why| format!("the console's URL {url:?} is invalid: {why}"))?;
+    if endpoint.uri().path() != "/" || endpoint.uri().query().is_some() {
+        return Err(format!(
+            "the console's URL {url:?} has a path: it needs a host name or a port of its own"
+        ));
+    }
+    Ok(endpoint)
+}
+
+fn origin(url: &Endpoint) -> String {
+    let (scheme, default_port) = if url.is_encrypted() { ("https", 443) } else { ("http", 80) };
+    let port = url.uri().port_u16().filter(|port| *port != default_port).map(|port| format!(":{port}"));
+    format!(
+        "{scheme}://{}{}",
+        url.uri().host().unwrap_or_default().to_ascii_lowercase(),
+        port.unwrap_or_default()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Upstream;
+
+    fn site(url: &str) -> Result<Site, String> {
+        Site::new(
+            &Config { url: Some(url.to_owned()), ..Config::new(Upstream::default(), "0.0.0.0:1".to_owned()) },
+            1,
+        )
+    }
+
+    fn one(name: &'static str, value: &'static str) -> HeaderMap {
+        HeaderMap::from_iter([(header::HeaderName::from_static(name), HeaderValue::from_static(value))])
+    }
+
+    #[test]
+    fn only_known_names_and_addresses_are_hosts() {
+        let site = site("https://Console.example:443").unwrap();
+        for host in ["localhost:1", "LOCALHOST", "127.0.0.1:1", "[::1]:1", "console.example"] {
+            assert!(site.check_host(&one("host", host)).is_ok(), "{host}");
+        }
+        for host in ["", "other.example", "localhost.other.example", "127.0.0.1.other.example", "a@localhost"]
+        {
+            assert!(site.check_host(&one("host", host)).is_err(), "{host}");
+        }
+    }
+
+    #[test]
+    fn only_the_own_origin_is_served() {
+        let site = site("https://Console.example:443").unwrap();
+        for (origin, is_own) in [
+            ("http://localhost:1", true),
+            ("https://console.example", true),
+            ("http://console.example", false),
+            ("http://localhost:2", false),
+            ("null", false),
+        ] {
+            assert_eq!(site.check_origin(&one("origin", origin), "localhost:1").is_ok(), is_own, "{origin}");
+        }
+        assert!(site.check_origin(&one("sec-fetch-site", "same-site"), "localhost:1").is_err());
+    }
+
+    #[test]
+    fn cookies_behind_tls_are_secure_and_a_url_has_no_path() {
+        let cookie = site("https://console.example").unwrap().set_cookie(Cookie::Session, Some("id"));
+        assert_eq!(cookie, "__Host-semel-1-session=id; Path=/; HttpOnly; SameSite=Strict; Secure");
+        assert!(site("https://example.com/semel").unwrap_err().contains("has a path"));
+    }
+}

@@ -1,0 +1,181 @@
+//! Records as a file: lines of JSON as `semel consume --json` prints them, with each record's state; or CSV for a spreadsheet.
+
+use std::{borrow::Cow, sync::Arc, time::Duration};
+
+use axum::{
+    extract::State,
+    http::header,
+    response::{IntoResponse as _, Response},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    filter::FilterParams,
+    position::Selection,
+    record::{Data, LogRecord, Shown},
+    search::{Limit, Search},
+    stream::{self, Format, Output},
+};
+use crate::{
+    error::{Failure, Result},
+    extract::{Caller, Params},
+    state::Shared,
+};
+
+const RECORDS_DEFAULT: usize = 10_000;
+const RECORDS_MAX: usize = 100_000;
+/// Of a key, a value and a record's headers. An export fails rather than shorten one.
+const PART_BYTES_MAX: usize = 32 << 20;
+const TIME_MAX: Duration = Duration::from_secs(5 * 60);
+/// With a byte order mark, without which spreadsheets guess the encoding.
+const CSV_HEAD: &str = "\u{feff}partition,offset,time,state,marker,producer_id,key,key_encoding,value,value_encoding,headers\r\n";
+
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum FileFormat {
+    Jsonl,
+    Csv,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Export {
+    format: FileFormat,
+}
+
+pub(crate) async fn start(
+    State(shared): State<Arc<Shared>>,
+    Caller(session): Caller,
+    Params(selection): Params<Selection>,
+    Params(filter): Params<FilterParams>,
+    Params(Limit { limit }): Params<Limit>,
+    Params(Export { format }): Params<Export>,
+) -> Result<Response> {
+    let limit = limit.unwrap_or(RECORDS_DEFAULT);
+    if !(1..=RECORDS_MAX).contains(&limit) {
+        return Err(Failure::bad_request(format!(
+            "an export has 1 to {RECORDS_MAX} records; `semel consume` has no limit"
+        )));
+    }
+    let mut search = Search::begin(&session.cluster, &selection, &filter, PART_BYTES_MAX).await?;
+    // Before the response begins, so that the lack of a right is an error and not a broken file.
+    let mut next = search.step(limit).await?;
+    let (content_type, extension) = match format {
+        FileFormat::Jsonl => ("application/x-ndjson", "jsonl"),
+        FileFormat::Csv => ("text/csv; charset=utf-8", "csv"),
+    };
+    let topic = selection.topic;
+    let name = topic.replace(|letter: char| !letter.is_ascii_alphanumeric() && !"-_.".contains(letter), "_");
+    let write = |mut output: Output| async move {
+        if let FileFormat::Csv = format {
+            output.buffer.extend(CSV_HEAD.as_bytes());
+        }
+        while let Some(records) = next {
+            for record in &records {
+                if record.truncated {
+                    return Err(Failure::bad_request(format!(
+                        "the record at offset {} is too large to export",
+                        record.offset
+                    )));
+                }
+                match format {
+                    FileFormat::Jsonl => output.line(&json_line(&topic, record)),
+                    FileFormat::Csv => output.buffer.extend(csv_line(record).as_bytes()),
+                }
+            }
+            output.flush().await;
+            next = search.step(limit).await?;
+        }
+        output.flush().await;
+        Ok(())
+    };
+    let response = stream::respond(&shared, &session, Format::Download(content_type), TIME_MAX, write)?;
+    Ok(([(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.{extension}\""))], response)
+        .into_response())
+}
+
+fn json_line(topic: &str, record: &LogRecord) -> Value {
+    json!({
+        "topic": topic, "partition": record.partition, "offset": record.offset, "timestamp": record.timestamp,
+        "state": record.state, "marker": record.marker, "producer_id": record.producer_id,
+        "key": json_data(record.key.as_ref()), "value": json_data(record.value.as_ref()), "headers": json_headers(record),
+    })
+}
+
+fn json_headers(record: &LogRecord) -> Value {
+    record
+        .headers
+        .iter()
+        .map(|header| json!({"key": header.key, "value": json_data(header.value.as_ref())}))
+        .collect()
+}
+
+fn json_data(data: Option<&Data>) -> Value {
+    match data.map(Data::shown) {
+        None => Value::Null,
+        Some(Shown::Text(text)) => json!(text),
+        Some(Shown::Binary(bytes)) => json!({"base64": BASE64.encode(bytes)}),
+    }
+}
+
+fn csv_line(record: &LogRecord) -> String {
+    let time = jiff::Timestamp::from_millisecond(record.timestamp)
+        .map(|time| format!("{time:.3}"))
+        .unwrap_or_default();
+    let data = |data: Option<&Data>| match data.map(Data::shown) {
+        None => ",null".to_owned(),
+        Some(Shown::Text(text)) => format!("{},text", csv_cell(text)),
+        Some(Shown::Binary(bytes)) => format!("{},base64", csv_cell(&BASE64.encode(bytes))),
+    };
+    format!(
+        "{},{},{},{},{},{},{},{},{}\r\n",
+        record.partition,
+        record.offset,
+        csv_cell(&time),
+        json!(record.state).as_str().unwrap_or_default(),
+        record.marker.unwrap_or_default(),
+        record.producer_id.as_deref().unwrap_or_default(),
+        data(record.key.as_ref()),
+        data(record.value.as_ref()),
+        csv_cell(&json_headers(record).to_string()),
+    )
+}
+
+/// Quoted, and with `'` wherever a spreadsheet could take the rest for a formula: at the start, and after what separates cells or
+/// rows in one that is set to another separator.
+fn csv_cell(text: &str) -> Cow<'_, str> {
+    if text.is_empty() {
+        return text.into();
+    }
+    let (mut cell, mut is_at_start) = (String::from('"'), true);
+    for letter in text.chars() {
+        if is_at_start && matches!(letter, '=' | '+' | '-' | '@' | '＝' | '＋' | '－' | '＠') {
+            cell.push('\'');
+        }
+        is_at_start = matches!(letter, ';' | '\t' | '\r' | '\n')
+            || is_at_start && (letter.is_whitespace() || letter.is_control() || letter == '"');
+        cell.extend(std::iter::repeat_n(letter, if letter == '"' { 2 } else { 1 }));
+    }
+    cell.push('"');
+    cell.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_cell_is_a_formula_or_ends_early() {
+        for (text, cell) in [
+            ("a-b=c", r#""a-b=c""#),
+            ("=1+1", r#""'=1+1""#),
+            (" \t@SUM(A1)", "\" \t'@SUM(A1)\""),
+            ("a;=1", r#""a;'=1""#),
+            ("a\n-1", "\"a\n'-1\""),
+            ("a\",=1", r#""a"",=1""#),
+        ] {
+            assert_eq!(csv_cell(text), cell);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Which records a search is for. What people type is plain text, never a pattern or a script.
+
+use regex::bytes::{Regex, RegexBuilder};
+use semel_record::RecordView;
+use serde::Deserialize;
+
+use super::record::RecordState;
+use crate::error::{Failure, Result};
+
+const TERM_BYTES_MAX: usize = 1024;
+
+/// A filter as the query has it. An empty text is none.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct FilterParams {
+    key: String,
+    header: String,
+    text: String,
+    state: Option<RecordState>,
+    markers: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Filter {
+    key: Option<Regex>,
+    header: Option<(String, Option<Regex>)>,
+    text: Option<Regex>,
+    pub(super) state: Option<RecordState>,
+    markers: bool,
+}
+
+impl FilterParams {
+    /// `markers`: whether they are shown if the query does not say.
+    pub(super) fn compile(&self, markers: bool) -> Result<Filter> {
+        let (name, value) = self.header.split_once('=').unwrap_or((&self.header, ""));
+        Ok(Filter {
+            key: term(&self.key)?,
+            header: if self.header.is_empty() { None } else { Some((name.to_owned(), term(value)?)) },
+            text: term(&self.text)?,
+            state: self.state,
+            markers: self.markers.unwrap_or(markers),
+        })
+    }
+}
+
+impl Filter {
+    pub(super) fn takes_state(&self, state: RecordState) -> bool {
+        self.state.is_none_or(|wanted| wanted == state)
+    }
+
+    pub(super) fn takes_markers(&self) -> bool {
+        self.markers && self.key.is_none() && self.header.is_none() && self.text.is_none()
+    }
+
+    pub(super) fn takes(&self, record: &RecordView<'_>) -> bool {
+        let has = |term: &Regex, bytes: Option<&[u8]>| bytes.is_some_and(|bytes| term.is_match(bytes));
+        let has_header = |(name, term): &(String, Option<Regex>)| {
+            let mut named = record.headers().filter(|(key, _)| *key == name.as_bytes());
+            named.any(|(_, value)| term.as_ref().is_none_or(|term| has(term, value)))
+        };
+        let has_text = |term: &Regex| {
+            has(term, record.key)
+                || has(term, record.value)
+                || record.headers().any(|(key, value)| has(term, Some(key)) || has(term, value))
+        };
+        self.key.as_ref().is_none_or(|term| has(term, record.key))
+            && self.header.as_ref().is_none_or(has_header)
+            && self.text.as_ref().is_none_or(has_text)
+    }
+}
+
+/// Finds `text` in any case, in time that is linear in what is searched.
+fn term(text: &str) -> Result<Option<Regex>> {
+    if text.len() > TERM_BYTES_MAX {
+        return Err(Failure::bad_request(format!("a text to search for has at most {TERM_BYTES_MAX} bytes")));
+    }
+    let compile = || RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+    (!text.is_empty()).then(compile).transpose().map_err(|error| Failure::bad_request(error.to_string()))
+}

@@ -1,0 +1,217 @@
+//! Where reading begins in each of a topic's partitions.
+
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use semel_client::{At, Cluster, Isolation, OffsetQuery, PartitionIndex, Timestamp, v1};
+use serde::Deserialize;
+
+use crate::error::{Failure, Result};
+
+/// The partitions that one request reads.
+const PARTITIONS_MAX: usize = 256;
+/// Those that it calls at a time.
+pub(super) const CONCURRENCY: usize = 16;
+
+/// The partitions to read, and from where.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Selection {
+    pub(super) topic: String,
+    partition: Option<i32>,
+    from: Option<String>,
+    cursor: Option<String>,
+}
+
+/// A place in each partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Position {
+    Earliest,
+    Latest,
+    Offset(i64),
+    /// So many offsets before the end.
+    Last(i64),
+    Time(Timestamp),
+}
+
+/// An offset in each partition, and the direction in which to go on.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub(super) is_backward: bool,
+    pub(super) offsets: BTreeMap<i32, i64>,
+}
+
+/// The chosen partitions, as their leaders see them now.
+#[derive(Debug)]
+pub(crate) struct Logs {
+    pub(crate) available: Vec<v1::PartitionInspection>,
+    /// Each has its error.
+    pub(crate) unavailable: Vec<v1::PartitionInspection>,
+}
+
+impl Logs {
+    /// `partitions` empty: all, unless they are more than `partitions_max`.
+    pub(crate) async fn inspect(
+        cluster: &Cluster,
+        topic: &str,
+        partitions: &[i32],
+        partitions_max: usize,
+    ) -> Result<Self> {
+        let topic = cluster.admin().describe_topic(topic).await?;
+        let all = topic.partitions.iter().map(|one| one.partition);
+        let mut chosen: Vec<i32> = if partitions.is_empty() { all.collect() } else { partitions.to_vec() };
+        chosen.sort_unstable();
+        chosen.dedup();
+        if chosen.len() > partitions_max {
+            let count = chosen.len();
+            return Err(Failure::bad_request(format!(
+                "{count} partitions are more than {partitions_max} at once: choose one"
+            )));
+        }
+        let query =
+            |partition| v1::PartitionQuery { topic: topic.name.clone(), partition, count_from: Vec::new() };
+        let queries: Vec<_> = chosen.into_iter().map(query).collect();
+        let inspected = cluster.inspector().partitions_of(std::slice::from_ref(&topic), &queries).await;
+        let (available, unavailable) = inspected.into_iter().partition(|log| log.error.is_none());
+        let logs = Self { available, unavailable };
+        if logs.available.is_empty() { logs.complete() } else { Ok(logs) }
+    }
+
+    /// Errors: that of a partition which can't be read, for results that would mislead without it.
+    pub(crate) fn complete(self) -> Result<Self> {
+        match self.unavailable.iter().find_map(|log| log.error.as_ref()) {
+            Some(error) => Err(error.into()),
+            None => Ok(self),
+        }
+    }
+}
+
+impl Selection {
+    pub(super) async fn logs(&self, cluster: &Cluster) -> Result<Logs> {
+        Logs::inspect(cluster, &self.topic, self.partition.as_slice(), PARTITIONS_MAX).await
+    }
+
+    /// Where to begin in each of `logs`, within its offsets. `default` counts without `from` and `cursor`; from `latest` it goes back.
+    pub(super) async fn start(
+        &self,
+        cluster: &Cluster,
+        logs: &[v1::PartitionInspection],
+        default: Position,
+    ) -> Result<Cursor> {
+        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+        let mut cursor = match given(&self.cursor) {
+            Some(cursor) => cursor.parse()?,
+            None => {
+                let position = given(&self.from).map_or(Ok(default), |text| text.parse())?;
+                Cursor {
+                    is_backward: position == Position::Latest,
+                    offsets: position.resolve(cluster, logs).await?,
+                }
+            }
+        };
+        let within = |log: &v1::PartitionInspection| {
+            // A partition that is newer than the cursor has only newer records.
+            let offset = cursor.offsets.get(&log.partition).copied().unwrap_or(log.log_start_offset);
+            (log.partition, offset.min(log.high_watermark).max(log.log_start_offset))
+        };
+        cursor.offsets = logs.iter().map(within).collect();
+        Ok(cursor)
+    }
+}
+
+impl Position {
+    /// By partition. An offset that is given outright is not checked.
+    pub(crate) async fn resolve(
+        self,
+        cluster: &Cluster,
+        logs: &[v1::PartitionInspection],
+    ) -> Result<BTreeMap<i32, i64>> {
+        let look_ups: Vec<_> = logs.iter().map(|log| self.resolve_one(cluster, log)).collect();
+        stream::iter(look_ups).buffer_unordered(CONCURRENCY).try_collect().await
+    }
+
+    async fn resolve_one(self, cluster: &Cluster, log: &v1::PartitionInspection) -> Result<(i32, i64)> {
+        let offset = match self {
+            Self::Earliest => log.log_start_offset,
+            Self::Latest => log.high_watermark,
+            Self::Offset(offset) => offset,
+            Self::Last(count) => (log.high_watermark - count).max(log.log_start_offset),
+            Self::Time(time) => {
+                let query = OffsetQuery {
+                    topic: log.topic.clone(),
+                    partition: PartitionIndex(log.partition),
+                    at: At::Time(time),
+                };
+                let found = Box::pin(cluster.find_offset(&query, Isolation::ReadUncommitted)).await?;
+                found.offset.map_or(log.high_watermark, |offset| offset.get())
+            }
+        };
+        Ok((log.partition, offset))
+    }
+}
+
+impl FromStr for Position {
+    type Err = Failure;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let number = |text: &str| semel_input::integer(text).ok().filter(|number| *number >= 0);
+        let position = match text.trim() {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            text => match (text.strip_prefix('-'), text.strip_prefix('@')) {
+                (Some(count), _) => number(count).map(Self::Last),
+                (_, Some(time)) => number(time).map(|time| Self::Time(Timestamp(time))),
+                _ => number(text).map(Self::Offset),
+            },
+        };
+        position.ok_or_else(|| {
+            Failure::bad_request("a position is earliest, latest, an offset, -N or @MILLISECONDS")
+        })
+    }
+}
+
+/// `f_0.17_1.4`: forward or backward, then each partition with its offset.
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.is_backward { "b" } else { "f" })?;
+        self.offsets.iter().try_for_each(|(partition, offset)| write!(f, "_{partition}.{offset}"))
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = Failure;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let mut parts = text.split('_');
+        let direction = parts.next().filter(|direction| matches!(*direction, "f" | "b"));
+        let entry = |part: &str| {
+            let (partition, offset) = part.split_once('.')?;
+            Some((partition.parse().ok()?, offset.parse().ok()?))
+        };
+        let cursor = direction.zip(parts.map(entry).collect());
+        let (direction, offsets) =
+            cursor.ok_or_else(|| Failure::bad_request("the cursor is none of this console's"))?;
+        Ok(Self { is_backward: direction == "b", offsets })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn positions_and_cursors_are_read_or_refused() {
+        for (text, position) in
+            [("42", Position::Offset(42)), ("-5", Position::Last(5)), ("@7", Position::Time(Timestamp(7)))]
+        {
+            assert_eq!(text.parse().ok(), Some(position));
+        }
+        for bad in ["", "soon", "--5", "@-1", "99999999999999999999"] {
+            assert!(bad.parse::<Position>().is_err(), "{bad}");
+        }
+        let cursor = Cursor { is_backward: true, offsets: BTreeMap::from([(0, 17), (3, 0)]) };
+        assert_eq!(cursor.to_string().parse().ok(), Some(cursor));
+        for bad in ["", "x_0.1", "f_0", "f_0.x"] {
+            assert!(bad.parse::<Cursor>().is_err(), "{bad}");
+        }
+    }
+}

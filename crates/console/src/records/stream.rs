@@ -1,0 +1,94 @@
+//! A response that a task writes piece by piece, as fast as the browser reads it.
+
+use std::{io, time::Duration};
+
+use axum::{
+    body::Body,
+    http::header,
+    response::{IntoResponse as _, Response},
+};
+use bytes::Bytes;
+use serde::Serialize;
+use serde_json::json;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::record::LogRecord;
+use crate::{
+    auth::Session,
+    error::{Failure, Result},
+    state::Shared,
+};
+
+/// The sending end of a response.
+#[derive(Debug)]
+pub(super) struct Output {
+    pieces: mpsc::Sender<io::Result<Bytes>>,
+    pub(super) buffer: Vec<u8>,
+}
+
+/// How a stream tells that it has failed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Format {
+    /// Lines of JSON, of which the last is the error.
+    Events,
+    /// A file of this type. Its connection is cut, so that a part is not taken for the whole.
+    Download(&'static str),
+}
+
+impl Output {
+    pub(super) fn line(&mut self, value: &impl Serialize) {
+        // Writing to memory can't fail, and neither can these types.
+        let _ = serde_json::to_writer(&mut self.buffer, value);
+        self.buffer.push(b'\n');
+    }
+
+    pub(super) fn record(&mut self, record: &LogRecord) {
+        self.line(&json!({"type": "record", "record": record}));
+    }
+
+    pub(super) async fn flush(&mut self) {
+        if !self.buffer.is_empty() {
+            // The task ends when the browser has left.
+            let _ = self.pieces.send(Ok(std::mem::take(&mut self.buffer).into())).await;
+        }
+    }
+}
+
+/// Runs `job` until it ends, the browser leaves, the session ends or `timeout` has passed.
+pub(super) fn respond<Job: Future<Output = Result<()>> + Send + 'static>(
+    shared: &Shared,
+    session: &Session,
+    format: Format,
+    timeout: Duration,
+    job: impl FnOnce(Output) -> Job,
+) -> Result<Response> {
+    let (permit, ended) = (session.begin_job(shared)?, session.ended.clone());
+    let (pieces, receiver) = mpsc::channel(2);
+    // Kept for a failure, which must be told also to a browser that does not read.
+    let last = pieces.clone().try_reserve_owned().map_err(|error| Failure::unavailable(error.to_string()))?;
+    let job = Box::pin(job(Output { pieces: pieces.clone(), buffer: Vec::new() }));
+    tokio::spawn(async move {
+        let result = tokio::select! {
+            biased;
+            () = pieces.closed() => Ok(()),
+            () = ended.cancelled() => Err(Failure::login_required()),
+            () = tokio::time::sleep(timeout) => Err(Failure::unavailable("it has taken too long")),
+            result = job => result,
+        };
+        drop(permit);
+        if let Err(failure) = result {
+            last.send(match format {
+                Format::Events => Ok(format!("{}\n", json!({"type": "error", "error": failure})).into()),
+                Format::Download(_) => Err(io::Error::other(failure.message)),
+            });
+        }
+    });
+    let content_type = match format {
+        Format::Events => "application/x-ndjson",
+        Format::Download(content_type) => content_type,
+    };
+    // nginx would hold the pieces back.
+    let headers = [(header::CONTENT_TYPE.as_str(), content_type), ("x-accel-buffering", "no")];
+    Ok((headers, Body::from_stream(ReceiverStream::new(receiver))).into_response())
+}

@@ -1,0 +1,73 @@
+//! Every route; `assets/api.d.ts` has their parameters and responses.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::DefaultBodyLimit,
+    middleware,
+    routing::{get, post},
+};
+
+use crate::{
+    api::{cluster, dead_letters, groups, reset, security, topic_changes, topics, traffic, transactions},
+    assets, auth, guard,
+    records::{browse, export, follow, produce, search},
+    state::Shared,
+};
+
+/// Enough for a record of 1 MiB in base64.
+const BODY_BYTES_MAX: usize = 2 << 20;
+
+pub(crate) fn router(shared: &Arc<Shared>) -> Router {
+    Router::new()
+        .route("/api/session", get(auth::session))
+        .route("/api/login", post(auth::login))
+        .route("/api/logout", post(auth::logout))
+        .route("/auth/login", get(auth::begin))
+        .route(auth::CALLBACK_PATH, get(auth::callback))
+        .route("/api/cluster", get(cluster::describe))
+        .route("/api/health", get(cluster::health))
+        .route("/api/shards", get(cluster::shards))
+        .route("/api/explain", get(cluster::explain))
+        .route("/api/traffic", get(traffic::points))
+        .route("/api/topics", get(topics::list))
+        .route("/api/topic", get(topics::describe))
+        .route("/api/topic/settings", get(topics::settings).post(topic_changes::settings))
+        .route("/api/topic/groups", get(groups::of_topic))
+        .route("/api/topic/create", post(topic_changes::create))
+        .route("/api/topic/partitions", post(topic_changes::partitions))
+        .route("/api/topic/delete", post(topic_changes::delete))
+        .route("/api/topic/restore", post(topic_changes::restore))
+        .route("/api/deleted-topics", get(topics::deleted))
+        .route("/api/records", get(browse::page))
+        .route("/api/record", get(browse::one))
+        .route("/api/records/search", get(search::start))
+        .route("/api/records/follow", get(follow::start))
+        .route("/api/records/export", get(export::start))
+        .route("/api/records/produce", post(produce::one))
+        .route("/api/transactions", get(transactions::list))
+        .route("/api/transaction", get(transactions::describe))
+        .route("/api/transaction/abort", post(transactions::abort))
+        .route("/api/groups", get(groups::list))
+        .route("/api/group", get(groups::describe))
+        .route("/api/group/reset", post(reset::offsets))
+        .route("/api/group/delete", post(groups::delete))
+        .route("/api/dead-letter-topics", get(dead_letters::topics))
+        .route("/api/dead-letters", get(dead_letters::list))
+        .route("/api/dead-letters/replay", post(dead_letters::replay))
+        .route("/api/users", get(security::users))
+        .route("/api/user/set", post(security::set_user))
+        .route("/api/user/delete", post(security::delete_user))
+        .route("/api/acls", get(security::acls))
+        .route("/api/acl/create", post(security::create_acl))
+        .route("/api/acl/delete", post(security::delete_acl))
+        .route("/api/quotas", get(security::quotas))
+        .route("/api/quota/set", post(security::set_quota))
+        .fallback(assets::serve)
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(middleware::from_fn_with_state(Arc::clone(shared), guard::check))
+        // For probes, which may name any host.
+        .route("/livez", get(|| async { "ok\n" }))
+        .with_state(Arc::clone(shared))
+}

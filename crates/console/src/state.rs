@@ -1,0 +1,120 @@
+//! What all requests share. Nothing that was read from the cluster is here: that belongs to a session.
+
+use std::{sync::Arc, time::Duration};
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use semel_client::{Cluster, Connector, Credentials, Tls};
+use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
+use tokio::sync::Semaphore;
+
+use crate::{
+    Config, Logins, StartError,
+    auth::{Provider, Session, Sessions},
+    error::{Failure, Result},
+    guard::Site,
+};
+
+/// For one call to the cluster, with its retries.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Searches, exports, live views and replays of all sessions.
+const JOBS_MAX: usize = 32;
+/// Logins that are checked at a time.
+const LOGINS_MAX: usize = 8;
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) site: Site,
+    pub(crate) read_only: bool,
+    pub(crate) sessions: Sessions,
+    pub(crate) takes_passwords: bool,
+    pub(crate) oidc: Option<Arc<Provider>>,
+    pub(crate) jobs: Arc<Semaphore>,
+    pub(crate) logins: Semaphore,
+    /// The session of everybody who has not logged in; `None` where all must.
+    anonymous: Option<Arc<Session>>,
+    connector: Connector,
+    servers: Vec<String>,
+    clock: RealClock,
+}
+
+impl Shared {
+    pub(crate) fn new(config: &Config, port: u16) -> Result<Self, StartError> {
+        let (takes_passwords, oidc) = match &config.logins {
+            Logins::Auto => (true, None),
+            Logins::None => (false, None),
+            Logins::Required { scram, oidc } => (*scram, oidc.as_ref()),
+        };
+        let connector = connector(config)?;
+        // Lazily: to connect is to wait for the controllers, and the console is most wanted while they are down.
+        let anonymous = connector
+            .connect_lazily(&config.upstream.servers)
+            .map_err(|error| StartError::Invalid(error.to_string()))?;
+        Ok(Self {
+            site: Site::new(config, port).map_err(StartError::Invalid)?,
+            read_only: config.read_only,
+            sessions: Sessions::new(config.session_lifetime),
+            takes_passwords,
+            oidc: oidc.map(Provider::new).transpose().map_err(StartError::Invalid)?.map(Arc::new),
+            jobs: Arc::new(Semaphore::new(JOBS_MAX)),
+            logins: Semaphore::new(LOGINS_MAX),
+            anonymous: (!matches!(config.logins, Logins::Required { .. }))
+                .then(|| Arc::new(Session::new(anonymous, None, JOBS_MAX))),
+            connector,
+            servers: config.upstream.servers.clone(),
+            clock: RealClock::new(),
+        })
+    }
+
+    pub(crate) fn monotonic(&self) -> Duration {
+        self.clock.monotonic()
+    }
+
+    /// Errors: the console is read-only.
+    pub(crate) fn allow_change(&self) -> Result<()> {
+        if self.read_only { Err(Failure::read_only()) } else { Ok(()) }
+    }
+
+    /// A client that has logged in, and the principal that the cluster takes it for.
+    pub(crate) async fn log_in(&self, credentials: Credentials) -> Result<(Cluster, String)> {
+        let cluster = self.connector.clone().credentials(credentials).connect_lazily(&self.servers)?;
+        let caller = cluster.admin().who_am_i().await?;
+        // A cluster whose gRPC is open lets in any password.
+        if caller.node || caller.principal == "User:ANONYMOUS" {
+            return Err(Failure::forbidden(
+                "the cluster does not check logins over gRPC: give its nodes an identity",
+            ));
+        }
+        Ok((cluster, caller.principal))
+    }
+
+    /// The session of a caller without a login, whose calls the cluster may refuse. Errors: the console itself asks for a login.
+    pub(crate) fn anonymous(&self) -> Result<Arc<Session>> {
+        self.anonymous.clone().ok_or_else(Failure::login_required)
+    }
+}
+
+/// 256 random bits, as text for URLs and cookies.
+pub(crate) fn random_token() -> String {
+    let mut bytes = [0; 32];
+    RealEntropy.fill(&mut bytes);
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+fn connector(config: &Config) -> Result<Connector, StartError> {
+    // A certificate is a login, perhaps a node's: every visitor would act as it.
+    let load = if matches!(config.logins, Logins::None) { Tls::load_client } else { Tls::load_anonymous };
+    let client = semel_client::Config {
+        tls: config.upstream.tls.as_ref().map(load).transpose()?,
+        request_timeout: CALL_TIMEOUT,
+        operation_timeout: CALL_TIMEOUT,
+        // A page that is loaded again shows a topic's new partitions.
+        metadata_max_age: Duration::from_secs(5),
+        user_agent: concat!("semel-console/", env!("CARGO_PKG_VERSION")).to_owned(),
+        ..semel_client::Config::default()
+    };
+    let connector = Connector::new(client).client_id("semel-console");
+    match &config.upstream.servers[..] {
+        [only] if config.upstream.is_single_node => Ok(connector.via(only)),
+        _ => Ok(connector),
+    }
+}

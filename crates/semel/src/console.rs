@@ -1,0 +1,40 @@
+//! `semel console`: the web console as a process of its own.
+
+use std::io::Write as _;
+
+use anyhow::Context as _;
+use semel_console::{Arguments, Console, Upstream};
+use semel_service::{runtime, shutdown, telemetry};
+
+pub(crate) fn run(
+    arguments: Arguments,
+    global: semel_cli::Global,
+    options: &semel_cli::Options,
+) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        !options.has_login_flag(),
+        "the console has no login of its own: people log in in the browser"
+    );
+    for (id, flag) in [("timeout", "--timeout"), ("connect_wait", "--connect-wait"), ("output", "--output")] {
+        anyhow::ensure!(!options.is_given(id), "{flag} does not apply to the console");
+    }
+    let (servers, tls) = semel_cli::endpoints(global, options).map_err(anyhow::Error::from_boxed)?;
+    let config = arguments.config(Upstream { servers, tls, is_single_node: false })?;
+    let runtime = runtime::build(None, "semel-console").context("cannot start the runtime")?;
+    runtime
+        .block_on(async {
+            let telemetry = telemetry::init(&telemetry::TelemetryConfig::default())?;
+            let stop = shutdown::on_signal().context("cannot watch for signals")?;
+            let console = Console::bind(config).await?;
+            announce(&console);
+            console.serve(stop).await;
+            anyhow::Ok(telemetry)
+        })?
+        .shutdown();
+    Ok(())
+}
+
+pub(crate) fn announce(console: &Console) {
+    // Whoever has read the line before this one may have closed the pipe.
+    let _ = writeln!(std::io::stdout(), "semel console {}", console.url());
+}
