@@ -126,7 +126,7 @@ fn end(client: &mut Client, id: &str, producer: Producer, commit: bool) -> Resul
 }
 
 #[test]
-fn transactions_that_are_open_or_hang_and_producers_that_are_fenced() -> Result<()> {
+fn transactions_that_are_open_and_producers_that_are_fenced() -> Result<()> {
     let node = members::start(&SETTINGS)?;
     let (cli, mut client) = (Cli::of(&node), node.client()?);
     write(&mut client, INPUT, &[b"read"])?;
@@ -180,7 +180,6 @@ fn transactions_that_are_open_or_hang_and_producers_that_are_fenced() -> Result<
     cli.names("txn slow", "fenced", &["by its coordinator", "timeout of 100 ms"])?;
 
     holds_offsets(&cli, &mut client)?;
-    hangs(&cli, &node)?;
     let absent = cli.shell("semel explain txn nobody")?;
     ensure!(
         absent.code == Some(1) && absent.stderr.contains("transactional id nobody does not exist"),
@@ -233,15 +232,24 @@ fn holds_offsets(cli: &Cli, client: &mut Client) -> Result<()> {
 }
 
 /// A transaction that ends while its topic is deleted gets no marker there.
-fn hangs(cli: &Cli, node: &Node) -> Result<()> {
-    let mut client = node.client()?;
+#[test]
+fn long_a_transaction_that_hangs() -> Result<()> {
+    let node = members::start(&SETTINGS)?;
+    let (cli, mut client) = (Cli::of(&node), node.client()?);
     node.conn()?.create_topic("ledger", 1, &[])?;
     let producer = client.init_transactions("lost")?;
     open_transaction(&mut client, "lost", producer, "ledger", 0)?;
     node.conn()?.delete_topic("ledger")?;
     ensure!(end(&mut client, "lost", producer, false)? == E::None);
     cli.clears("txn lost", "markers_pending")?;
-    cli.run("topic restore ledger")?;
+    // `semel topic restore` would abort it.
+    runtime()?.block_on(async {
+        let admin = semel_client::Cluster::connect(&[cli.0.to_string()], Default::default()).await?.admin();
+        let topic_id = admin.list_deleted_topics().await?.pop().context("the deleted topic")?.topic_id;
+        let restore = semel_client::v1::RestoreTopicRequest { topic_id, replace: false };
+        anyhow::Ok(admin.restore_topic("ledger", restore).await?)
+    })?;
+    node.conn()?.await_topic("ledger", 1)?;
     let hanging =
         cli.names("topic ledger", "hanging_transaction", &[&format!("producer {}", producer.id)])?;
     cli.follow(&hanging, 0)?;
