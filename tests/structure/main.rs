@@ -165,15 +165,18 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     // Products
+    ("dlq", &["client"]),
+    ("explain", &["client", "metadata"]),
     // The newest metadata.version is that of the command line's own build: the broker that it asks may be older.
-    ("cli", &["client", "sql", "proto", "metadata", "planner"]),
-    ("demo", &["client", "sql", "env"]),
+    ("cli", &["client", "dlq", "explain", "sql", "proto", "metadata", "planner"]),
+    // From the chassis it takes only its listener and the client of identity providers.
+    ("console", &["client", "dlq", "explain", "env", "service", "tls"]),
+    ("demo", &["client", "console", "sql", "env"]),
     // It writes a controller's store, and reads the coordinators' topics as they will.
     (
         "import",
         &["acl", "controller", "metadata", "log", "env", "kafka-wire", "sasl", "shard", "group", "txn"],
     ),
-    ("console", &["client"]),
     (
         "semel",
         &[

@@ -197,7 +197,7 @@ fn stalled_member(
         return Some(finding.remedy(remedy, [show]));
     }
     let skip = case.command("group reset-offsets").argument(case.name).flag("topic", &partition.topic);
-    let remedy = "The member sends heartbeats but commits nothing new: look at its log, and restart it if it hangs. If it fails on the next \
+    let remedy = "The member commits nothing new: look at its log, and restart it if it hangs. If it fails on the next \
                   record, which the first command shows, stop the group's members and skip that record with the second.";
     Some(
         finding
