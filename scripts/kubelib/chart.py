@@ -40,6 +40,7 @@ REFUSED = [
      "gRPC would let in anybody"),
     ("console.enabled=true", "the console would let in anybody"),
     ("console.enabled=true,console.login={none,scram}", "none goes with no other method"),
+    ("console.enabled=true,console.login={none},networkPolicy.enabled=false", "nothing would keep other pods from the console"),
     ("console.enabled=true,nodes.secretName=node", "no listener asks for SCRAM"),
     ("acls.enabled=true", "gRPC would be a way round every ACL"),
     (r"broker.settings.authorizer\.class\.name=x", "use the value acls.enabled"),

@@ -38,7 +38,7 @@ export interface Get {
   "/api/transactions": { query: Paging<never> & { all?: boolean }; response: Page<TransactionRow> };
   "/api/transaction": { query: { id: string }; response: Transaction };
 
-  "/api/groups": { query: Paging<"name" | "type" | "state" | "members" | "lag"> & { type?: GroupType; state?: string }; response: Page<GroupRow> };
+  "/api/groups": { query: Paging<"name" | "type" | "state" | "members" | "lag"> & { type?: GroupType; state?: string }; response: Page<GroupRow> & { /** There are too many offsets: some groups lack their lag. */ truncated: boolean } };
   /** `offset` and `limit` page the partitions. Each call adds a point to `lagHistory`, at most one a second. */
   "/api/group": { query: { id: string; offset?: number; limit?: number }; response: Group };
 
@@ -67,12 +67,13 @@ export interface Post {
   "/api/topic/restore": { body: { id: string }; response: {} };
   "/api/records/produce": { body: Produce; response: { partition: number; offset: number } };
 
-  "/api/transaction/abort": { body: { id: string; confirm: string }; response: { aborted: boolean } };
+  /** `producerEpoch` and `startedAt` are those that were shown. If another transaction is open by now: 409 TRANSACTION_CHANGED. */
+  "/api/transaction/abort": { body: { id: string; confirm: string; producerEpoch: number; startedAt: number | null }; response: { aborted: boolean } };
 
   "/api/group/reset": { body: Reset; response: { changes: ResetChange[]; applied: boolean } };
   "/api/group/delete": { body: { id: string; confirm: string }; response: {} };
-  /** Each letter is replayed exactly once. `letters` are `PARTITION/OFFSET`. */
-  "/api/dead-letters/replay": { body: { topic: string; preview: boolean; letters?: string[]; to?: string; uncertain?: boolean } & LetterFilter; response: Replayed };
+  /** Each letter is replayed exactly once. `letters` are `PARTITION/OFFSET`. Without `preview` it needs the `ends` of its preview. */
+  "/api/dead-letters/replay": { body: { topic: string; preview: boolean; ends?: string; letters?: string[]; to?: string; uncertain?: boolean } & LetterFilter; response: Replayed };
 
   /** Creates the user, or changes its password. */
   "/api/user/set": { body: { name: string; password: string }; response: {} };
@@ -185,6 +186,8 @@ export type StreamEvent =
   | { type: "progress"; scanned: number; total: number | null; bytes: number; matches: number; skipped: number; cursor: string }
   /** While following: the open records of this producer in this partition, before `offset`, have this state now. */
   | { type: "outcome"; partition: number; offset: number; producerId: string; state: "committed" | "aborted" }
+  /** While following: offsets of this partition were skipped, so the outcome of its open records so far is no longer told. */
+  | { type: "gap"; partition: number }
   | { type: "end"; reason: "complete" | "matches" | "bytes" | "time"; cursor: string | null }
   | { type: "error"; error: Failure };
 
@@ -231,7 +234,7 @@ export interface Transaction extends TransactionRow {
   partitions: { topic: string; partition: number; firstOffset: number | null; lastStableOffset: number | null; highWatermark: number | null; holdsBack: boolean }[];
   /** The groups that read these partitions, and can't pass it. The first 100. */
   waitingGroups: { group: string; topic: string; partition: number; offset: number }[];
-  /** False: the group coordinators did not respond, so `waitingGroups` and `offsets` are empty. */
+  /** False: the group coordinators did not tell everything, so `waitingGroups` and `offsets` may lack some. */
   groupsKnown: boolean;
   /** The offsets that count when it commits. */
   offsets: { group: string; topic: string; partition: number; offset: number }[];
@@ -283,10 +286,11 @@ export type Reset =
   | { id: string; topic: string; preview: false; offsets: { partition: number; offset: number }[] };
 export interface ResetChange { partition: number; before: number | null; after: number }
 
-export interface LetterFilter { from?: string; group?: string; cause?: string }
+/** With `exact` the three are those of one row of `summary`, and one that is left out is none or empty. */
+export interface LetterFilter { from?: string; group?: string; cause?: string; exact?: boolean }
 export interface DeadLetters {
-  /** By source topic, group and cause. */
-  summary: { topic: string; group: string | null; cause: string; letters: number; replayed: number; last: number | null }[];
+  /** By source topic, group and cause. No filter selects a row that is not `selectable`. */
+  summary: { topic: string; group: string | null; cause: string; letters: number; replayed: number; last: number | null; selectable: boolean }[];
   letters: Page<DeadLetter>;
   /** False: the topic has more than the 100,000 records that were read. */
   complete: boolean;
@@ -309,7 +313,7 @@ export interface DeadLetter {
   value: Data | null;
 }
 /** `topics`: how many go to each. `uncertain`: how many were left out. `groups`: those that had failed. */
-export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[] }
+export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[]; ends: string; /** As in `DeadLetters`. */ complete: boolean }
 
 export interface User { name: string; mechanisms: string[] }
 export interface Acl {

@@ -13,11 +13,15 @@ use serde_json::json;
 use crate::{
     auth::Session,
     error::{Failure, Reply, Result},
+    limit::Permit,
     state::Shared,
 };
 
 /// The caller's session: the only way by which a handler reaches the cluster.
 pub(crate) struct Caller(pub(crate) Arc<Session>);
+
+/// The caller's session, and the right to run one search, export, live view or replay.
+pub(crate) struct Job(pub(crate) Arc<Session>, pub(crate) Permit);
 
 /// Parameters in the query. A handler may take several kinds from one query.
 pub(crate) struct Params<T>(pub(crate) T);
@@ -34,6 +38,16 @@ impl FromRequestParts<Arc<Shared>> for Caller {
             Some(session) => Ok(Self(session)),
             None => shared.anonymous().map(Self),
         }
+    }
+}
+
+impl FromRequestParts<Arc<Shared>> for Job {
+    type Rejection = Failure;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self> {
+        let Caller(session) = Caller::from_request_parts(parts, shared).await?;
+        let permit = shared.job_permit(&session)?;
+        Ok(Self(session, permit))
     }
 }
 

@@ -1,10 +1,15 @@
 //! The listener and its connections.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
-use axum::Router;
+use axum::{Router, serve::Listener as _};
 use futures::future::BoxFuture;
-use hyper::{server::conn::http1, service::service_fn};
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use semel_service::net::{self, Acceptor, Connection};
 use semel_tls::{Speaks, Tls};
@@ -95,7 +100,8 @@ impl Console {
         Box::pin(async move {
             let accept = async {
                 loop {
-                    tokio::spawn(serve_connection(acceptor.next().await, router.clone()));
+                    let (connection, peer) = acceptor.accept().await;
+                    tokio::spawn(serve_connection(connection, peer.ip(), router.clone()));
                 }
             };
             let sweep = async {
@@ -113,15 +119,16 @@ impl Console {
     }
 }
 
-async fn serve_connection(connection: Connection, router: Router) {
+async fn serve_connection(connection: Connection, peer: IpAddr, router: Router) {
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(peer);
+        router.clone().oneshot(request)
+    });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_TIMEOUT)
         .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(
-            TokioIo::new(connection),
-            service_fn(move |request| router.clone().oneshot(request)),
-        );
+        .serve_connection(TokioIo::new(connection), service);
     if let Err(error) = served.await {
         tracing::debug!(%error, "a connection to the console ended");
     }

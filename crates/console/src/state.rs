@@ -1,25 +1,28 @@
 //! What all requests share. Nothing that was read from the cluster is here: that belongs to a session.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use semel_client::{Cluster, Connector, Credentials, Tls};
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
-use tokio::sync::Semaphore;
 
 use crate::{
     Config, Logins, StartError,
     auth::{Provider, Session, Sessions},
     error::{Failure, Result},
     guard::Site,
+    limit::{Limit, Permit},
 };
 
 /// For one call to the cluster, with its retries.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Searches, exports, live views and replays of all sessions.
+/// Searches, exports, live views, and lists and replays of dead letters: in all, and of one user who has logged in.
 const JOBS_MAX: usize = 32;
-/// Logins that are checked at a time.
+const JOBS_OF_USER_MAX: usize = 8;
+/// Logins that are checked at a time: in all, and from one address. Further ones wait.
 const LOGINS_MAX: usize = 8;
+const LOGINS_OF_ADDRESS_MAX: usize = 2;
+const LOGIN_QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -28,8 +31,8 @@ pub(crate) struct Shared {
     pub(crate) sessions: Sessions,
     pub(crate) takes_passwords: bool,
     pub(crate) oidc: Option<Arc<Provider>>,
-    pub(crate) jobs: Arc<Semaphore>,
-    pub(crate) logins: Semaphore,
+    jobs: Limit<String>,
+    logins: Limit<IpAddr>,
     /// The session of everybody who has not logged in; `None` where all must.
     anonymous: Option<Arc<Session>>,
     connector: Connector,
@@ -55,10 +58,10 @@ impl Shared {
             sessions: Sessions::new(config.session_lifetime),
             takes_passwords,
             oidc: oidc.map(Provider::new).transpose().map_err(StartError::Invalid)?.map(Arc::new),
-            jobs: Arc::new(Semaphore::new(JOBS_MAX)),
-            logins: Semaphore::new(LOGINS_MAX),
+            jobs: Limit::new(JOBS_MAX, JOBS_OF_USER_MAX),
+            logins: Limit::new(LOGINS_MAX, LOGINS_OF_ADDRESS_MAX),
             anonymous: (!matches!(config.logins, Logins::Required { .. }))
-                .then(|| Arc::new(Session::new(anonymous, None, JOBS_MAX))),
+                .then(|| Arc::new(Session::new(anonymous, None))),
             connector,
             servers: config.upstream.servers.clone(),
             clock: RealClock::new(),
@@ -72,6 +75,16 @@ impl Shared {
     /// Errors: the console is read-only.
     pub(crate) fn allow_change(&self) -> Result<()> {
         if self.read_only { Err(Failure::read_only()) } else { Ok(()) }
+    }
+
+    pub(crate) fn job_permit(&self, session: &Session) -> Result<Permit> {
+        let permit = self.jobs.try_acquire(session.principal.clone());
+        permit.ok_or_else(|| Failure::busy("too many searches, exports and live views are running: stop one"))
+    }
+
+    pub(crate) async fn login_permit(&self, peer: IpAddr) -> Result<Permit> {
+        let permit = tokio::time::timeout(LOGIN_QUEUE_TIMEOUT, self.logins.acquire(peer)).await;
+        permit.ok().flatten().ok_or_else(|| Failure::busy("too many logins are being checked: try again"))
     }
 
     /// A client that has logged in, and the principal that the cluster takes it for.

@@ -2,7 +2,10 @@
 
 use semel_client::DeadLetter;
 
-use crate::{Place, summary::kind};
+use crate::{
+    Kind, Place,
+    summary::{kind, kind_of},
+};
 
 /// Which letters are meant: those that fit everything that is given.
 #[derive(Clone, Debug, Default)]
@@ -13,6 +16,8 @@ pub struct Filter {
     pub group: Option<String>,
     /// A part of their cause or error.
     pub cause: Option<String>,
+    /// Exactly one kind of a [`Summary`](crate::Summary).
+    pub kind: Option<Kind>,
     /// Empty: any.
     pub letters: Vec<Place>,
 }
@@ -27,6 +32,7 @@ impl Filter {
         let says = |text: &String| kind(&letter.cause).contains(&**text) || letter.error.contains(&**text);
         is_fine(&self.from, Some(&letter.topic))
             && is_fine(&self.group, letter.group.as_deref())
+            && self.kind.as_ref().is_none_or(|wanted| *wanted == kind_of(letter))
             && self.cause.as_ref().is_none_or(says)
             && (self.letters.is_empty() || self.letters.contains(&place))
     }

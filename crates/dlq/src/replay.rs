@@ -12,7 +12,7 @@ use semel_client::{
 use semel_model::PartitionIndex;
 use tokio::time::Instant;
 
-use crate::{Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered};
+use crate::{Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, summary::KINDS_MAX};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -41,9 +41,9 @@ pub struct Replay {
 /// What was done, or would be.
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// By the topic that they went to.
+    /// By the topic that they went to; beyond the first thousand, under `*`.
     pub topics: BTreeMap<String, i64>,
-    /// Groups that could not handle them.
+    /// The first thousand groups that could not handle them.
     pub groups: BTreeSet<String>,
     /// May have arrived, and were not asked for.
     pub uncertain: i64,
@@ -71,6 +71,9 @@ pub enum ReplayError {
     /// Only one replay of a topic runs at a time.
     #[error("another replay of this topic has begun, and goes on instead of this one")]
     Fenced,
+    /// Its caller has stopped it.
+    #[error("the replay was stopped")]
+    Cancelled,
     /// The progress can't be noted.
     #[error(transparent)]
     TooScattered(#[from] TooScattered),
@@ -114,12 +117,19 @@ fn stopped(error: TransactionError) -> Stopped {
 }
 
 impl Replay {
-    /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails.
-    pub async fn run(&self, cluster: &Cluster, spans: &[Span], tally: &mut Tally) -> Result<(), ReplayError> {
+    /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
+    /// transaction.
+    pub async fn run(
+        &self,
+        cluster: &Cluster,
+        spans: &[Span],
+        is_cancelled: &(dyn Fn() -> bool + Sync),
+        tally: &mut Tally,
+    ) -> Result<(), ReplayError> {
         let mut heard = Instant::now();
         loop {
             let before = tally.count();
-            let error = match Box::pin(self.attempt(cluster, spans, tally)).await {
+            let error = match Box::pin(self.attempt(cluster, spans, is_cancelled, tally)).await {
                 Ok(()) => return Ok(()),
                 Err(Stopped::Failed(cause)) => return Err(cause),
                 Err(Stopped::Again(error)) => error,
@@ -134,7 +144,13 @@ impl Replay {
         }
     }
 
-    async fn attempt(&self, cluster: &Cluster, spans: &[Span], tally: &mut Tally) -> Result<(), Stopped> {
+    async fn attempt(
+        &self,
+        cluster: &Cluster,
+        spans: &[Span],
+        is_cancelled: &(dyn Fn() -> bool + Sync),
+        tally: &mut Tally,
+    ) -> Result<(), Stopped> {
         let mut producer = if self.dry_run {
             None
         } else {
@@ -146,7 +162,7 @@ impl Replay {
         let mut progress = Progress::load(cluster, &self.topic, spans).await?;
         for span in spans {
             let Some(progress) = progress.remove(&span.partition) else { continue };
-            let pass = Pass { cluster, replay: self, partition: span.partition, progress };
+            let pass = Pass { cluster, replay: self, is_cancelled, partition: span.partition, progress };
             pass.run(*span, producer.as_mut(), tally).await?;
         }
         Ok(())
@@ -157,6 +173,7 @@ impl Replay {
 struct Pass<'a> {
     cluster: &'a Cluster,
     replay: &'a Replay,
+    is_cancelled: &'a (dyn Fn() -> bool + Sync),
     partition: PartitionIndex,
     progress: Progress,
 }
@@ -204,6 +221,9 @@ impl Pass<'_> {
         producer: &mut Option<&mut Transactional>,
         tally: &mut Tally,
     ) -> Result<(), Stopped> {
+        if (self.is_cancelled)() {
+            return Err(ReplayError::Cancelled.into());
+        }
         if let Some(producer) = producer {
             let position =
                 self.progress.commit(&self.replay.topic, self.partition).map_err(ReplayError::from)?;
@@ -216,8 +236,12 @@ impl Pass<'_> {
         }
         for found in letters {
             tally.summary.add(&found, false);
-            *tally.topics.entry(self.target(&found).to_owned()).or_default() += 1;
-            tally.groups.extend(found.letter.group);
+            let topic = self.target(&found);
+            let is_told_apart = tally.topics.len() < KINDS_MAX || tally.topics.contains_key(topic);
+            *tally.topics.entry(if is_told_apart { topic } else { "*" }.to_owned()).or_default() += 1;
+            if tally.groups.len() < KINDS_MAX {
+                tally.groups.extend(found.letter.group);
+            }
         }
         Ok(())
     }

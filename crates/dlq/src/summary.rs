@@ -8,7 +8,7 @@ use semel_model::Timestamp;
 use crate::{Found, Place};
 
 /// Kinds that are told apart; what comes after counts as one.
-const KINDS_MAX: usize = 1000;
+pub(crate) const KINDS_MAX: usize = 1000;
 
 /// A source topic, a group, and a cause without its numbers.
 pub type Kind = (String, Option<String>, String);
@@ -33,10 +33,9 @@ pub struct Summary(BTreeMap<Kind, Count>);
 impl Summary {
     /// Counts a letter.
     pub fn add(&mut self, found: &Found, is_back: bool) {
-        let DeadLetter { topic, group, cause, .. } = &found.letter;
-        let mut key = (topic.clone(), group.clone(), kind(cause));
+        let mut key = kind_of(&found.letter);
         if self.0.len() >= KINDS_MAX && !self.0.contains_key(&key) {
-            key.2 = "any other cause".to_owned();
+            key = Self::others();
         }
         let kind = self.0.entry(key).or_default();
         kind.letters += 1;
@@ -45,10 +44,20 @@ impl Summary {
         kind.example = Some(found.place);
     }
 
+    /// The kind that stands for all beyond the first thousand. No topic has its name.
+    #[must_use]
+    pub fn others() -> Kind {
+        ("*".to_owned(), None, "any other cause".to_owned())
+    }
+
     /// Each kind, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&Kind, &Count)> {
         self.0.iter()
     }
+}
+
+pub(crate) fn kind_of(letter: &DeadLetter) -> Kind {
+    (letter.topic.clone(), letter.group.clone(), kind(&letter.cause))
 }
 
 /// A cause without its numbers, by which letters are counted: `missing field at line # column #`.

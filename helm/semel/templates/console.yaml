@@ -17,6 +17,9 @@
 {{- if and (not $isOpen) (not $isClosed) }}
 {{- fail "the console would let in anybody, since gRPC asks for no login: set `nodes` and `users`, or say so with console.login={none}" }}
 {{- end }}
+{{- if and $isOpen (not .Values.networkPolicy.enabled) }}
+{{- fail "console.login is none, and nothing would keep other pods from the console: set networkPolicy.enabled" }}
+{{- end }}
 {{- if and $isOpen $isClosed }}
 {{- fail "console.login is none, but gRPC is closed: use scram or oidc" }}
 {{- end }}

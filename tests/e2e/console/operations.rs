@@ -32,18 +32,29 @@ fn topics_groups_and_dead_letters_are_shown_and_changed() -> Result<()> {
     let browser = &mut stage.browser;
 
     assert_eq!(browser.get("dead-letter-topics")?["topics"], json!(["orders.dlq"]));
-    let replay = |preview| json!({"topic": "orders.dlq", "cause": "bad field", "preview": preview});
-    for (preview, replayed) in [(true, 2), (false, 2), (false, 0)] {
-        assert_eq!(browser.post("dead-letters/replay", &replay(preview))?["replayed"], replayed);
+    let row = json!({"topic": "orders.dlq", "from": "orders", "cause": "bad field #", "exact": true, "preview": true});
+    let preview = browser.post("dead-letters/replay", &row)?;
+    assert_eq!(preview["replayed"], 2);
+    // It comes after the preview, and so stays.
+    let headers = [("topic", "orders"), ("cause", "bad field 3")]
+        .map(|(key, text)| json!({"key": format!("semel.dead-letter.{key}"), "value": {"text": text}}));
+    browser.post("records/produce", &json!({"topic": "orders.dlq", "headers": headers}))?;
+    let mut replay = row;
+    (replay["preview"], replay["ends"]) = (false.into(), preview["ends"].clone());
+    for replayed in [2, 0] {
+        assert_eq!(browser.post("dead-letters/replay", &replay)?["replayed"], replayed);
     }
+    assert_eq!(
+        browser.get("dead-letters?topic=orders.dlq&from=orders&cause=bad&exact=true")?["letters"]["total"],
+        0
+    );
     let letters = browser.get("dead-letters?topic=orders.dlq&offset=1")?;
     assert_eq!(each(&letters["summary"], "/cause"), json!(["bad field #", "timeout"]));
-    assert_eq!(each(&letters["letters"]["rows"], "/replayed"), json!([true, false]));
+    assert_eq!(each(&letters["letters"]["rows"], "/replayed"), json!([true, false, false]));
 
     // Two records and a marker.
     let groups = browser.until("topic/groups?name=orders", |page| page["rows"][0]["lag"] == 2)?;
     assert_eq!(each(&groups["rows"], "/id"), json!(["../a b"]));
-    assert_eq!(each(&browser.get("groups?sort=lag&desc=true&limit=1")?["rows"], "/id"), json!(["../a b"]));
     let preview = json!({"id": "../a b", "topic": "orders", "preview": true, "to": "99", "partitions": [1]});
     assert_eq!(
         browser.post("group/reset", &preview)?["changes"],
@@ -52,13 +63,20 @@ fn topics_groups_and_dead_letters_are_shown_and_changed() -> Result<()> {
     assert_eq!(browser.get("group?id=../a+b")?["lag"], 2);
     browser.post("group/reset", &json!({"id": "../a b", "topic": "orders", "preview": false, "offsets": [{"partition": 1, "offset": 2}]}))?;
     assert_eq!(browser.get("group?id=../a+b")?["lag"], 0);
+    for _ in 0..3 {
+        browser.post("records/produce", &json!({"topic": "orders", "partition": 1}))?;
+    }
+    assert_eq!(
+        each(&browser.get("groups?sort=lag&desc=true")?["rows"], "/id"),
+        json!(["../a b", "semel-dlq"])
+    );
     browser.post("group/delete", &json!({"id": "../a b", "confirm": "../a b"}))?;
     assert_eq!(browser.open("group?id=../a+b")?.failure()?, "404 NOT_FOUND");
 
     let page = browser.get("topics?q=ORD&sort=partitions&desc=true&limit=1")?;
     assert_eq!(
         (&page["total"], each(&page["rows"], "/name"), &page["rows"][0]["offsets"]),
-        (&json!(2), json!(["orders"]), &json!(3))
+        (&json!(2), json!(["orders"]), &json!(6))
     );
     assert!(page["rows"][0]["sizeBytes"].as_i64() > Some(0), "{page}");
     let retention = |value| json!({"name": "scratch", "settings": {"retention.ms": value}});

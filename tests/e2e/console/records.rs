@@ -80,12 +80,17 @@ fn records_are_marked_also_behind_an_open_transaction() -> Result<()> {
     assert_eq!(browser.get("explain?kind=txn&name=slow")?["name"], "slow");
 
     let mut live = browser.open("records/follow?topic=orders")?;
+    let abort = |confirm: &str, started: &Value| json!({"id": "slow", "confirm": confirm, "producerEpoch": transaction["producerEpoch"], "startedAt": started});
     assert_eq!(
-        browser.try_post("transaction/abort", &json!({"id": "slow", "confirm": ""}))?.failure()?,
+        browser.try_post("transaction/abort", &abort("", &transaction["startedAt"]))?.failure()?,
         "400 BAD_REQUEST"
     );
     assert_eq!(
-        browser.post("transaction/abort", &json!({"id": "slow", "confirm": "slow"}))?["aborted"],
+        browser.try_post("transaction/abort", &abort("slow", &json!(1)))?.failure()?,
+        "409 TRANSACTION_CHANGED"
+    );
+    assert_eq!(
+        browser.post("transaction/abort", &abort("slow", &transaction["startedAt"]))?["aborted"],
         true
     );
     let outcome = live.event("outcome")?;
@@ -162,6 +167,13 @@ fn pages_searches_and_exports_have_each_record_once() -> Result<()> {
     assert_eq!(csv.header("content-disposition"), r#"attachment; filename="events.csv""#);
     let csv = csv.text()?;
     assert!(csv.lines().count() == 2 && csv.contains(r#","key-89",text,"'=89",text,"#), "{csv}");
+
+    // Records that the live view has not seen are gone, as they would be skipped in a flood.
+    stage.runtime.block_on(stage.client.delete_records("events", PartitionIndex(0), Some(Offset(5))))?;
+    assert_eq!(
+        browser.open("records/follow?topic=events&partition=0&cursor=f_0.2")?.event("gap")?["partition"],
+        0
+    );
 
     let record = json!({"topic": "events", "partition": 2, "key": {"base64": "/wA="}, "headers": [{"key": "<b>", "value": null}]});
     assert_eq!(browser.post("records/produce", &record)?, json!({"partition": 2, "offset": 18}));

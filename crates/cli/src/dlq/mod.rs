@@ -78,7 +78,7 @@ pub(crate) struct Which {
 impl Which {
     fn filter(&self) -> Filter {
         let Self { from, group, cause, letter: letters } = self.clone();
-        Filter { from, group, cause, letters }
+        Filter { from, group, cause, kind: None, letters }
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn run(
         dry_run: args.dry_run,
         timeout: global.timeout(),
     };
-    let cause = match replay.run(cluster, &spans, &mut tally).await {
+    let cause = match replay.run(cluster, &spans, &|| false, &mut tally).await {
         Ok(()) => return tell(&tally, args, global, io),
         Err(ReplayError::Client(error)) => error.into(),
         Err(ReplayError::TooScattered(cause)) => Failure::Other {
@@ -38,7 +38,9 @@ pub(super) async fn run(
                 "put those between them back too, or delete them: semel topic delete-records".to_owned(),
             ),
         },
-        Err(error @ (ReplayError::Transaction(_) | ReplayError::Fenced)) => Failure::chain(&error),
+        Err(error @ (ReplayError::Transaction(_) | ReplayError::Fenced | ReplayError::Cancelled)) => {
+            Failure::chain(&error)
+        }
     };
     let done =
         format!("not all dead letters were put back ({} were; run it again for the others)", tally.count());

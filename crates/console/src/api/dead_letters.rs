@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use axum::{Json, extract::State, http::StatusCode};
-use semel_client::{Offset, PartitionIndex, Timestamp};
+use semel_client::{Cluster, Offset, PartitionIndex, Timestamp};
 use semel_dlq::{Filter, Found, Letters, Place, Progress, Replay, ReplayError, Span, Summary, Tally};
 use semel_model::causes;
 use serde::Deserialize;
@@ -11,14 +11,17 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::{
-    error::{Failure, Reply},
-    extract::{Body, Caller, Params},
+    error::{Failure, Reply, Result},
+    extract::{Body, Caller, Job, Params},
     page::{Paging, ROWS_MAX},
-    records::record::{Data, PREVIEW_BYTES},
+    records::{
+        position::Cursor,
+        record::{Data, PREVIEW_BYTES},
+    },
     state::{CALL_TIMEOUT, Shared},
 };
 
-/// The offsets that a list reads, and for how long.
+/// The offsets that a list or a replay reads, and for how long a list does.
 const OFFSETS_MAX: i64 = 100_000;
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The letters in one transaction of a replay.
@@ -30,6 +33,8 @@ pub(crate) struct Listing {
     from: Option<String>,
     group: Option<String>,
     cause: Option<String>,
+    #[serde(default)]
+    exact: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -44,6 +49,10 @@ pub(crate) struct Request {
     from: Option<String>,
     group: Option<String>,
     cause: Option<String>,
+    #[serde(default)]
+    exact: bool,
+    /// From the preview: letters that have come since then were not agreed to.
+    ends: Option<String>,
 }
 
 pub(crate) async fn topics(Caller(session): Caller) -> Reply {
@@ -64,25 +73,22 @@ pub(crate) async fn topics(Caller(session): Caller) -> Reply {
 }
 
 pub(crate) async fn list(
-    Caller(session): Caller,
+    Job(session, _permit): Job,
     Params(paging): Params<Paging>,
     Params(listing): Params<Listing>,
 ) -> Reply {
     let (cluster, topic) = (&session.cluster, &listing.topic);
-    let filter = filter([listing.from, listing.group, listing.cause], Vec::new());
-    let spans = Span::all(cluster, topic).await?;
+    let filter = filter([listing.from, listing.group, listing.cause], listing.exact, Vec::new());
+    let (spans, mut complete) = spans(cluster, topic).await?;
     let progress = Progress::load(cluster, topic, &spans).await?;
     let (mut summary, mut rows, mut total) = (Summary::default(), Vec::new(), 0);
-    let (mut offsets_left, mut complete, deadline) = (OFFSETS_MAX, true, Instant::now() + LIST_TIMEOUT);
-    for span in spans {
-        let length = (span.until.get() - span.from.get()).clamp(0, offsets_left);
-        let until = Offset(span.from.get() + length);
-        (offsets_left, complete) = (offsets_left - length, complete && until >= span.until);
-        let mut letters = Letters::read(cluster, topic, Span { until, ..span });
+    let deadline = Instant::now() + LIST_TIMEOUT;
+    'spans: for span in spans {
+        let mut letters = Letters::read(cluster, topic, span);
         while let Some(found) = letters.next().await? {
             if Instant::now() >= deadline {
-                (offsets_left, complete) = (0, false);
-                break;
+                complete = false;
+                break 'spans;
             }
             if filter.has(found.place, &found.letter) {
                 let is_replayed =
@@ -93,8 +99,10 @@ pub(crate) async fn list(
             }
         }
     }
-    let summary = summary.iter().take(ROWS_MAX).map(|((topic, group, cause), count)| {
+    let summary = summary.iter().take(ROWS_MAX).map(|(kind @ (topic, group, cause), count)| {
+        let is_whole = [topic, cause].into_iter().chain(group).all(|text| text.len() <= PREVIEW_BYTES);
         json!({
+            "selectable": is_whole && *kind != Summary::others(),
             "topic": short(topic), "group": group.as_deref().map(short), "cause": short(cause),
             "letters": count.letters, "replayed": count.put_back,
             "last": count.last.map(Timestamp::get),
@@ -107,7 +115,7 @@ pub(crate) async fn list(
 
 pub(crate) async fn replay(
     State(shared): State<Arc<Shared>>,
-    Caller(session): Caller,
+    Job(session, permit): Job,
     Body(request): Body<Request>,
 ) -> Reply {
     if !request.preview {
@@ -122,32 +130,61 @@ pub(crate) async fn replay(
     let letters = request.letters.iter().flatten().map(place).collect::<Result<_, _>>()?;
     let replay = Replay {
         topic: request.topic,
-        filter: filter([request.from, request.group, request.cause], letters),
+        filter: filter([request.from, request.group, request.cause], request.exact, letters),
         to: request.to.filter(|to| !to.is_empty()),
         uncertain: request.uncertain,
         at_once: AT_ONCE,
         dry_run: request.preview,
         timeout: CALL_TIMEOUT,
     };
-    let permit = session.begin_job(&shared)?;
-    // A task of its own: a browser that leaves must not leave a transaction open, which would hold up the target's consumers.
-    let task = tokio::spawn(async move {
+    let (mut spans, complete) = spans(&session.cluster, &replay.topic).await?;
+    if !request.preview {
+        let ends =
+            request.ends.ok_or_else(|| Failure::bad_request("a replay takes the `ends` of its preview"))?;
+        let ends = ends.parse::<Cursor>()?.offsets;
+        for span in &mut spans {
+            span.until = span.until.min(Offset(ends.get(&span.partition.get()).copied().unwrap_or(0)));
+        }
+    }
+    let ends = Cursor {
+        is_backward: false,
+        offsets: spans.iter().map(|span| (span.partition.get(), span.until.get())).collect(),
+    };
+    let run = Box::pin(async move {
         let (_permit, mut tally) = (permit, Tally::default());
-        let spans = Span::all(&session.cluster, &replay.topic).await?;
-        match replay.run(&session.cluster, &spans, &mut tally).await {
+        match replay.run(&session.cluster, &spans, &|| session.ended.is_cancelled(), &mut tally).await {
             Ok(()) => Ok(tally),
             Err(error) => Err(failure(error, tally.count())),
         }
     });
-    let tally = task.await??;
-    Ok(Json(
-        json!({"replayed": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain, "groups": tally.groups}),
-    ))
+    // A task of its own: a browser that leaves must not leave a transaction open, which would hold up the target's consumers.
+    let tally = if request.preview { run.await? } else { tokio::spawn(run).await?? };
+    Ok(Json(json!({
+        "replayed": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain, "groups": tally.groups,
+        "ends": ends.to_string(), "complete": complete,
+    })))
 }
 
-fn filter(texts: [Option<String>; 3], letters: Vec<Place>) -> Filter {
+/// The first [`OFFSETS_MAX`] offsets of a topic, and whether these are all.
+async fn spans(cluster: &Cluster, topic: &str) -> Result<(Vec<Span>, bool)> {
+    let (mut spans, mut left, mut complete) = (Span::all(cluster, topic).await?, OFFSETS_MAX, true);
+    for span in &mut spans {
+        let length = (span.until.get() - span.from.get()).max(0);
+        complete &= length <= left;
+        span.until = Offset(span.from.get() + length.min(left));
+        left -= length.min(left);
+    }
+    Ok((spans, complete))
+}
+
+fn filter(texts: [Option<String>; 3], is_exact: bool, letters: Vec<Place>) -> Filter {
+    if is_exact {
+        let [from, group, cause] = texts;
+        let kind = Some((from.unwrap_or_default(), group, cause.unwrap_or_default()));
+        return Filter { kind, letters, ..Filter::default() };
+    }
     let [from, group, cause] = texts.map(|text| text.filter(|text| !text.is_empty()));
-    Filter { from, group, cause, letters }
+    Filter { from, group, cause, kind: None, letters }
 }
 
 fn failure(error: ReplayError, replayed: i64) -> Failure {

@@ -24,8 +24,8 @@ pub(crate) struct Id {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ConfirmedId {
-    pub(super) id: String,
-    pub(super) confirm: String,
+    id: String,
+    confirm: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -124,7 +124,8 @@ async fn page(
     paging: &Paging,
     listing: &Listing,
 ) -> Reply {
-    let (mut groups, matches) = (cluster.inspector().groups(request).await?.groups, paging.matcher());
+    let v1::InspectGroupsResponse { mut groups, truncated, .. } = cluster.inspector().groups(request).await?;
+    let (matches, truncated) = (paging.matcher(), json!({"truncated": truncated}));
     let fits = |wanted: &str, found: &str| wanted.is_empty() || wanted.eq_ignore_ascii_case(found);
     groups.retain(|group| {
         fits(&listing.r#type, &group.r#type) && fits(&listing.state, &group.state) && matches(&group.group_id)
@@ -139,12 +140,18 @@ async fn page(
             let mut all: Vec<_> = groups.iter().zip(lags).collect();
             all.sort_by_cached_key(|(_, lags)| total(lags));
             let (rows, total) = paging.select(all);
-            return Ok(Json(paging.json(rows.iter().map(|(group, lags)| row(group, lags)), total)));
+            return Ok(Json(merged(
+                paging.json(rows.iter().map(|(group, lags)| row(group, lags)), total),
+                truncated,
+            )));
         }
     }
     let (groups, total) = paging.select(groups);
     let lags = Box::pin(semel_explain::lag(cluster, &groups)).await?;
-    Ok(Json(paging.json(groups.iter().zip(&lags).map(|(group, lags)| row(group, lags)), total)))
+    Ok(Json(merged(
+        paging.json(groups.iter().zip(&lags).map(|(group, lags)| row(group, lags)), total),
+        truncated,
+    )))
 }
 
 /// Of the partitions that can be counted; `None` if none can.

@@ -1,8 +1,12 @@
 //! Transactions: which are open, and who waits for one.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use axum::Json;
+use axum::{Json, http::StatusCode};
+use futures::future::join_all;
 use semel_client::{
     Cluster,
     v1::{self, TransactionState},
@@ -10,10 +14,7 @@ use semel_client::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{
-    first_topics,
-    groups::{ConfirmedId, Id},
-};
+use super::{first_topics, groups::Id};
 use crate::{
     error::{Failure, Reply, Result},
     extract::{Body, Caller, Params, confirmed},
@@ -23,6 +24,8 @@ use crate::{
 /// Where offsets are committed. It is part of a transaction that has some, which the API shows as those offsets.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const WAITING_MAX: usize = 100;
+/// The topics whose groups are looked up, with a call each.
+const TOPICS_MAX: usize = 16;
 /// A transaction is shown without its groups if their coordinators take longer.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -30,6 +33,24 @@ const GROUPS_TIMEOUT: Duration = Duration::from_secs(3);
 #[serde(default)]
 pub(crate) struct Listing {
     all: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Abort {
+    id: String,
+    confirm: String,
+    producer_epoch: i32,
+    started_at: Option<i64>,
+}
+
+/// The groups that a transaction concerns.
+#[derive(Default)]
+struct Groups {
+    /// With offsets in it.
+    of_producer: Vec<v1::GroupInspection>,
+    /// With offsets in its topics; once for each topic.
+    of_topics: Vec<v1::GroupInspection>,
 }
 
 /// A transactional id, and for how many milliseconds its transaction has been open.
@@ -65,29 +86,27 @@ pub(crate) async fn describe(Caller(session): Caller, Params(Id { id }): Params<
         found.ok_or_else(|| Failure::not_found(format!("there is no transactional id {id}")))?,
     );
     let logs = transaction.logs(cluster).await?;
-    let groups = match transaction.1 {
-        Some(_) => {
-            let inspector = cluster.inspector();
-            let groups = tokio::time::timeout(
-                GROUPS_TIMEOUT,
-                Box::pin(inspector.groups(v1::InspectGroupsRequest::default())),
-            );
-            groups.await.ok().and_then(Result::ok).map(|response| response.groups)
-        }
-        None => Some(Vec::new()),
-    };
-    let known = groups.as_deref().unwrap_or_default();
+    let (groups, is_complete) = transaction.groups(cluster, &logs).await;
     let details = json!({
         "partitions": logs.iter().map(|log| transaction.partition_row(log)).collect::<Value>(),
-        "waitingGroups": transaction.waiting(&logs, known),
-        "offsets": transaction.offsets(known),
-        "groupsKnown": groups.is_some(),
+        "waitingGroups": transaction.waiting(&logs, &groups.of_topics),
+        "offsets": transaction.offsets(&groups.of_producer),
+        "groupsKnown": is_complete,
     });
     Ok(Json(merged(transaction.row(), details)))
 }
 
-pub(crate) async fn abort(Caller(session): Caller, Body(given): Body<ConfirmedId>) -> Reply {
+/// Only the transaction that was shown: while the question was open, it may have timed out and a healthy one begun.
+pub(crate) async fn abort(Caller(session): Caller, Body(given): Body<Abort>) -> Reply {
     confirmed(&given.id, &given.confirm)?;
+    let found = session.cluster.inspector().transaction(&given.id).await?.map(Transaction::from);
+    let Some(open) = found.filter(|transaction| transaction.1.is_some()) else {
+        return Ok(Json(json!({"aborted": false})));
+    };
+    if (open.producer().producer_epoch, Some(open.0.started_ms)) != (given.producer_epoch, given.started_at) {
+        let message = "that transaction has ended, and another one is open now; nothing was aborted";
+        return Err(Failure::new(StatusCode::CONFLICT, "TRANSACTION_CHANGED", message));
+    }
     Ok(Json(json!({"aborted": session.cluster.abort_transaction(&given.id).await?})))
 }
 
@@ -116,6 +135,38 @@ impl Transaction {
             });
         }
         Ok(cluster.inspector().partitions(&queries).await?)
+    }
+
+    /// And whether these are all.
+    async fn groups(&self, cluster: &Cluster, logs: &[v1::PartitionInspection]) -> (Groups, bool) {
+        if self.1.is_none() {
+            return (Groups::default(), true);
+        }
+        let topics: BTreeSet<_> = logs.iter().map(|log| log.topic.clone()).collect();
+        let mut is_complete = topics.len() <= TOPICS_MAX;
+        let mut filters = vec![v1::InspectGroupsRequest {
+            producer_id: Some(self.producer().producer_id),
+            ..Default::default()
+        }];
+        filters.extend(
+            topics
+                .into_iter()
+                .take(TOPICS_MAX)
+                .map(|topic| v1::InspectGroupsRequest { topic: Some(topic), ..Default::default() }),
+        );
+        let inspector = cluster.inspector();
+        let calls: Vec<_> = filters
+            .into_iter()
+            .map(|filter| tokio::time::timeout(GROUPS_TIMEOUT, Box::pin(inspector.groups(filter))))
+            .collect();
+        let mut found = join_all(calls).await.into_iter().map(|result| {
+            let response = result.ok().and_then(Result::ok);
+            is_complete &= response.as_ref().is_some_and(|response| !response.truncated);
+            response.unwrap_or_default().groups
+        });
+        let groups =
+            Groups { of_producer: found.next().unwrap_or_default(), of_topics: found.flatten().collect() };
+        (groups, is_complete)
     }
 
     fn first_offset(&self, log: &v1::PartitionInspection) -> Option<i64> {
@@ -178,9 +229,7 @@ impl Transaction {
             groups.iter().flat_map(|group| group.pending_offsets.iter().map(move |pending| (group, pending)));
         let own =
             pending.filter(|(_, pending)| pending.producer_id == self.producer().producer_id).take(ROWS_MAX);
-        let row = |(group, at): (&v1::GroupInspection, &v1::group_inspection::PendingOffset)| {
-            json!({"group": group.group_id, "topic": at.topic, "partition": at.partition, "offset": at.offset})
-        };
+        let row = |(group, at): (&v1::GroupInspection, &v1::group_inspection::PendingOffset)| json!({"group": group.group_id, "topic": at.topic, "partition": at.partition, "offset": at.offset});
         own.map(row).collect()
     }
 }

@@ -1,9 +1,9 @@
 //! Who the caller is, logging in by password, and logging out.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{HeaderMap, header},
     response::{IntoResponse as _, Response},
@@ -11,7 +11,6 @@ use axum::{
 use semel_client::{Cluster, Credentials};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::SemaphorePermit;
 
 use super::Session;
 use crate::{
@@ -23,8 +22,6 @@ use crate::{
 
 /// A failed login keeps its permit for this long, which bounds the rate of guesses.
 const FAILURE_DELAY: Duration = Duration::from_millis(250);
-/// The searches, exports, live views and replays of one user's session.
-const JOBS_OF_SESSION_MAX: usize = 8;
 const CREDENTIAL_BYTES_MAX: usize = 1024;
 /// For asking the cluster whether it serves the caller.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,6 +56,7 @@ pub(crate) async fn session(
 
 pub(crate) async fn login(
     State(shared): State<Arc<Shared>>,
+    Extension(peer): Extension<IpAddr>,
     headers: HeaderMap,
     Body(given): Body<Password>,
 ) -> Result<Response> {
@@ -72,9 +70,13 @@ pub(crate) async fn login(
         )));
     }
     let login = {
-        let shared = Arc::clone(&shared);
+        let (permit, shared) = (shared.login_permit(peer).await?, Arc::clone(&shared));
         // A task of its own: hanging up must not end the delay.
-        tokio::spawn(async move { connect_by_password(&shared, &given).await }).await??
+        tokio::spawn(async move {
+            let _permit = permit;
+            connect_by_password(&shared, &given).await
+        })
+        .await??
     };
     let (id, session) = open_session(&shared, &headers, login)?;
     let cookie = [(header::SET_COOKIE, shared.site.set_cookie(Cookie::Session, Some(&id)))];
@@ -88,10 +90,6 @@ pub(crate) async fn logout(State(shared): State<Arc<Shared>>, headers: HeaderMap
     ([(header::SET_COOKIE, shared.site.set_cookie(Cookie::Session, None))], Json(json!({}))).into_response()
 }
 
-pub(super) fn login_permit(shared: &Shared) -> Result<SemaphorePermit<'_>> {
-    shared.logins.try_acquire().map_err(|_| Failure::busy("too many logins are being checked: try again"))
-}
-
 /// Makes a session of a client that has logged in, in place of the browser's earlier one. Returns its id too.
 pub(super) fn open_session(
     shared: &Shared,
@@ -102,7 +100,7 @@ pub(super) fn open_session(
         shared.sessions.remove(earlier);
     }
     tracing::info!(?principal, "logged in to the console");
-    let session = Arc::new(Session::new(cluster, Some(principal), JOBS_OF_SESSION_MAX));
+    let session = Arc::new(Session::new(cluster, Some(principal)));
     Ok((shared.sessions.insert(Arc::clone(&session), shared.monotonic())?, session))
 }
 
@@ -110,7 +108,6 @@ async fn connect_by_password(
     shared: &Shared,
     Password { user, password }: &Password,
 ) -> Result<(Cluster, String)> {
-    let _permit = login_permit(shared)?;
     // The cluster, or the user, may have only one of the mechanisms.
     for credentials in
         [Credentials::scram_sha_512(user, password), Credentials::scram_sha_256(user, password)]
@@ -121,7 +118,7 @@ async fn connect_by_password(
         }
     }
     tokio::time::sleep(FAILURE_DELAY).await;
-    Err(Failure::login_failed("the user or the password is wrong"))
+    Err(Failure::login_failed("the user or the password is wrong, or the cluster takes no SCRAM logins"))
 }
 
 fn describe(shared: &Shared, session: Option<&Session>, id: Option<&str>) -> Value {

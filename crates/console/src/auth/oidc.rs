@@ -2,9 +2,10 @@
 //!
 //! A login that is under way lives in a cookie, so that callers without a login take none of the console's memory.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use axum::{
+    Extension,
     extract::State,
     http::{HeaderMap, header},
     response::{AppendHeaders, IntoResponse as _, Redirect, Response},
@@ -13,11 +14,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
-use super::{
-    Provider,
-    login::{login_permit, open_session},
-    provider::form,
-};
+use super::{Provider, login::open_session, provider::form};
 use crate::{
     error::{Failure, Result},
     extract::Params,
@@ -55,14 +52,14 @@ pub(crate) async fn begin(
 
 pub(crate) async fn callback(
     State(shared): State<Arc<Shared>>,
+    Extension(peer): Extension<IpAddr>,
     headers: HeaderMap,
     Params(given): Params<Callback>,
 ) -> Response {
-    Box::pin(finish(&shared, &headers, given)).await.unwrap_or_else(|failure| failed(&failure))
+    Box::pin(finish(&shared, peer, &headers, given)).await.unwrap_or_else(|failure| failed(&failure))
 }
 
 async fn lead_to_provider(shared: &Shared, headers: &HeaderMap, next: &str) -> Result<Response> {
-    let _permit = login_permit(shared)?;
     let (state, verifier) = (random_token(), random_token());
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier));
     let url =
@@ -72,7 +69,7 @@ async fn lead_to_provider(shared: &Shared, headers: &HeaderMap, next: &str) -> R
     Ok((cookie, Redirect::to(&url)).into_response())
 }
 
-async fn finish(shared: &Shared, headers: &HeaderMap, given: Callback) -> Result<Response> {
+async fn finish(shared: &Shared, peer: IpAddr, headers: &HeaderMap, given: Callback) -> Result<Response> {
     let pending: Vec<_> =
         shared.site.cookie(Cookie::PendingLogin, headers).unwrap_or_default().split('.').collect();
     let (verifier, next) = match pending[..] {
@@ -87,7 +84,7 @@ async fn finish(shared: &Shared, headers: &HeaderMap, given: Callback) -> Result
         let why = given.error_description.or(given.error).unwrap_or_default();
         return Err(Failure::login_failed(format!("the identity provider refused the login: {why}")));
     };
-    let _permit = login_permit(shared)?;
+    let _permit = shared.login_permit(peer).await?;
     let credentials = provider(shared)?.redeem(&code, verifier, &redirect_uri(shared, headers)?).await?;
     let (id, _) = open_session(shared, headers, shared.log_in(credentials).await?)?;
     let next = String::from_utf8(URL_SAFE_NO_PAD.decode(next).unwrap_or_default()).unwrap_or_default();

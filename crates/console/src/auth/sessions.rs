@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use semel_client::Cluster;
 use sha2::{Digest as _, Sha256};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     api::{lag_history::LagHistory, traffic::TrafficHistory},
     error::{Failure, Result},
-    state::{Shared, random_token},
+    state::random_token,
 };
 
 const SESSIONS_MAX: usize = 256;
@@ -30,35 +30,17 @@ pub(crate) struct Session {
     pub(crate) ended: CancellationToken,
     pub(crate) traffic: Mutex<TrafficHistory>,
     pub(crate) lag: Mutex<LagHistory>,
-    jobs: Arc<Semaphore>,
-}
-
-/// The right to run one search, export, live view or replay, until it is dropped.
-#[derive(Debug)]
-pub(crate) struct JobPermit {
-    _of_session: OwnedSemaphorePermit,
-    _of_console: OwnedSemaphorePermit,
 }
 
 impl Session {
-    pub(crate) fn new(cluster: Cluster, principal: Option<String>, jobs_max: usize) -> Self {
+    pub(crate) fn new(cluster: Cluster, principal: Option<String>) -> Self {
         Self {
             cluster,
             principal,
             ended: CancellationToken::new(),
             traffic: Mutex::default(),
             lag: Mutex::default(),
-            jobs: Arc::new(Semaphore::new(jobs_max)),
         }
-    }
-
-    pub(crate) fn begin_job(&self, shared: &Shared) -> Result<JobPermit> {
-        let acquire = |jobs: &Arc<Semaphore>| {
-            let permit = Arc::clone(jobs).try_acquire_owned();
-            permit
-                .map_err(|_| Failure::busy("too many searches, exports and live views are running: stop one"))
-        };
-        Ok(JobPermit { _of_session: acquire(&self.jobs)?, _of_console: acquire(&shared.jobs)? })
     }
 }
 

@@ -8,7 +8,7 @@ use semel_client::{Cluster, v1};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    filter::FilterParams,
+    filter::Filter,
     position::{CONCURRENCY, Cursor, Logs, Position, Selection},
     record::{LogRecord, PREVIEW_BYTES},
     scan::Scan,
@@ -39,6 +39,12 @@ pub(crate) struct Place {
     offset: i64,
 }
 
+/// A page has no other filter: one that is rarely met makes a search, which has bounds of its own.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Shown {
+    markers: Option<bool>,
+}
+
 /// What a page reads of one partition.
 struct Read<'a> {
     cluster: &'a Cluster,
@@ -50,11 +56,12 @@ struct Read<'a> {
 pub(crate) async fn page(
     Caller(session): Caller,
     Params(selection): Params<Selection>,
-    Params(filter): Params<FilterParams>,
+    Params(Shown { markers }): Params<Shown>,
     Params(paging): Params<Paging>,
 ) -> Result<Json<RecordPage>> {
     let (cluster, limit) = (&session.cluster, paging.limit());
-    let selector = &Selector { filter: Arc::new(filter.compile(true)?), bytes_max: PREVIEW_BYTES };
+    let selector =
+        &Selector { filter: Arc::new(Filter::all(markers.unwrap_or(true))), bytes_max: PREVIEW_BYTES };
     let Logs { available: logs, unavailable } = selection.logs(cluster).await?;
     let start = selection.start(cluster, &logs, Position::Latest).await?;
     let reads: Vec<_> = logs.iter().map(|log| Read { cluster, log, selector, limit }.run(&start)).collect();
@@ -85,8 +92,7 @@ pub(crate) async fn page(
 pub(crate) async fn one(Caller(session): Caller, Params(place): Params<Place>) -> Result<Json<LogRecord>> {
     let (cluster, Place { topic, partition, offset }) = (&session.cluster, place);
     let logs = Logs::inspect(cluster, &topic, &[partition], 1).await?.available;
-    let selector =
-        &Selector { filter: Arc::new(FilterParams::default().compile(true)?), bytes_max: WHOLE_BYTES_MAX };
+    let selector = &Selector { filter: Arc::new(Filter::all(true)), bytes_max: WHOLE_BYTES_MAX };
     let missing =
         || Failure::not_found(format!("there is no record at offset {offset} of {topic}-{partition}"));
     let log = logs

@@ -1,9 +1,8 @@
 //! Records as a file: lines of JSON as `semel consume --json` prints them, with each record's state; or CSV for a spreadsheet.
 
-use std::{borrow::Cow, sync::Arc, time::Duration};
+use std::{borrow::Cow, time::Duration};
 
 use axum::{
-    extract::State,
     http::header,
     response::{IntoResponse as _, Response},
 };
@@ -20,8 +19,7 @@ use super::{
 };
 use crate::{
     error::{Failure, Result},
-    extract::{Caller, Params},
-    state::Shared,
+    extract::{Job, Params},
 };
 
 const RECORDS_DEFAULT: usize = 10_000;
@@ -45,8 +43,7 @@ pub(crate) struct Export {
 }
 
 pub(crate) async fn start(
-    State(shared): State<Arc<Shared>>,
-    Caller(session): Caller,
+    Job(session, permit): Job,
     Params(selection): Params<Selection>,
     Params(filter): Params<FilterParams>,
     Params(Limit { limit }): Params<Limit>,
@@ -90,7 +87,7 @@ pub(crate) async fn start(
         output.flush().await;
         Ok(())
     };
-    let response = stream::respond(&shared, &session, Format::Download(content_type), TIME_MAX, write)?;
+    let response = stream::respond(&session, permit, Format::Download(content_type), TIME_MAX, write)?;
     Ok(([(header::CONTENT_DISPOSITION, format!("attachment; filename=\"{name}.{extension}\""))], response)
         .into_response())
 }

@@ -44,6 +44,11 @@ impl FilterParams {
 }
 
 impl Filter {
+    /// Every record, with or without the markers.
+    pub(super) fn all(markers: bool) -> Self {
+        Self { markers, ..Self::default() }
+    }
+
     pub(super) fn takes_state(&self, state: RecordState) -> bool {
         self.state.is_none_or(|wanted| wanted == state)
     }

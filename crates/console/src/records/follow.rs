@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use axum::{extract::State, response::Response};
+use axum::response::Response;
 use futures::{StreamExt as _, stream::iter};
 use semel_client::{Cluster, v1};
 use serde_json::json;
@@ -25,8 +25,7 @@ use super::{
 };
 use crate::{
     error::Result,
-    extract::{Caller, Params},
-    state::Shared,
+    extract::{Job, Params},
 };
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -57,6 +56,8 @@ struct Totals {
 struct Update {
     partition: i32,
     reached: i64,
+    /// Whether offsets were passed over, and with them perhaps the markers of records that were shown as open.
+    has_gap: bool,
     records: VecDeque<LogRecord>,
     /// Each producer's first: only that one can decide records of earlier rounds.
     markers: Vec<Marker>,
@@ -64,17 +65,21 @@ struct Update {
 }
 
 pub(crate) async fn start(
-    State(shared): State<Arc<Shared>>,
-    Caller(session): Caller,
+    Job(session, permit): Job,
     Params(selection): Params<Selection>,
     Params(filter): Params<FilterParams>,
 ) -> Result<Response> {
     let cluster = session.cluster.clone();
     let selector = Selector { filter: Arc::new(filter.compile(true)?), bytes_max: PREVIEW_BYTES };
     let logs = selection.logs(&cluster).await?.available;
-    let cursor = Cursor { is_backward: false, ..selection.start(&cluster, &logs, Position::Latest).await? };
+    // A cursor is taken as it is, so that the first round tells of a gap if the log has moved on.
+    let start = match selection.cursor()? {
+        Some(cursor) => cursor,
+        None => selection.start(&cluster, &logs, Position::Latest).await?,
+    };
+    let cursor = Cursor { is_backward: false, ..start };
     let follow = Follow { cluster, selection, selector, cursor, totals: Totals::default() };
-    stream::respond(&shared, &session, Format::Events, TIME_MAX + Duration::from_secs(60), |output| {
+    stream::respond(&session, permit, Format::Events, TIME_MAX + Duration::from_secs(60), |output| {
         follow.run(output)
     })
 }
@@ -111,6 +116,9 @@ impl Follow {
         let updates: Vec<_> = iter(reads).buffer_unordered(CONCURRENCY).collect().await;
         let mut records = Vec::new();
         for update in updates.into_iter().collect::<Result<Vec<_>>>()? {
+            if update.has_gap {
+                output.line(&json!({"type": "gap", "partition": update.partition}));
+            }
             for Marker { offset, producer_id, outcome } in update.markers {
                 output.line(&json!({
                     "type": "outcome", "partition": update.partition, "offset": offset, "producerId": producer_id.to_string(),
@@ -148,14 +156,20 @@ impl Follow {
         let end = self.end(log).max(from);
         let (start, shown) = (from.max(end - SCANNED_MAX / shares as i64), SHOWN_MAX.div_ceil(shares));
         let totals = Totals { scanned: end - start, skipped: start - from, ..Totals::default() };
-        let mut update = Update { partition: log.partition, reached: end, totals, ..Update::default() };
+        let mut update = Update {
+            partition: log.partition,
+            reached: end,
+            has_gap: start != known,
+            totals,
+            ..Update::default()
+        };
         let mut scan = Scan::new(&self.cluster, &log.topic, log.partition, start..end, &self.selector);
         let mut producers = BTreeSet::new();
         while let Some(step) = scan.step(10 * SHOWN_MAX).await? {
             update.totals.bytes += step.bytes;
             update.totals.matches += step.records.len();
             // After a gap the first marker that is seen may be that of a later transaction.
-            let is_first = |marker: &Marker| start == from && producers.insert(marker.producer_id);
+            let is_first = |marker: &Marker| !update.has_gap && producers.insert(marker.producer_id);
             update.markers.extend(step.markers.into_iter().filter(is_first));
             update.records.extend(step.records);
             let excess = update.records.len().saturating_sub(shown);

@@ -6,7 +6,10 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use semel_client::{At, Cluster, Isolation, OffsetQuery, PartitionIndex, Timestamp, v1};
 use serde::Deserialize;
 
-use crate::error::{Failure, Result};
+use crate::{
+    error::{Failure, Result},
+    page::given,
+};
 
 /// The partitions that one request reads.
 const PARTITIONS_MAX: usize = 256;
@@ -35,9 +38,9 @@ pub(crate) enum Position {
 
 /// An offset in each partition, and the direction in which to go on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Cursor {
-    pub(super) is_backward: bool,
-    pub(super) offsets: BTreeMap<i32, i64>,
+pub(crate) struct Cursor {
+    pub(crate) is_backward: bool,
+    pub(crate) offsets: BTreeMap<i32, i64>,
 }
 
 /// The chosen partitions, as their leaders see them now.
@@ -90,6 +93,10 @@ impl Selection {
         Logs::inspect(cluster, &self.topic, self.partition.as_slice(), PARTITIONS_MAX).await
     }
 
+    pub(super) fn cursor(&self) -> Result<Option<Cursor>> {
+        self.cursor.as_deref().and_then(given).map(str::parse).transpose()
+    }
+
     /// Where to begin in each of `logs`, within its offsets. `default` counts without `from` and `cursor`; from `latest` it goes back.
     pub(super) async fn start(
         &self,
@@ -97,11 +104,11 @@ impl Selection {
         logs: &[v1::PartitionInspection],
         default: Position,
     ) -> Result<Cursor> {
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        let mut cursor = match given(&self.cursor) {
-            Some(cursor) => cursor.parse()?,
+        let mut cursor = match self.cursor()? {
+            Some(cursor) => cursor,
             None => {
-                let position = given(&self.from).map_or(Ok(default), |text| text.parse())?;
+                let position =
+                    self.from.as_deref().and_then(given).map_or(Ok(default), |text| text.parse())?;
                 Cursor {
                     is_backward: position == Position::Latest,
                     offsets: position.resolve(cluster, logs).await?,

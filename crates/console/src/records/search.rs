@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use axum::{extract::State, response::Response};
+use axum::response::Response;
 use semel_client::{Cluster, v1};
 use serde::Deserialize;
 use serde_json::json;
@@ -18,8 +18,7 @@ use super::{
 };
 use crate::{
     error::Result,
-    extract::{Caller, Params},
-    state::Shared,
+    extract::{Job, Params},
 };
 
 const MATCHES_DEFAULT: usize = 100;
@@ -51,15 +50,14 @@ pub(super) struct Search {
 }
 
 pub(crate) async fn start(
-    State(shared): State<Arc<Shared>>,
-    Caller(session): Caller,
+    Job(session, permit): Job,
     Params(selection): Params<Selection>,
     Params(filter): Params<FilterParams>,
     Params(Limit { limit }): Params<Limit>,
 ) -> Result<Response> {
     let search = Search::begin(&session.cluster, &selection, &filter, PREVIEW_BYTES).await?;
     let limit = limit.unwrap_or(MATCHES_DEFAULT).clamp(1, MATCHES_MAX);
-    stream::respond(&shared, &session, Format::Events, 2 * TIME_MAX, |output| search.report(limit, output))
+    stream::respond(&session, permit, Format::Events, 2 * TIME_MAX, |output| search.report(limit, output))
 }
 
 impl Search {

@@ -17,7 +17,7 @@ use super::record::LogRecord;
 use crate::{
     auth::Session,
     error::{Failure, Result},
-    state::Shared,
+    limit::Permit,
 };
 
 /// The sending end of a response.
@@ -57,13 +57,13 @@ impl Output {
 
 /// Runs `job` until it ends, the browser leaves, the session ends or `timeout` has passed.
 pub(super) fn respond<Job: Future<Output = Result<()>> + Send + 'static>(
-    shared: &Shared,
     session: &Session,
+    permit: Permit,
     format: Format,
     timeout: Duration,
     job: impl FnOnce(Output) -> Job,
 ) -> Result<Response> {
-    let (permit, ended) = (session.begin_job(shared)?, session.ended.clone());
+    let ended = session.ended.clone();
     let (pieces, receiver) = mpsc::channel(2);
     // Kept for a failure, which must be told also to a browser that does not read.
     let last = pieces.clone().try_reserve_owned().map_err(|error| Failure::unavailable(error.to_string()))?;

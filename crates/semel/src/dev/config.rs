@@ -41,7 +41,7 @@ pub(crate) struct Arguments {
     /// Where metrics and health are served [default: 127.0.0.1:9290]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Where the web console is served [default: the host of --grpc, port 9390 or else a free one]
+    /// Where the web console is served [default: 127.0.0.1:9390, or a free port if that is taken]
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_input::address(text, semel_console::DEFAULT_PORT))]
     pub(crate) console: Option<String>,
     /// Serve no web console

@@ -1,4 +1,4 @@
-//! The console of `semel dev`. It can do what gRPC can, and so is reached by no one who does not reach gRPC, unless `--console` says so.
+//! The console of `semel dev`. It is on loopback unless `--console` says otherwise, wherever the other listeners are.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ pub(super) async fn at(listen: &str, node: &Node, grpc: SocketAddr) -> Result<Co
     Console::bind(config(listen.to_owned(), node, grpc)).await
 }
 
-/// The console on the interface of gRPC. It never keeps the node from starting.
+/// The console on loopback. It never keeps the node from starting.
 pub(super) async fn by_default(node: &Node, grpc: SocketAddr) -> Option<Console> {
     if needs_certificate(node) {
         tracing::info!(
@@ -21,8 +21,7 @@ pub(super) async fn by_default(node: &Node, grpc: SocketAddr) -> Option<Console>
         return None;
     }
     let port = if node.grpc.listen.ends_with(":0") { 0 } else { DEFAULT_PORT };
-    let bound =
-        Console::bind_or_any_port(config(SocketAddr::new(grpc.ip(), port).to_string(), node, grpc)).await;
+    let bound = Console::bind_or_any_port(config(format!("127.0.0.1:{port}"), node, grpc)).await;
     bound.inspect_err(|error| tracing::warn!(error = semel_model::causes::one_line(error), "no console")).ok()
 }
 
