@@ -18,6 +18,9 @@ def adapt(chosen: Sequence[Scenario | Measure], quick: bool) -> list[Scenario | 
         # These differ from other measures only in Kafka's settings.
         if scenario.equal_durability if isinstance(scenario, Measure) else scenario.fleet == "tuned":
             continue
+        # The other build may have no console.
+        if scenario.kind == "console":
+            continue
         if isinstance(scenario, Scenario) and scenario.kills:
             kills = QUICK_KILLS if quick else scenario.kills["semel"]
             adapted.append(replace(scenario, kills={"semel": kills, "baseline": kills}))

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import clients, failover
+from . import clients, console, failover
 from .cluster import KafkaCluster, SemelCluster
 from .servers import ROOT, Broker, Controller, Kafka, Semel, binary, free_port
 from .workload import rounds as workload
@@ -41,7 +41,7 @@ def prepare(options, chosen):
         subprocess.run(["cargo", "build", "--release", "--quiet", "-p", "semel-tests", *loads], cwd=ROOT, check=True)
         packages = [a for name in ("semel", "semel-broker", "semel-controller") for a in ("-p", name)]
         subprocess.run(["cargo", "build", "--release", "--quiet", *packages], cwd=ROOT, check=True)
-    tools = [] if options.semel_only or all(s.fleet == "clients" for s in chosen) else ["java"]
+    tools = [] if options.semel_only or all(s.fleet in ("clients", "console") for s in chosen) else ["java"]
     if any(s.kind.startswith(("rdkafka", "client")) for s in chosen):
         tools.append("rdkafka")
     if any(s.kind == "rebalance" for s in chosen):
@@ -349,6 +349,7 @@ FLEETS = {
     "single": (lambda work: Semel(work).set("semel.durability=os"), Kafka),
     "synced": (Semel, lambda work: Kafka(work).set("log.flush.interval.messages=1")),
     "clients": clients.fleet(),
+    "console": (lambda work: console.Node(work).set("semel.durability=os"), None),
     "cluster": (SemelCluster, KafkaCluster),
     "tuned": (SemelCluster, lambda work: KafkaCluster(
         work, ("broker.session.timeout.ms=500", "broker.heartbeat.interval.ms=100"))),
@@ -397,7 +398,7 @@ class Run:
 def run_fleet(fleet, scenarios, run, results):
     semel, kafka = FLEETS[fleet]
     servers = [] if run.options.kafka_only else [semel(run.work / "semel")]
-    servers += [] if run.options.semel_only else [kafka(run.work / "kafka")]
+    servers += [] if run.options.semel_only or not kafka else [kafka(run.work / "kafka")]
     if run.options.baseline:
         servers.append(semel(run.work / "baseline").built_in(run.options.baseline))
         servers[-1].name = "baseline"
@@ -455,6 +456,10 @@ def any_round(server, scenario, size, number, filled, run):
             return startup_round(server)
         case "separate":
             return separate_round(run.work / server.name, server.programs)
+        case "console":
+            if number == 0:
+                console.fill(server, command)
+            return console.round_of(server)
         case "failover":
             if number == 0:
                 create(server, scenario.name, scenario)

@@ -11,7 +11,7 @@ class Scenario:
     name: str
     about: str
     # startup, separate, raw-produce, raw-fetch, rdkafka-produce, rdkafka-fetch, latency, and those of coordinator-load:
-    # transactions, steady, offsets, relay, rebalance; txn-fetch, by both; failover, for clusters; and client-produce
+    # transactions, steady, offsets, relay, rebalance; txn-fetch, by both; failover, for clusters; client-produce; and console
     kind: str
     fleet: str = "single"  # single, synced (internal topics too), clients (two clients of one Semel), cluster (three brokers, three replicas, two in sync at least), tuned
     durability: str = "os"  # os or fsync
@@ -121,6 +121,8 @@ def _all():
           "client-produce", fleet="clients", record=record, size=size * MB, quick_size=size // 3 * MB)
         for name, record, size in (("1k", 1024, 1200), ("100b", 100, 300))
     ]
+    out.append(s("console-pages", "the data of the console's pages, with 10,000 partitions and 10,000 groups", "console",
+                 fleet="console", quick_size=1))
     return out + _clusters()
 
 
