@@ -21,10 +21,15 @@ const browser = await chromium.launch({
   executablePath: findChromium(),
   args: ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
 });
-// One for all tests: a new one takes longer than most of them.
 const context = await browser.newContext({ viewport: WIDE, reducedMotion: "reduce", timezoneId: "Asia/Kolkata" });
 context.setDefaultTimeout(LIMIT_MS);
 after(() => browser.close());
+
+/** @type {string[]} */
+const faults = [];
+context.on("page", watch);
+// One for all tests: a new one, with axe in it, takes longer than most of them.
+const tab = await context.newPage();
 
 const { CONSOLE_ASSETS: assets, CONSOLE_SCREENSHOTS: screenshots } = process.env;
 if (assets) {
@@ -49,18 +54,29 @@ export function setting(name) {
  */
 export function pageTest(name, url, body) {
   test(name, async () => {
-    await context.clearCookies();
-    const page = await context.newPage();
-    const faults = watch(page, new URL(url).origin);
     try {
-      await page.goto(url);
-      await body(page);
+      const hadSession = (await context.cookies()).length > 0;
+      await context.clearCookies();
+      await (hadSession || new URL(url).origin !== new URL(tab.url()).origin ? tab.goto(url) : visit(tab, url));
+      await body(tab);
     } catch (error) {
-      faults.push(`${error instanceof Error ? error.stack : error}\n${page.url()}\n${await page.locator("body").innerText()}`);
+      faults.push(`${error instanceof Error ? error.stack : error}\n${tab.url()}\n${await tab.locator("body").innerText()}`);
     }
-    await page.close();
-    assert.ok(faults.length === 0, faults.join("\n"));
+    const report = faults.splice(0).join("\n");
+    assert.ok(report === "", report);
   });
+}
+
+/**
+ * Goes to an address as the browser's history does, without loading the scripts again.
+ * @param {Page} page
+ * @param {string} url
+ */
+export function visit(page, url) {
+  return page.evaluate((address) => {
+    history.pushState(null, "", address);
+    dispatchEvent(new PopStateEvent("popstate"));
+  }, url);
 }
 
 /**
@@ -143,26 +159,20 @@ export async function audit(page, name) {
   await page.setViewportSize(WIDE);
 }
 
-/**
- * @param {Page} page
- * @param {string} origin
- */
-function watch(page, origin) {
-  /** @type {string[]} */
-  const faults = [];
+/** @param {Page} page */
+function watch(page) {
   page.on("pageerror", (error) => faults.push(`uncaught: ${error.stack}`));
   page.on("dialog", (box) => {
     faults.push(`a box says: ${box.message()}`);
     void box.dismiss();
   });
   page.on("request", (request) => {
-    if (new URL(request.url()).origin !== origin) faults.push(`a request to ${request.url()}`);
+    if (new URL(request.url()).hostname !== "127.0.0.1") faults.push(`a request to ${request.url()}`);
   });
   page.on("console", (message) => {
     // The browser logs each refusal of the API as an error.
     if (message.type() === "error" && !message.location().url.includes("/api/")) faults.push(`logged: ${message.text()}`);
   });
-  return faults;
 }
 
 function findChromium() {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit } from "./browser.js";
+import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit, visit } from "./browser.js";
 
 /** @import { Page } from "playwright-core" */
 
@@ -77,7 +77,7 @@ pageTest("records are marked, paged, searched and exported", `${home}/topics/ord
   await press(page, "Show");
   await sees(page, "8 offsets, the oldest first");
   await press(page, "Offset 64 of partition 0");
-  await page.reload();
+  assert.match(page.url(), /record=0%2F64/);
   await sees(page.locator("dialog"), "Its transaction was aborted", '"customer"', "t0064");
   await audit(page, "record");
   await press(page, "Value as Hex");
@@ -101,7 +101,7 @@ pageTest("records are marked, paged, searched and exported", `${home}/topics/ord
   assert.equal(await page.getByLabel("Start at").inputValue(), "earliest");
   await audit(page, "search");
   await press(page, "Export");
-  const [download] = await Promise.all([page.waitForEvent("download"), follow(page, "JSON lines")]);
+  const [download] = await Promise.all([page.waitForEvent("download"), submit(page, {}, "Download")]);
   const exported = JSON.parse(await readFile(await download.path(), "utf8"));
   assert.deepEqual([exported.offset, exported.state], [65, "aborted"]);
 });
@@ -163,6 +163,8 @@ pageTest("a transaction is aborted, and its records change while they are follow
   await audit(page, "transaction");
 
   const watcher = await page.context().newPage();
+  // Its first stream fails, and it takes up the next by itself.
+  await watcher.route("**/api/records/follow?*", (route) => route.abort(), { times: 1 });
   await watcher.goto(`${home}/topics/orders/records?partition=0&follow=1`);
   await sees(record(watcher, 68), "open");
   await press(page, "Abort transaction");
@@ -170,7 +172,25 @@ pageTest("a transaction is aborted, and its records change while they are follow
   await sees(page, "The transaction is aborted.");
   await sees(record(watcher, 72), "abort marker");
   await sees(record(watcher, 68), "aborted");
+  await sees(watcher, /^live$/);
   await watcher.close();
+});
+
+pageTest("after a gap, a later marker decides no earlier record", `${home}/topics`, async (page) => {
+  // A real gap takes 100,000 records, so this one stream is scripted.
+  const open = { partition: 0, offset: 9, timestamp: 0, marker: null, state: "open", producerId: "7", key: null, value: null, headers: [] };
+  const events = [
+    { type: "record", record: open },
+    { type: "gap", partition: 0 },
+    { type: "outcome", partition: 0, offset: 99, producerId: "7", state: "committed" },
+  ];
+  await page.route(
+    "**/api/records/follow?*",
+    (route) => route.fulfill({ body: events.map((event) => `${JSON.stringify(event)}\n`).join("") }),
+    { times: 1 },
+  );
+  await visit(page, `${home}/topics/refunds/records?follow=1`);
+  await sees(record(page, 9), "unknown");
 });
 
 pageTest("a topic is created, written to, changed, deleted and restored", `${home}/topics`, async (page) => {
@@ -207,7 +227,7 @@ pageTest("a topic is created, written to, changed, deleted and restored", `${hom
   await press(page, "Restore notes");
   await submit(page, {}, "Restore");
   await sees(page, "No deleted topics");
-  await page.goto(`${home}/topics/notes/records`);
+  await visit(page, `${home}/topics/notes/records`);
   await sees(record(page, 0), "grüß dich");
 });
 
@@ -221,17 +241,16 @@ pageTest("dead letters are replayed after a preview", `${home}/dead-letters`, as
   await sees(page, "refunds: 2 letters");
   await submit(page, {}, "Replay");
   await rows(page, "Letters", "replayed").nth(1).waitFor();
-  await page.goto(`${home}/topics/refunds/records?noMarkers=1`);
+  await visit(page, `${home}/topics/refunds/records?noMarkers=1`);
   await record(page, 1).waitFor();
   assert.deepEqual(await cells(page, "Records", 5), ["order-7", "order-3"]);
 });
 
-pageTest("markup in keys, headers and ids stays text", `${home}/topics/hostile/records`, async (page) => {
+pageTest("markup in keys, headers and ids stays text", `${home}/topics/hostile/records?record=0/0`, async (page) => {
   const hasNoMarkup = async () =>
     assert.equal(await page.locator("main :is(img, script, b:not(.legend b)), dialog :is(img, script)").count(), 0);
   await sees(record(page, 0), MARKUP);
   await sees(record(page, 1), "invoiceU+202Efdp.exeU+001B[2J", "ff 00 01");
-  await press(page, "Offset 0 of partition 0");
   await sees(page.locator("dialog"), "9223372036854775807");
   await sees(page.locator("dialog dt"), MARKUP);
   await sees(page.locator("dialog dd"), MARKUP);
@@ -253,7 +272,33 @@ pageTest("markup in keys, headers and ids stays text", `${home}/topics/hostile/r
   await rows(page, "Offsets", "hostile").waitFor();
 });
 
+pageTest("what is missing or out of reach is said", `${home}/topics/missing`, async (page) => {
+  await sees(page.getByRole("alert"), "Not found.");
+  await audit(page, "missing");
+  for (const [path, text] of Object.entries({
+    "/group?id=missing": "Not found.",
+    "/transaction?id=missing": "Not found.",
+    "/nowhere": "no page at this address",
+    "/acls": "This cluster checks no ACLs",
+    "/topics?offset=999": "The list ends before this page",
+  })) {
+    await visit(page, home + path);
+    await sees(page, text);
+  }
+  await menu(page, "Transactions");
+  await rows(page, "Transactions", MARKUP).waitFor();
+  await page.context().setOffline(true);
+  try {
+    await sees(page, "The console does not answer", "What follows is from");
+    assert.equal(await rows(page, "Transactions", MARKUP).count(), 1);
+  } finally {
+    await page.context().setOffline(false);
+  }
+  await page.getByRole("alert").waitFor({ state: "detached" });
+});
+
 pageTest("the keyboard reaches everything, and a refresh keeps the focus", `${home}/topics`, async (page) => {
+  await page.reload();
   const focused = () => page.evaluate(() => document.activeElement?.textContent);
   await rows(page, "Topics", "clicks").waitFor();
   await page.keyboard.press("Tab");
@@ -267,29 +312,4 @@ pageTest("the keyboard reaches everything, and a refresh keeps the focus", `${ho
   await page.locator('th[aria-sort="descending"]').waitFor();
   assert.equal((await cells(page, "Topics", 1)).at(-1), "clicks");
   assert.equal(await focused(), "Name");
-});
-
-pageTest("what is missing or out of reach is said", `${home}/topics/missing`, async (page) => {
-  await sees(page.getByRole("alert"), "Not found.");
-  await audit(page, "missing");
-  for (const [path, text] of Object.entries({
-    "/group?id=missing": "Not found.",
-    "/transaction?id=missing": "Not found.",
-    "/nowhere": "no page at this address",
-    "/acls": "This cluster checks no ACLs",
-    "/topics?offset=999": "The list ends before this page",
-  })) {
-    await page.goto(home + path);
-    await sees(page, text);
-  }
-  await menu(page, "Transactions");
-  await rows(page, "Transactions", MARKUP).waitFor();
-  await page.context().setOffline(true);
-  try {
-    await sees(page, "The console does not answer", "What follows is from");
-    assert.equal(await rows(page, "Transactions", MARKUP).count(), 1);
-  } finally {
-    await page.context().setOffline(false);
-  }
-  await page.getByRole("alert").waitFor({ state: "detached" });
 });

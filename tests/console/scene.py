@@ -110,7 +110,7 @@ def main() -> None:
             plain.produce("clicks", **order(number))
         plain.poll(0)
         for member, _ in members:
-            member.consume(500, 0.05)
+            member.consume(500, 0.12)
         if not is_ready and all(member.assignment() for member, _ in members):
             is_ready = members[0][0].committed([TopicPartition("orders", 0)], LIMIT_S)[0].offset == 67
             if is_ready:

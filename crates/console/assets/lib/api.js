@@ -13,6 +13,11 @@ export class ApiError extends Error {
     this.status = status;
     this.code = failure.code;
   }
+
+  /** Whether the same call may succeed later. */
+  get isTransient() {
+    return this.status === 0 || this.status === 429 || this.status >= 500;
+  }
 }
 
 /** @type {Session} */

@@ -47,7 +47,7 @@ export function live(view, intervalMs, load) {
   /** @param {unknown} error */
   function showFailure(error) {
     // During an outage the last figures are worth more than an empty page, if they say how old they are.
-    const isOutage = error instanceof ApiError && (error.status === 0 || error.status === 429 || error.status >= 500);
+    const isOutage = error instanceof ApiError && error.isTransient;
     if (!isOutage) loadedAt = null;
     if (loadedAt === null) patch(content);
     const age = loadedAt !== null && h("span", {}, `What follows is from ${clock(loadedAt)}.`);

@@ -21,7 +21,7 @@ export function deadLettersView(view) {
   const topic = parameter("topic");
   if (!topic) return [heading("Dead letters"), chooser(), live(view, 10_000, topicList)];
   /** @type {LetterFilter} */
-  const filter = { from: parameter("from"), group: parameter("group"), cause: parameter("cause") };
+  const filter = { from: parameter("from"), group: parameter("group"), cause: parameter("cause"), exact: Boolean(parameter("exact")) };
   const isFiltered = Object.values(filter).some(Boolean);
   const actions = [
     isFiltered && h("a", { class: "button", href: address("/dead-letters", { topic }) }, "Show all letters"),
@@ -73,7 +73,8 @@ function causes({ summary }) {
       {
         title: "Cause",
         kind: "name",
-        cell: ({ topic, group, cause }) => h("a", { href: changed({ from: topic, group, cause, offset: null }) }, cause || "unknown"),
+        cell: ({ topic, group, cause, selectable }) =>
+          selectable ? h("a", { href: changed({ from: topic, group, cause, exact: 1, offset: null }) }, cause || "unknown") : cause,
       },
       { title: "From topic", kind: "name", cell: (row) => topicLink(row.topic) },
       { title: "Group", kind: "name", cell: (row) => (row.group === null ? UNKNOWN : groupLink(row.group)) },
@@ -162,6 +163,7 @@ function confirm(request, planned) {
     verb: "Replay",
     content: [
       h("p", {}, "Each letter is written once. Every group that reads the topic gets it, not only the group that had failed."),
+      !planned.complete && notice("warn", "These are the letters at the start of the topic.", "The command semel dlq replay takes all."),
       facts({
         To: Object.entries(planned.topics).map(([topic, letterCount]) => h("div", {}, `${topic}: ${plural(letterCount, "letter")}`)),
         "Failed in": planned.groups.length > 0 && planned.groups.join(", "),
@@ -169,7 +171,7 @@ function confirm(request, planned) {
       }),
     ],
     submit: async () => {
-      const { replayed } = await post("/api/dead-letters/replay", { ...request, preview: false });
+      const { replayed } = await post("/api/dead-letters/replay", { ...request, ends: planned.ends, preview: false });
       return `Replayed ${plural(replayed, "letter")}.`;
     },
   });

@@ -127,12 +127,13 @@ function partitions({ partitionPage, memberList, type }) {
  * @param {GroupPartition} row
  * @param {number} longest
  */
-function progress({ logStartOffset: start, lastStableOffset: stable, highWatermark: end, offset }, longest) {
+function progress({ logStartOffset: start, lastStableOffset: stable, highWatermark: end, offset, lag: readable }, longest) {
   if (start === null || stable === null || end === null) return UNKNOWN;
   const done = Math.min(Math.max(offset ?? start, start), end);
   return offsetBar(`${count(done - start)} of ${plural(end - start, "offset")} are done`, start, longest, [
     { from: start, to: done, kind: "quiet", y: 0, height: 10 },
-    { from: done, to: stable, kind: "stable", y: 0, height: 10 },
+    // Without lag, what is left are markers and aborted records.
+    { from: done, to: stable, kind: readable === 0 ? "quiet" : "stable", y: 0, height: 10 },
     { from: Math.max(stable, done), to: end, kind: "pending", y: 0, height: 10 },
   ]);
 }

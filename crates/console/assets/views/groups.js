@@ -7,7 +7,7 @@ import { choiceParameter, parameter } from "../lib/location.js";
 import { filters, select } from "../ui/form.js";
 import { groupLink, topicLinks } from "../ui/links.js";
 import { live } from "../ui/live.js";
-import { badge, card, chips, empty, heading } from "../ui/parts.js";
+import { badge, card, chips, empty, heading, notice } from "../ui/parts.js";
 import { listing, pagedTable } from "../ui/table.js";
 
 /** @import { GroupRow } from "../api.js" */
@@ -34,7 +34,10 @@ export function groupsView(view) {
         chosen.type || chosen.state
           ? empty("Nothing matches the filter")
           : empty("No groups", "Groups that you have the right to describe are listed here.");
-      return card(null, pagedTable(page, groupTable(nothing, true)));
+      return [
+        page.truncated && notice("warn", "There are too many offsets to read at once, so some groups lack their lag."),
+        card(null, pagedTable(page, groupTable(nothing, true))),
+      ];
     }),
   ];
 }

@@ -14,6 +14,7 @@ import { recordTable } from "./record.js";
 
 const FOLLOWED_MAX = 100;
 const DRAW_PAUSE_MS = 150;
+const RETRY_PAUSE_MS = 2000;
 
 const ENDINGS = {
   complete: "Searched to the end",
@@ -91,7 +92,7 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
   const draw = throttled(() => {
     const skipped = state.skipped > 0 ? ` ${count(state.skipped)} came too fast to be shown.` : "";
     const status = state.error
-      ? [badge("bad", "interrupted"), button("Follow again", run)]
+      ? badge("bad", "interrupted")
       : chips(badge("good", "live"), `The newest ${FOLLOWED_MAX} are kept.${skipped}`);
     // No event says when the last stable offset passes a record, so this table does not claim that one is held.
     const rows = records.map((record) => ({ ...record, held: false }));
@@ -109,6 +110,9 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
     } else if (event.type === "outcome") {
       const ended = records.filter((record) => record.partition === event.partition && record.producerId === event.producerId);
       for (const record of ended) if (record.state === "open" && record.offset < event.offset) record.state = event.state;
+    } else if (event.type === "gap") {
+      // Their marker may be among what was skipped, and the next one of their producer would be taken for it.
+      for (const record of records) if (record.partition === event.partition && record.state === "open") record.state = "unknown";
     } else {
       state.cursor = event.cursor ?? state.cursor;
       if (event.type === "progress") state.skipped = event.skipped;
@@ -116,7 +120,6 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
   }
 
   async function run() {
-    state.error = undefined;
     try {
       if (!state.cursor && !isFiltered) {
         const page = await get("/api/records", { topic: query.topic, partition: query.partition, markers: query.markers }, shown);
@@ -129,14 +132,17 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
         draw();
         for await (const events of stream("/api/records/follow", { ...query, cursor: state.cursor }, shown)) {
           events.forEach(take);
+          state.error = undefined;
           hasEnded ||= events.some((event) => event.type === "end");
           draw();
         }
       }
-      throw new Error("the console closed the stream");
+      throw new ApiError(0, { code: "UNAVAILABLE", message: "the console closed the stream" });
     } catch (error) {
+      if (shown.aborted) return;
       state.error = error;
       draw();
+      if (error instanceof ApiError && error.isTransient) setTimeout(run, RETRY_PAUSE_MS);
     }
   }
 

@@ -4,8 +4,8 @@ import { apiUrl, get } from "../lib/api.js";
 import { h, replace } from "../lib/dom.js";
 import { plural } from "../lib/format.js";
 import { changed, choiceParameter, locationEvents, navigate, numberParameter, parameter, refresh } from "../lib/location.js";
-import { action, openDialog } from "../ui/dialog.js";
-import { checkbox, input, positionField, positionValue, select, values } from "../ui/form.js";
+import { action, formDialog } from "../ui/dialog.js";
+import { checkbox, input, pair, positionField, positionValue, select, values } from "../ui/form.js";
 import { live } from "../ui/live.js";
 import { card, empty, notice } from "../ui/parts.js";
 import { pager, step } from "../ui/table.js";
@@ -17,6 +17,7 @@ import { topicHeading } from "./topic.js";
 /** @import { Search } from "../api.js" */
 
 const STATES = /** @type {const} */ (["committed", "aborted", "open"]);
+const EXPORT_MAX = 100_000;
 
 /**
  * @param {AbortSignal} view
@@ -141,29 +142,25 @@ function browse(shown, { topic, partition, from, markers }) {
 
 /** @param {Search} query */
 function offerExport(query) {
-  const link = (/** @type {string} */ label, /** @type {"jsonl" | "csv"} */ format) =>
-    h(
-      "a",
-      {
-        class: "button",
-        download: `${query.topic}.${format}`,
-        href: apiUrl("/api/records/export", { ...query, format }),
-        click: () => dialog.close(),
-      },
-      label,
-    );
-  const dialog = openDialog("Export records", [
-    h(
-      "p",
-      {},
-      `The file has the first 10,000 records that match, from ${query.from ? "the chosen start" : "the oldest"} on, each with its state.`,
-    ),
-    h(
-      "footer",
-      {},
-      h("button", { type: "button", click: () => dialog.close() }, "Cancel"),
-      link("CSV", "csv"),
-      link("JSON lines", "jsonl"),
-    ),
-  ]);
+  const limit = { type: "number", min: 1, max: EXPORT_MAX, value: 10_000, required: true };
+  formDialog({
+    title: "Export records",
+    verb: "Download",
+    content: [
+      h("p", {}, `The file has the records that match, from ${query.from ? "the chosen start" : "the oldest"} on, each with its state.`),
+      pair(
+        select("Format", "format", [
+          ["jsonl", "JSON lines"],
+          ["csv", "CSV"],
+        ]),
+        input("Records at most", "limit", limit),
+      ),
+    ],
+    submit: async (form) => {
+      const format = form.format === "csv" ? "csv" : "jsonl";
+      const href = apiUrl("/api/records/export", { ...query, format, limit: Number(form.limit) });
+      h("a", { href, download: `${query.topic}.${format}` }).click();
+      return undefined;
+    },
+  });
 }

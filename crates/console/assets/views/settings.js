@@ -37,6 +37,7 @@ export function settingsView(view, name) {
           { title: "Value", kind: "name", cell: (setting) => chips(mono(setting.value), muted(inUnits(setting))) },
           {
             title: "Source",
+            kind: "secondary",
             cell: ({ source }) => (source === "default" ? muted(source) : badge(source === "topic" ? "info" : "plain", source)),
           },
           { title: "Actions", kind: "actions", cell: (setting) => !setting.readOnly && actions(name, setting) },

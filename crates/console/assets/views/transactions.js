@@ -56,15 +56,18 @@ export function transactionsView(view) {
  * @param {string} id
  */
 export function transactionView(view, id) {
-  const aborting = action("Abort transaction", () => abort(id), { kind: "danger" });
+  /** @type {Transaction | undefined} */
+  let shown;
+  const aborting = action("Abort transaction", () => shown && abort(shown), { kind: "danger" });
   if (aborting) aborting.disabled = true;
   return [
     heading(id || "Transaction", { parent: ["Transactions", "/transactions"], actions: aborting }),
     explanation(view, "txn", id),
     live(view, 2000, async (signal) => {
       const transaction = await get("/api/transaction", { id }, signal);
+      shown = transaction;
       if (aborting) aborting.disabled = transaction.state !== "Ongoing";
-      const unknown = transaction.groupsKnown ? null : "The group coordinators do not respond";
+      const unknown = transaction.groupsKnown ? null : "The groups could not all be checked";
       return [
         summary(transaction),
         partitions(transaction),
@@ -140,19 +143,15 @@ function groupOffsets(title, rows, nothing) {
   return card(title, content);
 }
 
-/** @param {string} id */
-function abort(id) {
+/** @param {Transaction} shown If its id has begun another transaction by now, the console refuses. */
+function abort({ id, producerEpoch, startedAt }) {
   formDialog({
     title: `Abort ${id}?`,
     verb: "Abort",
     destroys: true,
-    content: h(
-      "p",
-      {},
-      "The records and offsets of its open transaction are discarded, and its producer is fenced. Consumers that wait for it go on.",
-    ),
+    content: h("p", {}, `The transaction that began at ${dateTime(startedAt)} loses its records and offsets, and its producer is fenced.`),
     submit: async () => {
-      const { aborted } = await post("/api/transaction/abort", { id, confirm: id });
+      const { aborted } = await post("/api/transaction/abort", { id, confirm: id, producerEpoch, startedAt });
       return aborted ? "The transaction is aborted." : "The transaction had already ended.";
     },
   });
