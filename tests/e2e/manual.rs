@@ -28,7 +28,7 @@ fn links_lead_somewhere_and_the_readme_has_every_page() -> Result<()> {
             let (name, section) = link.split_once('#').unwrap_or((link, ""));
             let target = if name.is_empty() { file.clone() } else { file.with_file_name(name) };
             let broken = || format!("{path} links to {link}, which is not there");
-            let there = fs::read_to_string(&target).with_context(broken)?;
+            let there = String::from_utf8_lossy(&fs::read(&target).with_context(broken)?).into_owned();
             let mut anchors = there.lines().filter(|line| line.starts_with('#')).map(anchor);
             ensure!(section.is_empty() || anchors.any(|anchor| anchor == section), broken());
         }

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     /// The binary declares these, and tests them.
-    const OF_THE_BINARY: [&str; 4] = ["", "dev", "demo bank", "import"];
+    const OF_THE_BINARY: [&str; 5] = ["", "dev", "console", "demo bank", "import"];
 
     fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
         if !command.has_subcommands() {
