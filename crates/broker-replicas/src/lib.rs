@@ -44,8 +44,9 @@ pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription, Update};
 pub use partition::{
-    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Demands, Duplicate, Ending, Fed, Found, Isolation, KeyExport, KeyImport, Partition,
-    Position, Protocol, Read, ReadSpec, ServedBy, Slice, Stored, Watermarks, Written, appended, storage_failure,
+    Aborted, Acks, Append, Appended, Asked, Claim, Coordinated, Demands, Duplicate, Ending, Fed, Found,
+    Isolation, KeyExport, KeyImport, Partition, Position, Protocol, Read, ReadSpec, ReadableRecords,
+    ServedBy, Slice, Stored, Watermarks, Written, appended, storage_failure,
 };
 pub use partitions::{DirectoryInfo, Partitions, Parts, ReplicaFetchers, ReplicaInfo, UnusableDir};
 pub use patience::lock_patiently;

@@ -13,6 +13,7 @@ mod durable;
 mod key_snapshot;
 mod keys;
 mod offsets;
+mod readable;
 mod relocated;
 mod replicated;
 
@@ -55,6 +56,7 @@ pub use self::append::{Append, Appended, Asked, Claim, Demands, Duplicate, Proto
 pub use self::coordinated::{Coordinated, Ending, Written};
 pub(crate) use self::keys::KeyIndex;
 pub use self::offsets::{Found, Position};
+pub use self::readable::ReadableRecords;
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;
@@ -207,6 +209,11 @@ impl Partition {
         drop(state);
         read.slice.iter().for_each(page_in);
         Ok(read)
+    }
+
+    /// Counts bytes that go to a consumer. A long poll may read them several times before.
+    pub fn count_sent(&self, bytes: u32) {
+        self.metrics.bytes_out.inc_by(bytes.into());
     }
 
     fn fetch_failed(&self, store: &DiskStore, error: &FetchError) -> Failure {

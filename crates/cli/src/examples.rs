@@ -12,7 +12,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         ],
     ),
     ("dev", &["semel dev", "semel dev --data /tmp/semel --set num.partitions=4"]),
-    ("demo bank", &["semel demo bank --seconds 2m"]),
+    ("console", &["semel console", "semel console --server broker-1:9190 --read-only"]),
+    ("demo bank", &["semel demo bank --seconds 2m", "semel demo bank --console"]),
     ("demo orders", &["semel demo orders --orders 1000 --kills 20"]),
     ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
     (
@@ -85,6 +86,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "txn abort",
         &["semel txn abort billing-1", "semel txn abort -t orders -p 0 --producer 1042 --offset 5300"],
     ),
+    ("explain group", &["semel explain group billing", "semel explain group billing --stuck-after 2m"]),
+    ("explain topic", &["semel explain topic orders"]),
+    ("explain txn", &["semel explain txn billing-1 --output json"]),
     ("config list", &["semel config list --changed", "semel config list --topic orders --verbose"]),
     ("config get", &["semel config get num.partitions", "semel config get retention.ms --topic orders"]),
     (
@@ -179,7 +183,7 @@ mod tests {
     use super::*;
 
     /// The binary declares these, and tests them.
-    const OF_THE_BINARY: [&str; 5] = ["", "dev", "demo bank", "demo orders", "import"];
+    const OF_THE_BINARY: [&str; 6] = ["", "dev", "console", "demo bank", "demo orders", "import"];
 
     fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
         if !command.has_subcommands() {

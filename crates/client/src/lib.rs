@@ -39,6 +39,7 @@ mod groups;
 pub mod guide {}
 mod health;
 mod idempotency;
+mod inspection;
 mod login;
 mod offsets;
 mod partitioner;
@@ -72,6 +73,7 @@ pub use error::{Error, Tried};
 pub use groups::{Group, GroupPosition};
 pub use health::check_health;
 pub use idempotency::{EXPECTED_OFFSET, Forwarder, IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_BYTES_MAX};
+pub use inspection::{Inspector, NodeResult};
 pub use login::{Credentials, Token};
 pub use offsets::{At, FoundOffset, OffsetQuery};
 pub use partitioner::{Partitioner, Partitioning, murmur2, partition_for_key};

@@ -14,7 +14,7 @@ use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
-use semel_service::access::Rights;
+use semel_service::{access::Rights, metrics::Histogram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
@@ -33,6 +33,7 @@ pub struct Produce<'a> {
     transaction: Option<Arc<Claim>>,
     demands: Demands,
     now: Timestamp,
+    began: Instant,
     unverified: Vec<Asked>,
     _wakeups: DeferredWakeups,
 }
@@ -42,12 +43,26 @@ pub struct PendingAppend {
     append: Append,
     /// For a refusal that may need the read index; `None` for a batch that is stored.
     membership: Option<Arc<Membership>>,
+    timer: LatencyTimer,
 }
 
 /// A batch on which the leader has decided.
 pub struct PendingAck {
     appended: Appended,
     membership: Option<Arc<Membership>>,
+    timer: LatencyTimer,
+}
+
+/// Observes a batch's latency when it is dropped, whatever the outcome was.
+struct LatencyTimer {
+    histogram: Histogram,
+    began: Instant,
+}
+
+impl Drop for LatencyTimer {
+    fn drop(&mut self) {
+        self.histogram.observe(self.began.elapsed().as_secs_f64());
+    }
 }
 
 impl Records {
@@ -68,6 +83,7 @@ impl Records {
             transaction: transaction.map(Arc::new),
             demands: Demands::default(),
             now: self.clock.now(),
+            began: Instant::now(),
             unverified: Vec::new(),
             _wakeups: DeferredWakeups::begin(),
         }
@@ -134,6 +150,11 @@ impl Produce<'_> {
                 )?;
             }
             let (quotas, id) = (&self.records.quotas, header.producer_id);
+            quotas.note_use(
+                self.context,
+                &partition.topic,
+                self.transaction.as_ref().map(|claim| &*claim.transactional_id),
+            );
             if header.is_idempotent() && quotas.is_new_producer(self.context, id) {
                 // After a restart or a change of leaders, producers that have run for long are new to this broker.
                 quotas.admit_producer(self.context, id, !partition.knows_producer(id))?;
@@ -145,7 +166,9 @@ impl Produce<'_> {
             self.unverified.extend(asked.take());
         }
         let is_stored = matches!(append, Append::Done(Appended { answer: Ok(_), .. }));
-        Ok(PendingAppend { append, membership: (!is_stored).then(|| self.records.membership.clone()) })
+        let membership = (!is_stored).then(|| self.records.membership.clone());
+        let histogram = self.records.partitions.metrics().produce_seconds.clone();
+        Ok(PendingAppend { append, membership, timer: LatencyTimer { histogram, began: self.began } })
     }
 }
 
@@ -189,7 +212,7 @@ impl PendingAppend {
             Append::Done(appended) => appended,
             Append::Waiting { outcome, .. } => appended(outcome).await?,
         };
-        Ok(PendingAck { appended, membership: self.membership })
+        Ok(PendingAck { appended, membership: self.membership, timer: self.timer })
     }
 }
 
@@ -197,6 +220,7 @@ impl PendingAck {
     /// Waits until what the answer rests on is replicated. Errors: REQUEST_TIMED_OUT at `deadline`, and what was appended stays in
     /// the log; a refusal for the batch's conditions.
     pub async fn acknowledged(self, deadline: Instant) -> Result<Receipt, Failure> {
+        let _timer = self.timer;
         let Appended { answer, ack, unconfirmed } = self.appended;
         if let Some(ack) = ack
             && !ack.acknowledged_by(deadline).await?
