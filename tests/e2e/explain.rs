@@ -137,7 +137,8 @@ fn transactions_that_are_open_and_producers_that_are_fenced() -> Result<()> {
     }
     ensure!(client.await_stable(INPUT, 0)? == 7);
     // Six offsets: three markers, and one aborted record.
-    cli.names("group first", "no_members", &["lag of 2 readable records"])?;
+    let unread = cli.names("group first", "no_members", &["lag of 2 readable records"])?;
+    ensure!(unread["commands"] == json!([]), "a group that commits without members may be in use: {unread}");
     ensure!(cli.clears("txn till", "fenced")?.ends_with("its last transaction was committed."));
 
     open_transaction(&mut client, "till", producer, INPUT, 3)?;
@@ -286,7 +287,7 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
             cli.names(
                 subject,
                 "rebalancing",
-                &["(two joined)", "member one (client semel-tests at 127.0.0.1) has yet to"],
+                &["two joined", "member one (client semel-tests at 127.0.0.1) has yet to"],
             )?;
             cli.names_after(subject, "idle_members", &["2 members and only 1 partition"], || {
                 beat(&mut [&mut first, &mut second])
@@ -377,7 +378,7 @@ fn offsets_out_of_range_and_throttled_clients() -> Result<()> {
     )?;
     cli.follow(&before, 0)?;
     ensure!(cli.clears(subject, "offset_out_of_range")?.contains("lag of 1 readable record"));
-    let text = cli.run(&format!("explain {subject}"))?;
+    let text = cli.run(&format!("explain {}", subject.replacen(' ', " --stuck-after 0 ", 1)))?;
     ensure!(
         text.starts_with(r"Group --yes '$(exit 9)\n has no members")
             && text.contains("\nwarning: no_members\n"),

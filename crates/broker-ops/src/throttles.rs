@@ -1,6 +1,13 @@
 //! The clients that this broker has throttled lately, and what they were using.
 
-use std::{collections::VecDeque, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    net::IpAddr,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use semel_acl::{CLUSTER, Operation, Resource};
@@ -20,6 +27,13 @@ const TOPICS_PER_CLIENT_MAX: usize = 32;
 /// A client id is cut to this length, and a longer transactional id is not kept: a client may send any.
 const NAME_BYTES_MAX: usize = 256;
 
+const NOTED_SLOTS: usize = 1024;
+
+thread_local! {
+    /// The hash of each use that this thread has noted lately, and the second in which it did: most batches then take no lock.
+    static NOTED: RefCell<Vec<(u64, u64)>> = RefCell::new(vec![(0, 0); NOTED_SLOTS]);
+}
+
 /// A user and a client id.
 type Client = (Arc<str>, Arc<str>);
 
@@ -27,6 +41,7 @@ type Client = (Arc<str>, Arc<str>);
 pub(crate) struct Throttles {
     throttled: Mutex<Recent<(Client, &'static str), Throttled>>,
     used: Mutex<Recent<Client, Used>>,
+    started: Instant,
 }
 
 struct Throttled {
@@ -44,8 +59,12 @@ struct Used {
 }
 
 impl Throttles {
-    pub(crate) const fn new() -> Self {
-        Self { throttled: Mutex::new(Recent::new(CLIENTS_MAX)), used: Mutex::new(Recent::new(CLIENTS_MAX)) }
+    pub(crate) fn new() -> Self {
+        Self {
+            started: Instant::now(),
+            throttled: Mutex::new(Recent::new(CLIENTS_MAX)),
+            used: Mutex::new(Recent::new(CLIENTS_MAX)),
+        }
     }
 
     /// Notes that a request was delayed or refused by the `quota` of `entity`.
@@ -64,6 +83,15 @@ impl Throttles {
 
     /// Notes that a client writes or reads a topic.
     pub(crate) fn used(&self, context: &RequestContext, topic: &TopicName, transactional_id: Option<&str>) {
+        let mut hasher = DefaultHasher::new();
+        (std::ptr::from_ref(self), &context.principal, &context.client_id, topic.as_str(), transactional_id)
+            .hash(&mut hasher);
+        let noted = (hasher.finish(), self.started.elapsed().as_secs());
+        if NOTED.with_borrow_mut(|slots| std::mem::replace(&mut slots[noted.0 as usize % NOTED_SLOTS], noted))
+            == noted
+        {
+            return;
+        }
         let mut all = self.used.lock();
         let used = all.touch(client(&context.principal, &context.client_id), Instant::now(), Used::default);
         used.host = context.host.map(|host| host.ip());

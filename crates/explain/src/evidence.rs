@@ -127,14 +127,7 @@ impl Evidence {
 
     /// The transaction that holds a partition, as its coordinator lists it.
     pub(crate) fn transaction_of(&self, partition: &Partition) -> Option<&v1::TransactionInspection> {
-        if let Some(producer_id) = partition.holder() {
-            return self.open_transactions.get(&producer_id).filter(|open| partition.is_in(open));
-        }
-        // Without READ on the topic the leader names no producer. The oldest transaction there is the best that can be said.
-        self.open_transactions
-            .values()
-            .filter(|open| partition.is_in(open))
-            .max_by_key(|open| open.open_for_ms)
+        self.open_transactions.get(&partition.holder()?).filter(|open| partition.is_in(open))
     }
 }
 

@@ -6,6 +6,7 @@ use semel_client::{
     Cluster, Error, NodeResult,
     v1::{self, ErrorCode},
 };
+use semel_metadata::shard_of;
 use semel_model::causes::one_line;
 
 use crate::{
@@ -180,6 +181,9 @@ impl<'a> Gathering<'a> {
         else {
             return false;
         };
+        if response.truncated {
+            self.gap("Some of the groups that wait", "they have too many offsets");
+        }
         self.evidence.groups.extend(response.groups);
         true
     }
@@ -210,9 +214,10 @@ impl<'a> Gathering<'a> {
 
     /// A transaction that no coordinator lists has ended meanwhile, or is hidden from the caller, or hangs.
     async fn look_again(&mut self, queries: &[v1::PartitionQuery]) {
-        let sees_all = tokio::time::timeout(TIMEOUT, Box::pin(sees_every_transaction(self.cluster)))
+        let complete = tokio::time::timeout(TIMEOUT, Box::pin(every_open_transaction(self.cluster)))
             .await
-            .unwrap_or(false);
+            .ok()
+            .flatten();
         let logs = self
             .optional("The partitions", self.cluster.inspector().partitions(queries))
             .await
@@ -231,7 +236,9 @@ impl<'a> Gathering<'a> {
             if first(&log) != first(&partition.log) {
                 partition.log =
                     v1::PartitionInspection { readable: std::mem::take(&mut partition.log.readable), ..log };
-            } else if sees_all {
+            } else if complete.as_ref().is_some_and(|open| {
+                !open.iter().any(|one| producer_id(one) == partition.holder() && partition.is_in(one))
+            }) {
                 hanging.extend(partition.holder().map(|producer_id| (log.topic, log.partition, producer_id)));
             }
         }
@@ -292,7 +299,33 @@ impl<'a> Gathering<'a> {
     }
 }
 
-/// Whether the coordinators' lists are complete for this caller: no ACL hides an id, and no shard lacks an owner.
+/// The open transactions, if their list is known to be complete. Each coordinator lists only the shards that it holds when it is asked.
+async fn every_open_transaction(cluster: &Cluster) -> Option<Vec<v1::TransactionInspection>> {
+    let inspector = cluster.inspector();
+    let leases = async || {
+        let mut shards = inspector.shards().await.ok()?.shards;
+        shards.retain(|shard| shard.r#type() == v1::CoordinatorType::Transaction);
+        shards.iter().all(|shard| !shard.owner.is_empty() && shard.successor.is_empty()).then_some(shards)
+    };
+    if !sees_every_transaction(cluster).await {
+        return None;
+    }
+    let before = leases().await?;
+    // An owner may not have heard of its lease yet. One that responds for an id of the shard has.
+    let (count, mut served) = (i32::try_from(before.len()).ok()?, BTreeSet::new());
+    for id in (0_u64..).map(|number| format!("probe-{number}")) {
+        if served.len() == before.len() {
+            break;
+        }
+        if served.insert(shard_of(&id, count)?) {
+            inspector.transaction(&id).await.ok()?;
+        }
+    }
+    let open = inspector.open_transactions().await.ok()?;
+    (leases().await? == before).then_some(open)
+}
+
+/// Whether no ACL hides a transactional id from the caller.
 async fn sees_every_transaction(cluster: &Cluster) -> bool {
     let admin = cluster.admin();
     let request = v1::ExplainAccessRequest {
@@ -301,15 +334,11 @@ async fn sees_every_transaction(cluster: &Cluster) -> bool {
         name: "*".to_owned(),
         ..Default::default()
     };
-    let hides_none = match admin.explain_access(request).await {
+    match admin.explain_access(request).await {
         Ok(access) if !access.enforced => true,
         Ok(access) => access.allowed && !may_be_denied_an_id(cluster).await,
         Err(error) => error.code() == Some(ErrorCode::SecurityDisabled),
-    };
-    let is_served = |shard: &v1::list_shards_response::Shard| {
-        shard.r#type() != v1::CoordinatorType::Transaction || !shard.owner.is_empty()
-    };
-    hides_none && cluster.inspector().shards().await.is_ok_and(|listed| listed.shards.iter().all(is_served))
+    }
 }
 
 /// Whether rules about single transactional ids could hide one from a caller who may describe the others.

@@ -14,12 +14,16 @@ use semel_proto::v1::{
     self, group_inspection as wire, group_inspection_service_server::GroupInspectionService,
 };
 use semel_service::access::{Authorizer, Rights};
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::front::{Failure, partitions_of};
 
 /// The offsets in one response.
 const POSITIONS_MAX: usize = 500_000;
+
+/// Scans of whole shards that run at the same time in this process; others wait.
+static SCANS: Semaphore = Semaphore::const_new(4);
 
 pub(crate) struct Inspection {
     pub(crate) host: Host<GroupRole>,
@@ -45,6 +49,7 @@ impl GroupInspectionService for Inspection {
                 Some(shard.ok_or_else(|| status_of(Unavailable::NotCoordinator))?)
             }
         };
+        let permit = SCANS.acquire().await;
         let states = self.host.states(shard).await.map_err(status_of)?;
         let inspector = Inspector {
             rights,
@@ -53,7 +58,11 @@ impl GroupInspectionService for Inspection {
             positions_left: POSITIONS_MAX,
             is_truncated: false,
         };
-        let response = tokio::task::spawn_blocking(move || inspector.run(&states)).await;
+        let response = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            inspector.run(&states)
+        })
+        .await;
         response.map(Response::new).map_err(|error| Status::internal(error.to_string()))
     }
 

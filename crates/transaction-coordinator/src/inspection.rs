@@ -9,6 +9,7 @@ use semel_model::Timestamp;
 use semel_proto::v1::{self, transaction_inspection_service_server::TransactionInspectionService};
 use semel_service::access::{Authorizer, Rights};
 use semel_txn::{TransactionRole, TransactionalId, Transactions};
+use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -16,6 +17,9 @@ use crate::{
     grpc::description_to_wire,
     role::Hosted,
 };
+
+/// Scans of whole shards that run at the same time in this process; others wait.
+static SCANS: Semaphore = Semaphore::const_new(4);
 
 #[derive(Clone)]
 pub(crate) struct Inspection {
@@ -40,8 +44,10 @@ impl TransactionInspectionService for Inspection {
             shard =
                 Some(shard_of(id.as_str(), shards).ok_or_else(|| status_of(Unavailable::NotCoordinator))?);
         }
+        let permit = SCANS.acquire().await;
         let (states, this) = (self.host.states(shard).await.map_err(status_of)?, self.clone());
         let inspect = move || {
+            let _permit = permit;
             let inspect = |shard| match &named {
                 Some(id) => Vec::from_iter(this.inspect(shard, id, &rights)),
                 None => {

@@ -49,6 +49,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("deploy/README/", "builds images"),
     ("docs/configuration/in-a-container.", "needs a container runtime"),
     ("docs/contributing/references.", "builds, and runs these tests"),
+    ("docs/explain/", "shows output; the tests of explain bring that cause about, and run its command"),
     ("docs/install/", "`scripts/test long install` runs them"),
     ("docs/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
     ("docs/testing/seeds-that-found-faults.", "builds the simulator, whose own tests run each regression"),

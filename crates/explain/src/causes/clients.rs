@@ -32,6 +32,16 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Finding> {
             && topics.contains(&*denial.resource_name)
             && may_be_member
     });
+    if members.is_empty() {
+        // Nothing ties the denials of its topics to this group.
+        let own = format!(" on group {}.", case.name);
+        for finding in findings.iter_mut().filter(|finding| !finding.message.ends_with(&own)) {
+            finding.severity = Severity::Note;
+            finding.commands.truncate(1);
+            "If that user is the group's consumer, change the rules. The command names the one that decides."
+                .clone_into(&mut finding.remedy);
+        }
+    }
     findings.extend(throttled(case, |throttle, throttled| {
         let id = if throttled.client_id.is_empty() { UNNAMED_MEMBER } else { &throttled.client_id };
         let is_member = members.iter().any(|member| member.client_id == id && member.host == throttled.host);
@@ -156,7 +166,9 @@ fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding 
         denials.iter().map(|denial| denial.age_ms).min(),
     );
     let rule = denials.iter().map(|denial| &denial.rule).find(|rule| !rule.is_empty());
-    let finding = Finding::new(Cause::Denied, Severity::Warning, message)
+    // Whoever only looks, or tries to delete or alter, is no client that is stuck.
+    let is_needed = matches!(&**operation, "READ" | "WRITE");
+    let finding = Finding::new(Cause::Denied, Severity::warning_if(is_needed), message)
         .evidence([format!(
             "refused: {} from {}, the last one {} ago",
             many(count, "request"),
@@ -180,27 +192,14 @@ fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding 
         .fold(command("acl explain", &asked), |line, host| line.flag("host", host))
         .finish();
     // `*` would grant the right on every resource, or to everybody.
-    if rule.is_some() || resource_name == "*" || user == "*" {
+    if !is_needed || rule.is_some() || resource_name == "*" || user == "*" {
         return finding.remedy(
-            "If the user should have this right, change the rules. The command names the one that decides.",
+            "If the user should have this right, change the rules. The command names the one that decides. A client that is denied DESCRIBE needs READ or WRITE next, which include it.",
             [explain],
         );
     }
-    // A client looks a resource up before it uses it, and DESCRIBE comes with the right that it needs next.
-    let needed = match (&*asked, flag, case.kind) {
-        ("describe", "group", _) | ("describe", "topic", Kind::Group) => "read",
-        ("describe", _, Kind::Txn) => "write",
-        (asked, ..) => asked,
-    };
-    let remedy = match needed {
-        "describe" => {
-            "If the user should use the topic, allow it that; a consumer needs read and a producer write, which both include describe."
-        }
-        _ => {
-            "If the user should have this right, add it with the second command. The first shows how the rules decide now."
-        }
-    };
-    finding.remedy(remedy, [explain, command("acl add", needed).finish()])
+    let remedy = "If the user should have this right, add it with the second command. The first shows how the rules decide now.";
+    finding.remedy(remedy, [explain, command("acl add", &asked).finish()])
 }
 
 fn throttled(

@@ -18,6 +18,9 @@ const DEPARTURES_MIN: usize = 3;
 /// or if one member has caused so many rebalances. Joining, and a cooperative handover, are two.
 const REBALANCES_OF_MEMBER_MIN: usize = 5;
 
+/// A coordinator tells no more; a run of so many may have begun long before.
+const REBALANCES_KEPT: usize = 10;
+
 pub(super) fn all(case: &Case<'_>, group: &Group) -> Vec<Finding> {
     if group.inspection.members == 0 {
         return vec![no_members(case, group)];
@@ -48,7 +51,9 @@ pub(super) fn identity(member: &v1::describe_group_response::Member) -> wire::Me
 fn no_members(case: &Case<'_>, group: &Group) -> Finding {
     let moved_ms = group.inspection.positions.iter().filter_map(|position| position.unchanged_for_ms).min();
     let is_behind = offsets::readable(case, group).any(|readable| readable.records > 0);
-    let message = if is_behind {
+    let commits_alone = group.inspection.protocol_type.is_empty();
+    let is_in_use = commits_alone && moved_ms.is_some_and(|ms| !case.is_long(ms));
+    let message = if is_behind && !is_in_use {
         format!(
             "{} has no members, so nobody works off its lag of {}.",
             case.subject(),
@@ -57,16 +62,19 @@ fn no_members(case: &Case<'_>, group: &Group) -> Finding {
     } else {
         format!("{} has no members.", case.subject())
     };
-    let commits_alone = group.inspection.protocol_type.is_empty();
-    Finding::new(Cause::NoMembers, Severity::Warning, capitalized(message))
+    let finding = Finding::new(Cause::NoMembers, Severity::warning_if(!is_in_use), capitalized(message))
         .evidence(group.inspection.rebalances.first().map(rebalance_line))
         .evidence(moved_ms.map(|ms| format!("its offsets last moved {} ago", span(ms))))
         .evidence(commits_alone.then(|| "its offsets were committed without joining, as by a reset or by consumers that assign their partitions themselves".to_owned()))
-        .evidence(offsets::lag_lines(case, group))
-        .remedy(
-            "Start its consumers. If the group is not needed any more, delete it with its offsets.",
-            [case.command("group delete").argument(case.name).finish()],
-        )
+        .evidence(offsets::lag_lines(case, group));
+    // Those offsets may be all that an application knows of its progress, and one that has just stopped will be back.
+    if commits_alone || moved_ms.is_some_and(|ms| !case.is_long(ms)) {
+        return finding.remedy("Start its consumers, if they do not run.", []);
+    }
+    finding.remedy(
+        "Start its consumers. If the group is not needed any more, delete it with its offsets.",
+        [case.command("group delete").argument(case.name).finish()],
+    )
 }
 
 fn missing_topics(case: &Case<'_>, group: &Group) -> Vec<Finding> {
@@ -108,6 +116,10 @@ fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Finding> 
         return None;
     }
     let last = group.rebalances.first();
+    // Rebalances that follow each other closely are one long one, or each new member would make the group look healthy again.
+    let follows_closely = |pair: &&[wire::Rebalance]| !case.is_long(pair[1].age_ms - pair[0].age_ms);
+    let earlier = group.rebalances.windows(2).take_while(follows_closely).count();
+    let unsettled_ms = group.rebalances.get(earlier).map(|first| first.age_ms);
     let mut awaited: Vec<_> = group
         .awaited_members
         .iter()
@@ -116,6 +128,13 @@ fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Finding> 
     // A heartbeat comes by itself; the other steps need the application.
     awaited.sort_by_key(|(_, step)| *step == HEARTBEAT);
     let mut message = match last {
+        Some(last) if earlier > 0 => format!(
+            "{} has rebalanced {} in {} ({})",
+            case.subject(),
+            many(earlier + 1, "time"),
+            span(unsettled_ms.unwrap_or(0)),
+            last.reason
+        ),
         Some(last) => {
             format!("{} has been rebalancing for {} ({})", case.subject(), span(last.age_ms), last.reason)
         }
@@ -130,7 +149,9 @@ fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Finding> 
         "Look at that client, which may be busy with records, and restart it if it hangs. The coordinator removes the member when its \
          rebalance timeout (max.poll.interval.ms) or its session ends."
     };
-    let severity = Severity::warning_if(last.is_none_or(|last| case.is_long(last.age_ms)));
+    let severity = Severity::warning_if(
+        earlier + 1 >= REBALANCES_KEPT || unsettled_ms.is_none_or(|ms| case.is_long(ms)),
+    );
     let finding = Finding::new(Cause::Rebalancing, severity, capitalized(message + "."))
         .evidence([format!("its state is {}, with {}", group.state, many(group.members, "member"))])
         .evidence(awaited.iter().map(|(member, step)| format!("{} has yet to {step}", words::member(member))))

@@ -151,7 +151,11 @@ impl Case<'_> {
 
     /// A client that is denied a group, a topic or an id never brings it into being.
     fn without_subject(&self, mut findings: Vec<Finding>) -> Option<Explanation> {
-        findings.extend(clients::denied(self, |_| false));
+        findings.extend(
+            clients::denied(self, |_| false)
+                .into_iter()
+                .map(|denied| Finding { severity: Severity::Warning, ..denied }),
+        );
         (!findings.is_empty()).then(|| self.conclude(findings, "it does not exist"))
     }
 
@@ -176,7 +180,11 @@ impl Case<'_> {
                 };
                 let (subject, as_far) =
                     (self.subject(), if gaps.is_empty() { "" } else { "as far as could be checked, " });
-                capitalized(if findings.iter().any(is_brief) {
+                let is_doubt =
+                    |finding: &Finding| matches!(finding.cause, Cause::Denied | Cause::MemberStalled);
+                capitalized(if findings.iter().any(is_doubt) {
+                    format!("nothing is certain to hold {subject} up, but see the notes: {standing}.")
+                } else if findings.iter().any(is_brief) {
                     format!(
                         "{as_far}nothing has held {subject} up for {} or more: {standing}.",
                         span(self.stuck_after_ms())

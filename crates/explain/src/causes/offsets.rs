@@ -158,7 +158,7 @@ fn stalled_member(
     member: Option<&v1::describe_group_response::Member>,
     stalls: &[Stall<'_>],
 ) -> Option<Finding> {
-    let longest = stalls.iter().max_by_key(|stall| stall.for_ms)?;
+    let longest = stalls.iter().max_by_key(|stall| (stall.committed.is_some(), stall.for_ms))?;
     let (partition, next) = (longest.partition, longest.readable.first_offset?);
     let message = format!(
         "{} has not advanced in {} for {}, with {} waiting.",
@@ -180,12 +180,16 @@ fn stalled_member(
         )
     });
     let never_committed = stalls.iter().any(|stall| stall.committed.is_none());
-    let finding = Finding::new(Cause::MemberStalled, Severity::Warning, capitalized(message))
-        .evidence(lines)
-        .evidence(never_committed.then(|| {
-            "a consumer that began at the end of the log, or keeps its offsets elsewhere, looks the same"
-                .to_owned()
-        }));
+    let finding = Finding::new(
+        Cause::MemberStalled,
+        Severity::warning_if(longest.committed.is_some()),
+        capitalized(message),
+    )
+    .evidence(lines)
+    .evidence(never_committed.then(|| {
+        "a consumer that began at the end of the log, or keeps its offsets elsewhere, looks the same"
+            .to_owned()
+    }));
     let show = case
         .command("consume")
         .argument(&partition.topic)
@@ -194,6 +198,11 @@ fn stalled_member(
     let show = show.literal("--count 1 --isolation committed").finish();
     if group.inspection.r#type == "share" {
         let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang.";
+        return Some(finding.remedy(remedy, [show]));
+    }
+    if longest.committed.is_none() {
+        // Where the member reads is not known: an offset behind the log's first record could send it back through the whole log.
+        let remedy = "If it should have committed by now, look at its log, and restart it if it hangs. The command shows the first record.";
         return Some(finding.remedy(remedy, [show]));
     }
     let skip = case.command("group reset-offsets").argument(case.name).flag("topic", &partition.topic);

@@ -142,10 +142,23 @@ fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Findi
     let idle = hold.partitions.iter().filter_map(|partition| idle_ms(case, partition)).min();
     let whose = producer_id.map(|id| format!(" of producer {id}")).unwrap_or_default();
     let message = format!("{} behind an open transaction{whose}.", hold.who_waits(case));
-    let remedy = "No coordinator has shown it to you. Ask again, with READ on the topic and DESCRIBE on the cluster and on every transactional id.";
-    // Without an age it cannot be told from one that is about to end.
-    let is_long = idle.map_or(!hold.partitions.is_empty() || case.is_long(0), |idle| case.is_long(idle));
+    let remedy = "Its transactional id could not be established. Ask again, with READ on the topic and DESCRIBE on the cluster and on every transactional id.";
+    // Without READ the leader names no producer, and which of these wrote there first is not known.
+    let is_candidate = |open: &&v1::TransactionInspection| {
+        producer_id.is_none() && hold.partitions.iter().any(|partition| partition.is_in(open))
+    };
+    let candidates: Vec<_> = case.evidence.open_transactions.values().filter(is_candidate).collect();
+    let age = idle.or(candidates.iter().filter_map(|open| open.open_for_ms).max());
+    let is_long = age.map_or(!hold.partitions.is_empty() || case.is_long(0), |age| case.is_long(age));
+    let candidates = candidates.iter().filter_map(|open| {
+        Some(format!(
+            "it may be {}, which has been open for {}",
+            open.transaction.as_ref()?.transactional_id,
+            span(open.open_for_ms?)
+        ))
+    });
     Finding::new(Cause::OpenTransaction, Severity::warning_if(is_long), message)
+        .evidence(candidates)
         .evidence(hold.lines(case))
         .evidence(idle.map(|idle| format!("its last record has a timestamp of {} ago", span(idle))))
         .evidence(waiting_groups(case, &hold.partitions))
