@@ -272,7 +272,7 @@ mod tests {
         let (fake, mut appender) = start(5).await;
         fake.set_metadata_version(25);
         assert!(append(&mut appender, 7, "a").await.contains("need metadata.version 29"));
-        let producer = crate::Producer::new(&appender.cluster, crate::ProducerConfig::default());
+        let producer = appender.cluster.producer(crate::ProducerConfig::default()).await.unwrap();
         let error = producer.send_once("k", crate::ProducerRecord::to("t")).await.unwrap_err();
         assert!(error.code() == Some(ErrorCode::UnsupportedVersion) && !error.is_uncertain(), "{error}");
         assert_eq!(fake.produced(), 0);

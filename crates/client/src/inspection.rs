@@ -309,7 +309,7 @@ impl Inspector {
         let call = |channel| async move {
             broker(channel).inspect_partitions(v1::InspectPartitionsRequest { partitions }).await
         };
-        Ok(self.attempt(address, call).await.map_err(|failed| failed.error)?.partitions)
+        Ok(self.attempt(address, call).await.map_err(|failed| *failed.error)?.partitions)
     }
 
     async fn ask_brokers<T, Call: Future<Output = Result<Response<T>, Status>>>(

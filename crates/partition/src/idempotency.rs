@@ -178,7 +178,10 @@ pub fn was_stored_at(base_offset: Offset, record_count: i32, duplicates: &[Dupli
 
 /// For each of `keys` that repeats an earlier one, in order: its position and that of the first.
 fn repeats(keys: &[KeyedRecord]) -> Vec<(usize, usize)> {
-    if keys.len() < 2 {
+    // Nearly every batch has none, and halves of digests are much quicker to sort.
+    let mut halves: Vec<u64> = keys.iter().map(|record| record.key as u64).collect();
+    halves.sort_unstable();
+    if halves.is_sorted_by(|one, next| one < next) {
         return Vec::new();
     }
     let mut sorted: Vec<(u128, usize)> = keys.iter().map(|record| record.key).zip(0..).collect();

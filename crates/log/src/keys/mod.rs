@@ -46,6 +46,7 @@ use self::{
     folder::Folder,
     format::Entry,
     manifest::{OpenManifest, Run},
+    run::PROBES_AT_ONCE,
     tail::Tail,
     transactions::Transactions,
 };
@@ -122,31 +123,41 @@ impl<D: Disk> KeyIndex<D> {
     pub fn find(&self, records: &[KeyedRecord], now: Timestamp) -> Result<Vec<Original>, StorageError> {
         let state = self.state();
         let mut found = BTreeMap::new();
-        let mut search =
-            |end: Offset, window: Millis, get: &dyn Fn(u128) -> Result<Option<Entry>, StorageError>| {
-                for (index, record) in records.iter().enumerate() {
-                    if !found.contains_key(&index)
-                        && let Some(entry) = get(record.key)?
-                        && entry.offset < end
-                        && !entry.is_expired(window, now)
-                        && !state.transactions.is_aborted(&entry)
-                    {
-                        let open_transaction =
-                            state.transactions.is_open(&entry).then_some(entry.producer_id);
-                        let Entry { offset, content, .. } = entry;
-                        found.insert(index, Original { index, offset, content, open_transaction });
-                    }
-                }
-                Ok::<(), StorageError>(())
-            };
+        let original = |index: usize, entry: Entry, end: Offset, window: Millis| {
+            if entry.offset < end && !entry.is_expired(window, now) && !state.transactions.is_aborted(&entry)
+            {
+                let open_transaction = state.transactions.is_open(&entry).then_some(entry.producer_id);
+                let Entry { offset, content, .. } = entry;
+                return Some((index, Original { index, offset, content, open_transaction }));
+            }
+            None
+        };
+        let window = state.window.max(state.sealed.window);
         for tail in std::iter::once(&state.tail).chain(state.frozen.as_deref()) {
-            search(state.end, state.window.max(state.sealed.window), &|key| Ok(tail.get(key)))?;
+            for (index, record) in records.iter().enumerate() {
+                if let Some(entry) = tail.get(record.key)
+                    && !found.contains_key(&index)
+                {
+                    found.extend(original(index, entry, state.end, window));
+                }
+            }
         }
-        // Run by run, so that the cache misses of a batch's keys overlap.
         for Run { file, span } in state.sealed.runs.iter().rev() {
             let (window, filter) = (span.window.max(state.window), file.filter());
-            if now < span.newest.plus(window) {
-                search(span.end_offset, window, &|key| file.get(key, filter.as_deref()))?;
+            if now >= span.newest.plus(window) {
+                continue;
+            }
+            for (first, chunk) in (0..).step_by(PROBES_AT_ONCE).zip(records.chunks(PROBES_AT_ONCE)) {
+                let mut candidates = file.candidates(chunk, filter.as_deref());
+                while candidates != 0 {
+                    let index = first + candidates.trailing_zeros() as usize;
+                    candidates &= candidates - 1;
+                    if !found.contains_key(&index)
+                        && let Some(entry) = file.get(records[index].key, filter.as_deref())?
+                    {
+                        found.extend(original(index, entry, span.end_offset, window));
+                    }
+                }
             }
         }
         Ok(found.into_values().collect())

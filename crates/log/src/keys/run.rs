@@ -11,6 +11,7 @@ use std::{
 };
 
 use semel_env::{Disk, DiskFile as _, Open};
+use semel_record::idempotency::KeyedRecord;
 
 use super::{
     budget::{Charge, KeyBudget, Resource},
@@ -21,6 +22,8 @@ use crate::error::{Doing as _, StorageError};
 
 /// Pages that are read or written at once in a pass over a run.
 pub(super) const PAGES_AT_ONCE: u64 = 32;
+/// Keys that are held against a filter together: one for each bit of a mask.
+pub(super) const PROBES_AT_ONCE: usize = 64;
 /// Digests are spread evenly, so a few guesses find a key's page. Bisection takes over from those who chose theirs not to be.
 const INTERPOLATIONS_MAX: u32 = 4;
 
@@ -104,6 +107,18 @@ impl<D: Disk> RunFile<D> {
         }
         self.set_filter(Some(Arc::new(Filter { blocks, _memory: memory })));
         Ok(())
+    }
+
+    /// A bit for each of at most [`PROBES_AT_ONCE`] records, the first one's lowest, that is set unless `filter` rules its key out.
+    pub(super) fn candidates(&self, records: &[KeyedRecord], filter: Option<&Filter>) -> u64 {
+        let Some(filter) = filter else { return (0..records.len()).fold(0, |mask, at| mask | 1 << at) };
+        // Fetched in a loop that does nothing else, so that their cache misses overlap.
+        let mut blocks = [Block::default(); PROBES_AT_ONCE];
+        for (block, record) in blocks.iter_mut().zip(records) {
+            *block = filter.blocks[self.layout.block_of(record.key) as usize];
+        }
+        let probes = blocks.iter().zip(records).enumerate();
+        probes.fold(0, |mask, (at, (block, record))| mask | u64::from(block.may_contain(record.key)) << at)
     }
 
     /// The entry of a key. `filter` is [this run's](Self::filter); without it the filter's page is read from the file.

@@ -48,17 +48,17 @@ impl Tail {
 
     pub(super) fn extend(&mut self, added: impl Iterator<Item = Entry>) {
         let Self { entries, latest, hash_seed: seed, .. } = self;
-        for entry in added {
-            // A tail is sealed long before it has 2^32 entries.
-            let position = entries.len() as u32;
-            entries.push(entry);
-            let key_at = |at: &u32| entries[*at as usize].key;
-            match latest.entry(
-                hash(entry.key, *seed),
-                |at| key_at(at) == entry.key,
-                |at| hash(key_at(at), *seed),
-            ) {
-                hash_table::Entry::Occupied(mut known) => *known.get_mut() = position,
+        let mut known = entries.len();
+        entries.extend(added);
+        if entries.len() > latest.capacity() {
+            // Filled anew in the order of the entries: growing by itself, the table would miss the cache at each one.
+            (*latest, known) = (HashTable::with_capacity(entries.capacity()), 0);
+        }
+        let key_at = |at: &u32| entries[*at as usize].key;
+        // A tail is sealed long before it has 2^32 entries.
+        for (position, Entry { key, .. }) in (known as u32..).zip(&entries[known..]) {
+            match latest.entry(hash(*key, *seed), |at| key_at(at) == *key, |at| hash(key_at(at), *seed)) {
+                hash_table::Entry::Occupied(mut earlier) => *earlier.get_mut() = position,
                 hash_table::Entry::Vacant(slot) => _ = slot.insert(position),
             }
         }
