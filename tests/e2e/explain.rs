@@ -159,7 +159,8 @@ fn transactions_that_are_open_and_producers_that_are_fenced() -> Result<()> {
     runtime()?.block_on(async {
         let connector = semel_client::Connector::new(Default::default()).client_id("twin");
         let cluster = connector.connect(&[cli.0.to_string()]).await?;
-        anyhow::Ok(drop(cluster.transactional("copier", Default::default()).await?))
+        cluster.transactional("copier", Default::default()).await?;
+        anyhow::Ok(())
     })?;
     ensure!(cli.names("txn copier", "fenced", &["by client twin"])?["severity"] == "note");
     ensure!(end(&mut client, "copier", earlier, true)? == E::ProducerFenced);
@@ -326,7 +327,10 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
 }
 
 fn beat(members: &mut [&mut Member]) -> Result<()> {
-    members.iter_mut().try_for_each(|member| Ok(ensure!(member.heartbeat()? == E::None)))
+    for member in members {
+        ensure!(member.heartbeat()? == E::None);
+    }
+    Ok(())
 }
 
 /// The group `first` has committed offset 1.

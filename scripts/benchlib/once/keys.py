@@ -37,11 +37,37 @@ def throughput(run: Any, records: int, partitions: int, durability: str) -> Roun
             programs.run(RAW, "create", server.address, topic, "--partitions", partitions, f"--config=semel.durability={durability}",
                          *([KEYS_ON] if topic == "keys" else []))
         rounds = alternate(run, {topic: functools.partial(one_round, topic, flags) for topic, flags in variants.items()}, size)
-        if dropped := duplicates_dropped(server.http):
-            raise RuntimeError(f"{dropped} records were dropped, and each had a key of its own")
+        check_none_dropped(server.http)
         return rounds
     finally:
         server.stop()
+
+
+def client_throughput(run: Any, partitions: int) -> Rounds:
+    """As `throughput`, with the Rust client and the default durability."""
+    records = 200_000 if run.options.quick else 500_000
+    server = Semel(run.work)
+
+    def one_round(topic: str, _number: int) -> Figures:
+        before = server.cpu_s()
+        got = programs.result_of(server.program("semel"), "bench", "produce", topic, "--server", server.grpc, "--output", "json",
+                                 "--records", records, "--size", 1024, *(["--idempotency-keys"] if topic == "keys" else []))
+        return {"mb_per_s": got["bytes"] / got["seconds"] / 1e6, "cpu_s_per_gb": (server.cpu_s() - before) / (got["bytes"] / 1e9)}
+
+    server.start(fresh=True)
+    try:
+        for topic, configs in ("plain", []), ("keys", [KEYS_ON]):
+            programs.run(RAW, "create", server.address, topic, "--partitions", partitions, *configs)
+        rounds = alternate(run, {topic: functools.partial(one_round, topic) for topic in ("plain", "keys")}, records * 1024)
+        check_none_dropped(server.http)
+        return rounds
+    finally:
+        server.stop()
+
+
+def check_none_dropped(http: str) -> None:
+    if dropped := duplicates_dropped(http):
+        raise RuntimeError(f"{dropped} records were dropped, and each had a key of its own")
 
 
 def duplicates_dropped(http: str) -> int:

@@ -15,6 +15,8 @@ ALL = [
                partial(keys.throughput, records=16, partitions=10, durability="os"), THROUGHPUT),
     Comparison("once-keys-1m-os", "as once-keys-1m, into the page cache",
                partial(keys.throughput, records=900, partitions=1, durability="os"), THROUGHPUT),
+    Comparison("once-keys-client", "the Rust client, 1 KiB records without and with a key, 10 partitions, fsync",
+               partial(keys.client_throughput, partitions=10), THROUGHPUT),
     Comparison("once-many-keys", f"{keys.MANY_KEYS:,} keys in one partition, against a partition without; kill -9 of the leader",
                keys.many, (Bound("keys", "peak_rss_mib", 256, is_upper=True, is_ratio=False),), quick=False),
     Comparison("once-publish", "a Go client: Produce to the leader, and Publish at the leader and at another broker", messaging.publish),

@@ -2,10 +2,11 @@
 import contextlib
 import functools
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 from ..cluster import SemelCluster
-from ..servers import ROOT, binary
+from ..servers import ROOT, Semel, binary, free_port
 from ..workload import programs
 from .compare import Figures, Rounds, alternate
 
@@ -14,9 +15,27 @@ RECORDS = 100_000
 RECORD_BYTES = 1024
 
 
+class Coordinator(Semel):
+    def __init__(self, work: Path, kind: str, controllers: list[str]) -> None:
+        self.name, self.controllers = f"semel-{kind}-coordinator", controllers
+        super().__init__(work)
+
+    def command(self) -> list[str]:
+        config = self.data / "coordinator.toml"
+        doors = "".join(f'[{door}]\nlisten = "127.0.0.1:{free_port()}"\n' for door in ("grpc", "http"))
+        config.write_text(f'checkpoints = "{self.data}/checkpoints"\ncontrollers = {self.controllers}\n{doors}')
+        return [str(self.program(self.name)), "--config", str(config)]
+
+    def ready(self, line: str) -> str | None:
+        return line if line.startswith(f"{self.name} ready ") else None
+
+
 @contextlib.contextmanager
 def started(run: Any) -> Iterator[Any]:
     cluster = SemelCluster(run.work)
+    controllers = list(cluster.others[0].voters.values())
+    # First, so that they stop while the controllers still answer.
+    cluster.others[:0] = [Coordinator(run.work, kind, controllers) for kind in ("transaction", "group")]
     cluster.start(fresh=True)
     try:
         programs.run(binary("cluster-load"), "create", cluster.bootstrap, "load", "--on", "1")

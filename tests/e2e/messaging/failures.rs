@@ -140,7 +140,7 @@ fn publish(stubs: Stubs, published: &AtomicUsize, stop: &AtomicBool) -> Result<(
     while !stop.load(Ordering::Relaxed) {
         let next = published.load(Ordering::Relaxed);
         let records: Vec<_> = (next..next + 10).map(|n| keyed("in", n)).collect();
-        wait::until("a Publish", LIMIT, || match stubs.publish(records.clone(), next % 20 == 0) {
+        wait::until("a Publish", LIMIT, || match stubs.publish(records.clone(), next.is_multiple_of(20)) {
             Ok(_) => Ok(Some(())),
             Err(status) => ensure_retriable(status).map(|()| None),
         })?;
