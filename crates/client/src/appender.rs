@@ -263,7 +263,7 @@ mod tests {
             Ok(stored) => format!("stored at {}", stored.offsets.start),
             Err(AppendError::UnexpectedOffset { end, .. }) => format!("ends at {end}"),
             Err(AppendError::Other(error)) if error.is_uncertain() => "uncertain".to_owned(),
-            Err(AppendError::Other(error)) => error.to_string(),
+            Err(AppendError::Other(error)) => semel_model::causes::one_line(&error),
         }
     }
 
