@@ -21,7 +21,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_client::{
     Acks, Codec, Confirmation, Header, NewRecord, Offset, Producer, ProducerConfig, ProducerRecord, Receipt,
-    Resource,
+    Refusal, Resource,
 };
 use semel_model::PartitionIndex;
 use serde_json::{Value, json};
@@ -246,7 +246,7 @@ async fn stream(
     let tally = tokio::spawn(gather(inbox, Arc::clone(&stop)));
     let reading = async {
         while !stop.load(Ordering::Relaxed)
-            && let Some(Line { partition, record, idempotency_key }) = input.next(io).await?
+            && let Some(Line { number, partition, record, idempotency_key }) = input.next(io).await?
         {
             let size = payload_bytes(&record);
             let record = ProducerRecord { partition, ..record.to(&input.args.topic) };
@@ -254,7 +254,7 @@ async fn stream(
                 Some(key) => producer.send_once(key, record).await?,
                 None => producer.send(record).await?,
             };
-            if receipts.send((receipt, size)).await.is_err() {
+            if receipts.send((receipt, size, number)).await.is_err() {
                 break;
             }
         }
@@ -278,6 +278,8 @@ fn payload_bytes(record: &NewRecord) -> usize {
 
 /// One record of the input.
 struct Line {
+    /// From 1.
+    number: u64,
     partition: Option<PartitionIndex>,
     record: NewRecord,
     idempotency_key: Option<Bytes>,
@@ -361,16 +363,7 @@ fn finish(
     if global.output == Output::Json {
         io.json(&tally.json(&args.topic, seconds))?;
     } else if !args.quiet {
-        let rate = |amount: i64| (amount as f64 / seconds) as i64;
-        io.tell(&format!(
-            "{} ({}) to {} in {:.1} s: {} records/s, {}/s\n",
-            many(tally.records, "record"),
-            size(tally.bytes),
-            args.topic,
-            seconds,
-            count(rate(tally.records)),
-            size(rate(tally.bytes)),
-        ));
+        io.tell_line(&tally.summary(&args.topic, seconds));
         tally.tell(&args.topic, io);
     }
     let acknowledged = many(tally.records, "record");
@@ -380,8 +373,12 @@ fn finish(
             let done = format!("not all of the input was produced ({acknowledged} acknowledged)");
             Err(Failure::Partly { done, cause: Box::new(cause) })
         }
-        (Some(error), _) => {
-            let done = format!("{} failed ({acknowledged} acknowledged)", many(tally.failed, "record"));
+        (Some((line, error)), _) => {
+            let mut done = format!("{} failed ({acknowledged} acknowledged)", many(tally.failed, "record"));
+            // The broker knows only the record's place in its batch.
+            if error.refusal() == Some(Refusal::KeyReused) {
+                done = format!("{done}: line {line} of the input reuses an idempotency key");
+            }
             Err(Failure::Partly { done, cause: Box::new(error.into()) })
         }
     }
@@ -399,8 +396,8 @@ struct Tally {
     first_duplicate: Option<(PartitionIndex, Offset)>,
     /// Where a conditional append ended.
     end_offset: Option<Offset>,
-    /// The first.
-    error: Option<semel_client::Error>,
+    /// The first, with its record's line.
+    error: Option<(u64, semel_client::Error)>,
     /// By partition: records, first and last offset.
     partitions: BTreeMap<i32, (i64, Option<i64>, Option<i64>)>,
 }
@@ -419,6 +416,20 @@ impl Tally {
             *first = Some(first.map_or(offset.get(), |first| first.min(offset.get())));
             *last = Some(last.map_or(offset.get(), |last| last.max(offset.get())));
         }
+    }
+
+    fn summary(&self, topic: &str, seconds: f64) -> String {
+        if self.duplicates > 0 && self.duplicates == self.records {
+            return format!("no new record in {topic}");
+        }
+        let rate = |amount: i64| (amount as f64 / seconds) as i64;
+        format!(
+            "{} ({}) to {topic} in {seconds:.1} s: {} records/s, {}/s",
+            many(self.records, "record"),
+            size(self.bytes),
+            count(rate(self.records)),
+            size(rate(self.bytes)),
+        )
     }
 
     fn tell(&self, topic: &str, io: &mut Io) {
@@ -450,9 +461,9 @@ impl Tally {
 }
 
 /// Waits for each receipt; the first failure stops the reading of more input.
-async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize)>, stop: Arc<AtomicBool>) -> Tally {
+async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize, u64)>, stop: Arc<AtomicBool>) -> Tally {
     let mut tally = Tally::default();
-    while let Some((receipt, bytes)) = receipts.recv().await {
+    while let Some((receipt, bytes, line)) = receipts.recv().await {
         match receipt.confirmation().await {
             Ok(Confirmation { appended, is_duplicate, .. }) => {
                 tally.add(appended.partition, appended.offset, is_duplicate, bytes);
@@ -460,7 +471,7 @@ async fn gather(mut receipts: mpsc::Receiver<(Receipt, usize)>, stop: Arc<Atomic
             Err(error) => {
                 stop.store(true, Ordering::Relaxed);
                 tally.failed += 1;
-                tally.error.get_or_insert(error);
+                tally.error.get_or_insert((line, error));
             }
         }
     }
@@ -516,7 +527,7 @@ impl ProduceArgs {
         let idempotency_key = self.keys.key(own_key, record.value.as_deref(), line);
         let idempotency_key =
             idempotency_key.map_err(|error| Failure::other(format!("line {line}: {error}")))?;
-        Ok(Some(Line { partition, record, idempotency_key }))
+        Ok(Some(Line { number: line, partition, record, idempotency_key }))
     }
 
     /// Whether a line that is not JSON makes no record.

@@ -285,6 +285,7 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
                 validate_only,
             };
             cluster.admin().create_partitions(request).await?;
+            warn_of_moved_keys(&cluster, &topic, io).await;
             if json {
                 return io
                     .json(&json!({"topic": topic, "partitions": total, "validated_only": validate_only}));
@@ -555,6 +556,25 @@ async fn alter(cluster: &Cluster, args: AlterArgs, json: bool, io: &mut Io) -> R
         args.topic,
         many(changes.len() as i64, "entry").replace("entrys", "entries")
     ))
+}
+
+/// Says nothing if the topic's configuration cannot be read.
+async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
+    // A refused request would be audited as a denial.
+    if crate::acl::is_denied(cluster, v1::AclOperation::DescribeConfigs, topic).await {
+        return;
+    }
+    let settings =
+        cluster.admin().describe_configs(&Resource::Topic(topic.to_owned())).await.unwrap_or_default();
+    if settings
+        .iter()
+        .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
+    {
+        io.tell_line(&format!(
+            "warning: with more partitions, most idempotency keys of {topic} go to a partition that does not know them: \
+             a repeat of an earlier record is stored again"
+        ));
+    }
 }
 
 async fn configs(

@@ -16,6 +16,8 @@ use crate::{
 
 /// For one call to the cluster, with its retries.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Where the command line connects without `--server`.
+const CLI_DEFAULT_SERVER: &str = "127.0.0.1:9190";
 /// Searches, exports, live views, and lists and replays of dead letters: in all, and of one user who has logged in.
 const JOBS_MAX: usize = 32;
 const JOBS_OF_USER_MAX: usize = 8;
@@ -70,6 +72,11 @@ impl Shared {
 
     pub(crate) fn monotonic(&self) -> Duration {
         self.clock.monotonic()
+    }
+
+    /// The `--server` with which a pasted command reaches this cluster; `None` if it needs none.
+    pub(crate) fn server_for_commands(&self) -> Option<String> {
+        Some(self.servers.join(",")).filter(|server| server != CLI_DEFAULT_SERVER)
     }
 
     /// Errors: the console is read-only.

@@ -28,6 +28,9 @@ pub(super) async fn append(
         }
     };
     let records = read_all(input, partition, bytes_max, io).await?;
+    if records.is_empty() {
+        return Err(Failure::other("there is no input, and --expect-offset needs at least one record"));
+    }
     let stored = match cluster.appender(topic, partition).append_at(expected, &records).await {
         Ok(stored) => stored,
         Err(AppendError::Other(error)) => return Err(error.into()),
@@ -58,11 +61,10 @@ async fn read_all(
     io: &mut Io,
 ) -> Result<Vec<NewRecord>, Failure> {
     let (mut records, mut bytes) = (Vec::new(), 0);
-    while let Some(Line { partition: named, mut record, idempotency_key }) = input.next(io).await? {
+    while let Some(Line { number, partition: named, mut record, idempotency_key }) = input.next(io).await? {
         if let Some(other) = named.filter(|named| *named != partition) {
-            let line = input.line;
             return Err(Failure::other(format!(
-                "line {line} is for partition {other}, and the batch for {partition}"
+                "line {number} is for partition {other}, and the batch for {partition}"
             )));
         }
         if let Some(key) = idempotency_key {

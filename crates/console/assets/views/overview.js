@@ -64,6 +64,7 @@ function traffic(points) {
 /** @param {Cluster} cluster */
 function nodes(cluster) {
   const serving = cluster.brokers.filter((broker) => broker.state === "serving").length;
+  const internal = padded(muted("Leaders and replicas include those of internal topics, which the totals above leave out."));
   return [
     figures({
       "Brokers serving": `${serving} of ${cluster.brokers.length}`,
@@ -72,7 +73,7 @@ function nodes(cluster) {
       Partitions: count(cluster.partitions),
       "Cluster id": mono(cluster.id),
     }),
-    h("div", { class: "columns" }, card("Brokers", brokers(cluster)), card("Controllers", controllers(cluster))),
+    h("div", { class: "columns" }, card("Brokers", [brokers(cluster), internal]), card("Controllers", controllers(cluster))),
   ];
 }
 

@@ -1,7 +1,7 @@
 // One topic: its partitions drawn to scale, and the groups that read it.
 
 import { ApiError, get, post } from "../lib/api.js";
-import { h } from "../lib/dom.js";
+import { h, replace } from "../lib/dom.js";
 import { bytes, count, UNKNOWN } from "../lib/format.js";
 import { navigate } from "../lib/location.js";
 import { legend, offsetBar } from "../ui/chart.js";
@@ -10,7 +10,7 @@ import { explanation } from "../ui/explanation.js";
 import { input } from "../ui/form.js";
 import { recordsLink, topicPath } from "../ui/links.js";
 import { live } from "../ui/live.js";
-import { badge, card, chips, empty, figures, heading, tabs } from "../ui/parts.js";
+import { badge, card, chips, empty, figures, heading, notice, tabs } from "../ui/parts.js";
 import { pagedTable, paging } from "../ui/table.js";
 import { groupTable } from "./groups.js";
 import { topicState } from "./topics.js";
@@ -22,15 +22,20 @@ import { topicState } from "./topics.js";
  * @param {string} name
  */
 export function topicView(view, name) {
+  const buttons = [action("Add partitions", () => addPartitions(name)), action("Delete topic", () => remove(name), { kind: "danger" })];
+  const actions = h("div", {}, h("div", { class: "row" }, buttons));
   return [
-    topicHeading(name, [
-      action("Add partitions", () => addPartitions(name)),
-      action("Delete topic", () => remove(name), { kind: "danger" }),
-    ]),
+    topicHeading(name, actions),
     explanation(view, "topic", name),
     live(view, 2000, async (signal) => {
-      const topic = await get("/api/topic", { name, ...paging() }, signal);
-      return [summary(topic), partitions(topic)];
+      try {
+        const topic = await get("/api/topic", { name, ...paging() }, signal);
+        actions.hidden = false;
+        return [summary(topic), partitions(topic)];
+      } catch (error) {
+        if (error instanceof ApiError && error.status === 404) actions.hidden = true;
+        throw error;
+      }
     }),
     live(view, 5000, async (signal) => {
       try {
@@ -150,11 +155,19 @@ function drawing(row, longest) {
 
 /** @param {string} name */
 function addPartitions(name) {
+  const warning = h("div", { hidden: true });
+  void checksKeys(name).then((checks) => {
+    if (!checks) return;
+    const consequence = "Most will go to a partition that does not know them, so a repeat of an earlier record is stored again.";
+    replace(warning, notice("warn", "This topic checks idempotency keys.", consequence));
+    warning.hidden = false;
+  });
   formDialog({
     title: `Add partitions to ${name}`,
     verb: "Add partitions",
     content: [
       h("p", {}, "Keys will go to other partitions than before, and partitions can't be taken away again."),
+      warning,
       input("Partitions in all", "count", { type: "number", min: 2, required: true }),
     ],
     submit: async (form) => {
@@ -162,6 +175,19 @@ function addPartitions(name) {
       return `The topic ${name} has ${count(Number(form.count))} partitions now.`;
     },
   });
+}
+
+/**
+ * Whether the topic checks idempotency keys; false if its settings cannot be read.
+ * @param {string} name
+ */
+async function checksKeys(name) {
+  try {
+    const { settings } = await get("/api/topic/settings", { name });
+    return settings.some((one) => one.name === "semel.idempotency.keys" && one.value.toLowerCase() === "true");
+  } catch {
+    return false;
+  }
 }
 
 /** @param {string} name */

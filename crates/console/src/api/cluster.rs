@@ -1,8 +1,8 @@
 //! The overview: nodes, health and shards; and explanations.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use axum::Json;
+use axum::{Json, extract::State};
 use semel_client::v1::{self, CoordinatorType, describe_cluster_response::version::Node};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -11,6 +11,7 @@ use crate::{
     error::{Failure, Reply},
     extract::{Caller, Params},
     page::given,
+    state::Shared,
 };
 
 #[derive(Debug, Deserialize)]
@@ -103,10 +104,12 @@ pub(crate) async fn shards(Caller(session): Caller) -> Reply {
 }
 
 pub(crate) async fn explain(
+    State(shared): State<Arc<Shared>>,
     Caller(session): Caller,
     Params(Subject { kind, name }): Params<Subject>,
 ) -> Reply {
-    let (cluster, options) = (&session.cluster, &semel_explain::Options::default());
+    let cluster = &session.cluster;
+    let options = &semel_explain::Options { server: shared.server_for_commands(), ..Default::default() };
     let explained = match kind {
         Kind::Group => Box::pin(semel_explain::group(cluster, &name, options)).await,
         Kind::Topic => Box::pin(semel_explain::topic(cluster, &name, options)).await,

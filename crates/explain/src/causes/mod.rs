@@ -52,11 +52,13 @@ pub(crate) fn of_group(
         offsets::stalled(&case, group),
         clients::of_group(&case, group),
     ];
-    let (members, lag) = (many(group.inspection.members, "member"), offsets::total_lag(&case, group));
-    Some(case.conclude(
-        findings.concat(),
-        &format!("it is {}, with {members} and a lag of {lag}", group.inspection.state),
-    ))
+    let (members, lag) = (many(group.inspection.members, "member"), offsets::lag_in_words(&case, group));
+    Some(
+        case.conclude(
+            findings.concat(),
+            &format!("it is {}, with {members} and {lag}", group.inspection.state),
+        ),
+    )
 }
 
 /// `None` if the topic does not exist, and nothing explains that.

@@ -22,6 +22,23 @@ pub(super) fn total_lag(case: &Case<'_>, group: &Group) -> String {
     records(readable(case, group))
 }
 
+/// `a lag of 5 readable records`. Without an offset there is nothing to count from, which is not a lag of 0.
+pub(super) fn lag_in_words(case: &Case<'_>, group: &Group) -> String {
+    if group.inspection.positions.is_empty() {
+        return "no committed offset, so its lag is unknown".to_owned();
+    }
+    let is_uncounted = |partition: &Partition| {
+        group.position(&partition.topic, partition.index()).is_none()
+            && partition.log.readable.first().is_some_and(|readable| readable.records > 0)
+    };
+    let scope = if case.evidence.partitions.iter().any(is_uncounted) {
+        " where it has committed offsets"
+    } else {
+        ""
+    };
+    format!("a lag of {}{scope}", total_lag(case, group))
+}
+
 pub(super) fn lag_lines<'a>(case: &Case<'a>, group: &'a Group) -> impl Iterator<Item = String> {
     let lagging = behind(case, group).filter(|(.., readable)| readable.records > 0);
     lagging.map(|(partition, offset, readable)| {

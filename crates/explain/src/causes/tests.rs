@@ -95,6 +95,12 @@ fn a_member_is_not_stalled_if_the_record_the_partition_or_its_offset_is_new() {
 }
 
 #[test]
+fn a_group_without_an_offset_has_no_known_lag() {
+    let said = explain(|group, _| group.inspection.positions.clear());
+    assert!(said.contains("with 1 member and no committed offset, so its lag is unknown."), "{said}");
+}
+
+#[test]
 fn a_transaction_is_aborted_in_its_partition_only_if_it_is_known_to_hang() {
     expect![[r"
         Group g is held in t-0 behind an open transaction of producer 7.
