@@ -55,7 +55,7 @@ impl<D: Disk> KeyIndex<D> {
         }
         self.amend(|state| {
             let mut tail = Tail::new(&self.budget);
-            tail.extend(state.tail.entries().iter().take_while(|entry| entry.offset < end).copied());
+            tail.extend(state.tail.entries().take_while(|entry| entry.offset < end).copied());
             (state.tail, state.end) = (tail, end);
             state.transactions.truncate(end);
             state.generation += 1;

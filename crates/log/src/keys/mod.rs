@@ -15,6 +15,7 @@
 //! taken second, never while anything is written.
 
 mod budget;
+mod chunks;
 mod folder;
 mod format;
 mod lifecycle;
@@ -212,8 +213,7 @@ impl<D: Disk> KeyIndex<D> {
         // This is called without the log's lock, while a lookup may be waiting for the disk.
         let state = lock_patiently(&self.state);
         let files = || state.sealed.runs.iter().map(|run| &run.file);
-        let unsealed =
-            state.tail.entries().len() + state.frozen.as_ref().map_or(0, |tail| tail.entries().len());
+        let unsealed = state.tail.len() + state.frozen.as_ref().map_or(0, |tail| tail.len());
         KeyStats {
             keys: unsealed as u64 + files().map(|file| file.layout.entries).sum::<u64>(),
             runs: state.sealed.runs.len(),

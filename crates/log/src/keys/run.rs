@@ -15,6 +15,7 @@ use semel_record::idempotency::KeyedRecord;
 
 use super::{
     budget::{Charge, KeyBudget, Resource},
+    chunks::Chunks,
     format::{BLOCKS_PER_PAGE, Block, Entry, Layout, PAGE_BYTES, Page, key_of, prefix},
     lock,
 };
@@ -43,7 +44,7 @@ pub(super) struct RunFile<D: Disk> {
 /// A run's Bloom filter in memory.
 #[derive(Debug)]
 pub(super) struct Filter {
-    blocks: Vec<Block>,
+    blocks: Chunks<Block>,
     _memory: Charge,
 }
 
@@ -100,10 +101,13 @@ impl<D: Disk> RunFile<D> {
             return Ok(());
         }
         let Some(memory) = budget.reserve_filter(self.layout.filter_bytes()) else { return Ok(()) };
-        let mut blocks = Vec::with_capacity(self.layout.blocks as usize);
+        let mut blocks = Chunks::expecting(self.layout.blocks as usize);
         let mut reader = PageReader::new(self, 0..self.layout.filter_pages());
         while let Some((number, page)) = reader.next()? {
-            blocks.extend(self.layout.blocks_in(number, page).iter().map(Block::from_bytes));
+            self.layout
+                .blocks_in(number, page)
+                .iter()
+                .for_each(|block| blocks.push(Block::from_bytes(block)));
         }
         self.set_filter(Some(Arc::new(Filter { blocks, _memory: memory })));
         Ok(())

@@ -8,6 +8,7 @@ use semel_model::{Millis, Offset, Timestamp};
 use super::{
     KeyIndex, State,
     folder::Folder,
+    format::Entry,
     manifest::{OpenManifest, OpenRun},
     tail::Tail,
     writer::RunWriter,
@@ -36,7 +37,7 @@ impl<D: Disk> KeyIndex<D> {
         let has_expired = state.tail.oldest().is_some_and(|oldest| oldest.plus(state.sealed.window) <= now);
         state.is_unrecorded
             || state.window != state.sealed.window
-            || state.tail.entries().len() >= DUE_KEYS
+            || state.tail.len() >= DUE_KEYS
             || state.transactions.aborted.len() >= state.sealed.transactions.aborted.len() + DUE_ABORTS
             || state.unsealed.is_some_and(|(since, bytes)| bytes >= DUE_LOG_BYTES || is_old(since))
             || (has_expired && self.budget.check_disk().is_err())
@@ -112,7 +113,7 @@ impl<D: Disk> KeyIndex<D> {
     }
 
     fn is_tail_full(&self, state: &State<D>) -> bool {
-        let keys = state.tail.entries().len();
+        let keys = state.tail.len();
         keys >= TAIL_KEYS_MAX || (keys > 0 && self.budget.is_out_of_memory())
     }
 
@@ -157,7 +158,7 @@ impl<D: Disk> KeyIndex<D> {
         if sealed.is_err() {
             let mut state = self.state();
             let mut tail = Tail::new(&self.budget);
-            tail.extend(frozen.entries().iter().chain(state.tail.entries()).copied());
+            tail.extend(frozen.entries().chain(state.tail.entries()).copied());
             (state.tail, state.frozen, state.unsealed) = (tail, None, unsealed.or(state.unsealed));
         }
         sealed
@@ -171,15 +172,14 @@ impl<D: Disk> KeyIndex<D> {
         window: Millis,
         now: Timestamp,
     ) -> Result<Option<OpenRun<D>>, StorageError> {
-        if tail.entries().iter().all(|entry| entry.is_expired(window, now)) {
+        if tail.entries().all(|entry| entry.is_expired(window, now)) {
             return Ok(None);
         }
         self.before_first_run(folder)?;
-        let entries_max = tail.entries().len() as u64;
+        let entries_max = tail.len() as u64;
         let mut writer = RunWriter::new(folder.create_draft()?, entries_max, next.sealed_end, window);
-        (tail.sorted())
-            .filter(|entry| !entry.is_expired(window, now) && !next.transactions.is_aborted(entry))
-            .try_for_each(|entry| writer.push(entry))?;
+        let is_live = |entry: &Entry| !entry.is_expired(window, now) && !next.transactions.is_aborted(entry);
+        tail.for_each_sorted(|entry| if is_live(&entry) { writer.push(entry) } else { Ok(()) })?;
         let Some(written) = writer.finish()? else { return Ok(None) };
         let run = folder.adopt(written, &self.budget)?;
         run.file.load_filter(&self.budget).inspect_err(|_| folder.remove_run(run.file.id))?;

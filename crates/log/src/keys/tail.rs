@@ -1,32 +1,42 @@
 //! The keys that are not sealed yet.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use hashbrown::{HashTable, hash_table};
 use semel_model::Timestamp;
 
 use super::{
     budget::{Charge, KeyBudget, Resource},
+    chunks::Chunks,
     format::{DISK_BYTES_PER_KEY, Entry, prefix},
 };
 
 /// An entry, its slots in the table, and its place in the list that sealing sorts.
-const MEMORY_BYTES_PER_KEY: u64 = 48 + 10 + 16;
+const MEMORY_BYTES_PER_KEY: u64 = 48 + 18 + 8;
+/// Entries that are fetched in a loop that does nothing else, so that their cache misses overlap.
+const FETCHED_AT_ONCE: usize = 256;
 
 /// Entries in the order of their offsets, with a hash table of the latest for each key.
 #[derive(Debug)]
 pub(super) struct Tail {
-    entries: Vec<Entry>,
-    latest: HashTable<u32>,
+    entries: Chunks<Entry>,
+    latest: HashTable<Slot>,
     hash_seed: u64,
     memory: Charge,
     disk_space: Charge,
 }
 
+/// An entry's place, and the hash of its key: the table grows, and tells most keys apart, without a look at the entries.
+#[derive(Clone, Copy, Debug)]
+struct Slot {
+    hash: u32,
+    position: u32,
+}
+
 impl Tail {
     pub(super) fn new(budget: &Arc<KeyBudget>) -> Self {
         Self {
-            entries: Vec::new(),
+            entries: Chunks::expecting(0),
             latest: HashTable::new(),
             hash_seed: budget.hash_seed,
             memory: Charge::new(budget, Resource::Tails, 0),
@@ -34,12 +44,16 @@ impl Tail {
         }
     }
 
-    pub(super) fn entries(&self) -> &[Entry] {
-        &self.entries
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.entries.iter()
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.entries.len()
     }
 
     pub(super) fn oldest(&self) -> Option<Timestamp> {
-        self.entries.first().map(|entry| entry.since)
+        self.entries().next().map(|entry| entry.since)
     }
 
     pub(super) const fn memory_bytes(&self) -> u64 {
@@ -47,20 +61,17 @@ impl Tail {
     }
 
     pub(super) fn extend(&mut self, added: impl Iterator<Item = Entry>) {
-        let Self { entries, latest, hash_seed: seed, .. } = self;
-        let mut known = entries.len();
-        entries.extend(added);
-        if entries.len() > latest.capacity() {
-            // Filled anew in the order of the entries: growing by itself, the table would miss the cache at each one.
-            (*latest, known) = (HashTable::with_capacity(entries.capacity()), 0);
-        }
-        let key_at = |at: &u32| entries[*at as usize].key;
-        // A tail is sealed long before it has 2^32 entries.
-        for (position, Entry { key, .. }) in (known as u32..).zip(&entries[known..]) {
-            match latest.entry(hash(*key, *seed), |at| key_at(at) == *key, |at| hash(key_at(at), *seed)) {
-                hash_table::Entry::Occupied(mut earlier) => *earlier.get_mut() = position,
-                hash_table::Entry::Vacant(slot) => _ = slot.insert(position),
+        let Self { entries, latest, hash_seed, .. } = self;
+        for entry in added {
+            // A tail is sealed long before it has 2^32 entries.
+            let new = Slot { hash: hash(entry.key, *hash_seed), position: entries.len() as u32 };
+            let is_same =
+                |slot: &Slot| slot.hash == new.hash && entries[slot.position as usize].key == entry.key;
+            match latest.entry(widen(new.hash), is_same, |slot| widen(slot.hash)) {
+                hash_table::Entry::Occupied(mut earlier) => *earlier.get_mut() = new,
+                hash_table::Entry::Vacant(free) => _ = free.insert(new),
             }
+            entries.push(entry);
         }
         self.memory.set(self.entries.capacity() as u64 * MEMORY_BYTES_PER_KEY);
         self.disk_space.set(self.entries.len() as u64 * DISK_BYTES_PER_KEY);
@@ -68,24 +79,65 @@ impl Tail {
 
     #[inline]
     pub(super) fn get(&self, key: u128) -> Option<Entry> {
-        let at = self.latest.find(hash(key, self.hash_seed), |at| self.entries[*at as usize].key == key)?;
-        Some(self.entries[*at as usize])
+        let hash = hash(key, self.hash_seed);
+        let is_same = |slot: &Slot| slot.hash == hash && self.entries[slot.position as usize].key == key;
+        Some(self.entries[self.latest.find(widen(hash), is_same)?.position as usize])
     }
 
-    /// The latest entry of each key, in the order of the keys.
-    pub(super) fn sorted(&self) -> impl Iterator<Item = Entry> {
-        let entry = |at: u32| &self.entries[at as usize];
-        let mut order: Vec<(u64, u32)> = self.latest.iter().map(|at| (prefix(entry(*at).key), *at)).collect();
-        order.sort_unstable_by_key(|(prefix, _)| *prefix);
-        for tied in order.chunk_by_mut(|one, other| one.0 == other.0).filter(|tied| tied.len() > 1) {
-            tied.sort_unstable_by_key(|(_, at)| entry(*at).key);
+    /// Gives `take` the latest entry of each key, in the order of the keys.
+    pub(super) fn for_each_sorted<E>(&self, mut take: impl FnMut(Entry) -> Result<(), E>) -> Result<(), E> {
+        // The first half of each is the beginning of a key, and the second its entry's position.
+        let mut order = Vec::with_capacity(self.len());
+        order.extend(self.entries().zip(0..).map(|(entry, at): (_, u64)| prefix(entry.key) >> 32 << 32 | at));
+        order.sort_unstable();
+        let entry = |place: &u64| self.entries[*place as u32 as usize];
+        for tied in order.chunk_by_mut(|one, other| one >> 32 == other >> 32).filter(|tied| tied.len() > 1) {
+            tied.sort_unstable_by_key(|place| (entry(place).key, Reverse(*place)));
         }
-        order.into_iter().map(move |(_, at)| *entry(at))
+        let (mut fetched, mut last_key) = (Vec::with_capacity(FETCHED_AT_ONCE), None);
+        for places in order.chunks(FETCHED_AT_ONCE) {
+            fetched.extend(places.iter().map(entry));
+            let mut latest = fetched.drain(..).filter(|entry| last_key.replace(entry.key) != Some(entry.key));
+            latest.try_for_each(&mut take)?;
+        }
+        Ok(())
     }
 }
 
 #[inline]
-fn hash(key: u128, seed: u64) -> u64 {
+fn hash(key: u128, seed: u64) -> u32 {
     let product = u128::from(key as u64 ^ seed) * u128::from(prefix(key) ^ 0x9e37_79b9_7f4a_7c15);
-    product as u64 ^ prefix(product)
+    (product as u64 ^ prefix(product)) as u32
+}
+
+/// The table takes a hash's lowest bits for the bucket, and its highest for a tag.
+#[inline]
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use semel_model::{Offset, ProducerId, SplitMix64};
+
+    use super::{super::KeyLimits, *};
+
+    #[test]
+    fn the_latest_entry_of_each_key_is_found_and_sorted_also_where_keys_begin_alike() {
+        let budget = Arc::new(KeyBudget::new(KeyLimits { memory_bytes: 0, disk_bytes: 0 }, 7));
+        let (mut tail, mut latest, mut random) = (Tail::new(&budget), BTreeMap::new(), SplitMix64::new(1));
+        for offset in (0..5000).map(Offset) {
+            let key = u128::from(random.next_u64() % 50) << 120 | u128::from(random.next_u64() % 50);
+            let entry = Entry { key, content: 0, offset, producer_id: ProducerId::NONE, since: Timestamp(0) };
+            tail.extend(std::iter::once(entry));
+            latest.insert(key, entry);
+        }
+        assert!(latest.iter().all(|(key, entry)| tail.get(*key) == Some(*entry)) && tail.get(50).is_none());
+        let mut expected = latest.into_values();
+        tail.for_each_sorted(|entry| if expected.next() == Some(entry) { Ok(()) } else { Err(entry) })
+            .unwrap();
+        assert_eq!(expected.next(), None);
+    }
 }
