@@ -102,7 +102,9 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
     let values = values(args.size as usize);
     let latency = Arc::new(Mutex::new(latencies()?));
     let end = args.seconds.map_or(Duration::MAX, Duration::from_secs);
-    let run = cluster.now().get();
+    // Keys differ in their last bytes only: making them must not be what is measured.
+    let mut key = format!("{:x}-{:x}-", cluster.now().get(), std::process::id()).into_bytes();
+    let run_bytes = key.len();
     let meter = Meter::start();
     for number in 0..args.records {
         let record = ProducerRecord::to(&args.topic).value(&values[number as usize % VALUES]);
@@ -111,7 +113,9 @@ pub(super) async fn run(args: BenchProduceArgs, global: &Global, io: &mut Io) ->
             break;
         }
         let receipt = if args.idempotency_keys {
-            producer.send_once(format!("{run:x}-{:x}-{number:x}", std::process::id()), record).await?
+            key.truncate(run_bytes);
+            key.extend((0..16).rev().map(|digit| b"0123456789abcdef"[(number >> (4 * digit)) as usize & 15]));
+            producer.send_once(&key, record).await?
         } else {
             producer.send(record).await?
         };
