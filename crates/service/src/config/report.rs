@@ -95,7 +95,10 @@ fn without_secrets(name: &str, value: &str) -> String {
     const SECRET: [&str; 8] =
         ["passw", "secret", "jaas", "credential", "token", ".key", "user.info", "passphrase"];
     let is_secret = SECRET.iter().any(|word| name.contains(word)) && name != SEMEL_NODE_SECRET_FILE.name();
-    if is_secret || value.to_lowercase().contains("password") {
+    // A collector's address may lack the scheme by which a user name is found, and may have a token in its query.
+    let hides_token = name == "telemetry.otlp-endpoint"
+        && (value.contains('?') || value.contains('@') && !value.contains("://"));
+    if is_secret || hides_token || value.to_lowercase().contains("password") {
         return HIDDEN.to_owned();
     }
     without_userinfo(value)
