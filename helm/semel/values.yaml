@@ -269,7 +269,7 @@ telemetry:
   # In the syntax of RUST_LOG.
   logFilter: info
   logFormat: json
-  # The gRPC address of an OpenTelemetry collector.
+  # The gRPC address of an OpenTelemetry collector, for traces and metrics.
   otlpEndpoint: ""
 
 # For the Prometheus operator and Grafana's sidecar, where they are installed.

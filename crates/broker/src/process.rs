@@ -53,8 +53,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let identity = Identity::load(Role::Broker, &broker.settings, file.tls.as_ref())?;
     report.warn(identity.warnings());
     report.warn(broker.inspect(file.tls.is_some(), arguments.check_config)?);
+    let program = telemetry::Program::node("semel-broker", "broker").with_node_id(file.node_id);
     if arguments.check_config {
-        report.warn(telemetry::check(&file.telemetry)?);
+        report.warn(telemetry::check_as(&file.telemetry, &program)?);
         report.print(Role::Broker, &broker.settings)?;
         return Ok(broker.check(file.tls.is_some())?);
     }
@@ -62,16 +63,17 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     let runtime = runtime::build(None, "semel-broker").context("cannot start the runtime")?;
     let _entered = runtime.enter();
-    let telemetry = telemetry::init(&file.telemetry)?;
+    let telemetry = telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve(&file));
+    let served = runtime.block_on(serve(&file, &telemetry));
     telemetry.shutdown();
     served
 }
 
-async fn serve(file: &File) -> anyhow::Result<()> {
+async fn serve(file: &File, telemetry: &telemetry::Guard) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
+    telemetry.export_metrics(&registry);
     let bind = |what: &'static str, address: String| async move {
         net::bind(&address).await.with_context(|| format!("cannot listen for {what} on {address}"))
     };

@@ -49,7 +49,7 @@ fn run() -> anyhow::Result<ExitCode> {
     let identity = Identity::load(Role::Controller, &settings.given(), settings.tls.as_ref())?;
     report.warn(identity.warnings());
     if checks {
-        report.warn(telemetry::check(&settings.telemetry())?);
+        report.warn(telemetry::check_as(&settings.telemetry(), &settings.program())?);
         report.print(Role::Controller, &settings.given())?;
         // The listener's name may resolve only where the controller will run.
         settings.controller(SocketAddr::from(([127, 0, 0, 1], 1)))?;
@@ -92,9 +92,10 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
 }
 
 async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<ExitCode> {
-    let telemetry = telemetry::init(&settings.telemetry())?;
+    let telemetry = telemetry::init_as(&settings.telemetry(), &settings.program())?;
     report.log_warnings();
     let (registry, health) = (Registry::new(), Health::new());
+    telemetry.export_metrics(&registry);
     let stop = shutdown::on_signal()?;
     let grpc_listener = net::bind(settings.grpc_listen()).await?;
     let http_listener = net::bind(settings.http_listen()).await?;

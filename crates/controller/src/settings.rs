@@ -8,7 +8,7 @@ use semel_model::ControllerId;
 use semel_service::{
     config::{self, Key, Kind, Origin, Report, Sources, Topology, host_of},
     net,
-    telemetry::TelemetryConfig,
+    telemetry::{Program, TelemetryConfig},
 };
 use serde::Deserialize;
 
@@ -295,6 +295,10 @@ impl Settings {
 
     pub(crate) fn telemetry(&self) -> TelemetryConfig {
         self.telemetry.clone()
+    }
+
+    pub(crate) fn program(&self) -> Program {
+        Program::node("semel-controller", "controller").with_node_id(self.node_id)
     }
 
     pub(crate) fn grpc_listen(&self) -> &str {

@@ -88,8 +88,9 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     report.warn(tls::check(file.tls.as_ref(), usage)?);
     let identity = Identity::load(C::ROLE, &file.settings, file.tls.as_ref())?;
     report.warn(identity.warnings());
+    let program = telemetry::Program::node(C::NAME, C::NAME.trim_start_matches("semel-"));
     if arguments.check_config {
-        report.warn(telemetry::check(&file.telemetry)?);
+        report.warn(telemetry::check_as(&file.telemetry, &program)?);
         report.print(C::ROLE, &file.settings)?;
         let config = config_of(&file, SocketAddr::from(([127, 0, 0, 1], C::GRPC_PORT)));
         config.validate()?;
@@ -99,16 +100,17 @@ fn run<C: Coordinator>(arguments: &Arguments) -> anyhow::Result<()> {
     identity.install(usage)?;
     let runtime = runtime::build(None, C::NAME).context("cannot start the runtime")?;
     let _entered = runtime.enter();
-    let telemetry = telemetry::init(&file.telemetry)?;
+    let telemetry = telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve::<C>(&file));
+    let served = runtime.block_on(serve::<C>(&file, &telemetry));
     telemetry.shutdown();
     served
 }
 
-async fn serve<C: Coordinator>(file: &File) -> anyhow::Result<()> {
+async fn serve<C: Coordinator>(file: &File, telemetry: &telemetry::Guard) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
+    telemetry.export_metrics(&registry);
     let bind = |what: &'static str, listener: &Listener, port: u16| {
         let address = listener.listen.clone().unwrap_or_else(|| format!("0.0.0.0:{port}"));
         async move { net::bind(&address).await.with_context(|| format!("cannot listen for {what} on {address}")) }

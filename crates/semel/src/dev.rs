@@ -49,7 +49,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
         if own_secret.is_none_or(|path| path.exists()) {
             report.warn(identity()?.warnings());
         }
-        report.warn(telemetry::check(&node.telemetry)?);
+        report.warn(telemetry::check_as(&node.telemetry, &node.program())?);
         report.print(Role::Broker, &node.settings)?;
         return check(&node);
     }
@@ -65,10 +65,10 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     let runtime = runtime::build(None, "semel").context("cannot start the runtime")?;
     let telemetry = {
         let _entered = runtime.enter();
-        telemetry::init(&node.telemetry)?
+        telemetry::init_as(&node.telemetry, &node.program())?
     };
     report.log_warnings();
-    let served = runtime.block_on(serve(&node, arguments));
+    let served = runtime.block_on(serve(&node, arguments, &telemetry));
     telemetry.shutdown();
     served
 }
@@ -82,9 +82,10 @@ fn check(node: &Node) -> anyhow::Result<()> {
     Ok(GroupCoordinator::check(&groups)?)
 }
 
-async fn serve(node: &Node, arguments: &Arguments) -> anyhow::Result<()> {
+async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard) -> anyhow::Result<()> {
     let stop = shutdown::on_signal().context("cannot watch for signals")?;
     let (registry, health) = (Registry::new(), Health::new());
+    telemetry.export_metrics(&registry);
     RealDisk
         .create_dir_durably(&node.controller_dir)
         .with_context(|| format!("cannot make the data folder {}", node.controller_dir.display()))?;

@@ -14,7 +14,7 @@
 //! - no gRPC service sees a call before its caller is established, and one that is not known to be public is for nodes;
 //! - nothing a client sends creates a metric series: labels come from what the process serves.
 //!
-//! Start with [`grpc::Server`] and [`http::serve`]; a role's `main` is [`config::Sources`], [`telemetry::init`],
+//! Start with [`grpc::Server`] and [`http::serve`]; a role's `main` is [`config::Sources`], [`telemetry::init_as`],
 //! [`runtime::build`], the two servers, and [`shutdown::on_signal`].
 
 pub mod access;

@@ -13,7 +13,7 @@ use semel_metadata::config::{Role, broker::SEMEL_NODE_SECRET_FILE};
 use semel_service::{
     config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of},
     node,
-    telemetry::TelemetryConfig,
+    telemetry::{Program, TelemetryConfig},
     tls,
 };
 use serde::Deserialize;
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     /// Which log lines are written, in the syntax of RUST_LOG [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// The gRPC address of an OpenTelemetry collector, to export traces to
+    /// The address of an OpenTelemetry collector, to export traces and metrics to
     #[arg(long, value_name = "URL")]
     otlp: Option<String>,
 }
@@ -92,6 +92,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    pub(crate) fn program(&self) -> Program {
+        Program::node("semel", "dev").with_node_id(self.node_id)
+    }
+
     /// Where the settings need a node identity and give none: names a secret file in the data folder, says so, and returns its path.
     pub(crate) fn take_own_secret(&mut self, report: &mut Report) -> Option<PathBuf> {
         let needs =

@@ -169,16 +169,18 @@ impl Registry {
     /// Everything, in Prometheus's text format. Blocks while another scrape gathers.
     #[must_use]
     pub fn encode(&self) -> String {
-        let families = {
-            // Held until all is gathered: an update empties its gauges before it fills them again.
-            let updates = self.shared.before_scrape.lock().unwrap_or_else(PoisonError::into_inner);
-            updates.iter().for_each(|update| update());
-            self.shared.registry.gather()
-        };
-        TextEncoder::new().encode_to_string(&families).unwrap_or_else(|error| {
+        TextEncoder::new().encode_to_string(&self.gather()).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot encode metrics");
             String::new()
         })
+    }
+
+    /// The current value of every series. Blocks while another scrape gathers.
+    pub(crate) fn gather(&self) -> Vec<MetricFamily> {
+        // Held until all is gathered: an update empties its gauges before it fills them again.
+        let updates = self.shared.before_scrape.lock().unwrap_or_else(PoisonError::into_inner);
+        updates.iter().for_each(|update| update());
+        self.shared.registry.gather()
     }
 }
 
