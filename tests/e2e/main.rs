@@ -68,5 +68,6 @@ mod settings;
 mod shard_leaders;
 mod shares;
 mod suites;
+mod telemetry;
 mod transactions;
 mod versions;

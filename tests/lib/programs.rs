@@ -53,6 +53,13 @@ impl Programs {
         self
     }
 
+    /// The same programs with this environment variable.
+    #[must_use]
+    pub fn with_variable(mut self, name: &'static str, value: impl Into<OsString>) -> Self {
+        self.environment.push((name, value.into()));
+        self
+    }
+
     /// The path of one program. The build under test is in `SEMEL_BIN_DIR`, or else was made along with the running test.
     ///
     /// # Errors
