@@ -133,19 +133,17 @@ fn every_role_exports_under_its_own_identity() -> Result<()> {
 
 #[test]
 fn a_node_serves_and_stops_while_its_collector_is_down_and_says_so_once() -> Result<()> {
-    for scheme in ["https://", ""] {
-        let (address, seen) = collector(false)?;
-        let dir = tempfile::tempdir()?;
-        let ca = dir.path().join("ca.crt");
-        fs::write(&ca, rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?.cert.pem())?;
-        let programs =
-            exporting_to(&format!("{scheme}{address}")).with_variable("OTEL_EXPORTER_OTLP_CERTIFICATE", ca);
-        let warnings = warnings_of_a_run(programs, || seen.lock().unwrap().connections >= 7)?;
-        ensure!(
-            matches!(&warnings[..], [one] if one.contains(&format!("https://{address}"))),
-            "{warnings:#?}"
-        );
-    }
+    let (address, seen) = collector(false)?;
+    let dir = tempfile::tempdir()?;
+    let ca = dir.path().join("ca.crt");
+    fs::write(&ca, rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?.cert.pem())?;
+    // With and without the scheme it is one collector.
+    let url = format!("https://{address}");
+    let programs = exporting_to(&url)
+        .with_variable("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", address.to_string())
+        .with_variable("OTEL_EXPORTER_OTLP_CERTIFICATE", ca);
+    let warnings = warnings_of_a_run(programs, || seen.lock().unwrap().connections >= 7)?;
+    ensure!(matches!(&warnings[..], [one] if one.contains(&url)), "{warnings:#?}");
     Ok(())
 }
 
