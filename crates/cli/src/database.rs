@@ -1,18 +1,20 @@
 //! `semel sink verify` and `semel outbox relay`: between topics and a database.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use clap::{Args, Subcommand};
 use semel_client::Offset;
 use semel_sql::{
     Evidence, Finding, OutboxConfig, OutboxRelay, Verified,
-    sqlx::{AnyPool, any},
+    sqlx::{AnyPool, PgPool, any},
+    verify_with_timeout,
 };
 use serde_json::{Value, json};
 
 use crate::{
     Global, Output,
     failure::Failure,
+    flags,
     output::{Io, Table, count, many},
 };
 
@@ -52,22 +54,45 @@ pub enum OutboxCommand {
 /// Where a database is.
 #[derive(Args, Debug)]
 pub struct Database {
-    /// postgres://user@host/database, or sqlite://file
+    /// postgres://user@host/database, or sqlite://file. For TLS add libpq's parameters: ?sslmode=verify-full&sslrootcert=ca.crt
     #[arg(long = "database", value_name = "URL", env = "DATABASE_URL", hide_env_values = true)]
     url: String,
+    /// How long the database may take for one connection, statement or commit, before a new connection is tried; as --timeout
+    /// by default
+    #[arg(long, value_name = "DURATION", value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
+    database_timeout: Option<u64>,
+}
+
+/// An open database. sqlx's `Any` takes nothing but a URL, which can't say all that PostgreSQL needs.
+enum Pool {
+    Postgres(PgPool),
+    Other(AnyPool),
 }
 
 impl Database {
-    async fn open(&self, global: &Global) -> Result<AnyPool, Failure> {
-        any::install_default_drivers();
-        let options = any::AnyPoolOptions::new().acquire_timeout(global.timeout());
+    fn timeout(&self, global: &Global) -> Duration {
+        self.database_timeout.map_or(global.timeout(), Duration::from_secs)
+    }
+
+    async fn open(&self, global: &Global) -> Result<Pool, Failure> {
+        let timeout = self.timeout(global);
+        let scheme = self.url.trim_start().split(':').next().unwrap_or_default().to_ascii_lowercase();
+        let opened = if matches!(&*scheme, "postgres" | "postgresql") {
+            semel_sql::connect_postgres(&self.url, timeout).await.map(Pool::Postgres)
+        } else {
+            any::install_default_drivers();
+            let options = any::AnyPoolOptions::new().acquire_timeout(timeout);
+            options.connect(&self.url).await.map(Pool::Other).map_err(Into::into)
+        };
         // Without the URL, which may have a password in it.
-        options.connect(&self.url).await.map_err(|error| Failure::Other {
-            what: format!("cannot open the database: {error}"),
-            next: Some(
+        opened.map_err(|error| {
+            let what = format!("cannot open the database: {error}");
+            let next = if ["ssl", "TLS", "certificate", "encryption"].iter().any(|word| what.contains(word)) {
+                "sslmode, sslrootcert, sslcert and sslkey set up TLS, like --database 'postgres://user@host/database?sslmode=require'"
+            } else {
                 "is it running? name it like --database postgres://user@host/database, or sqlite://file"
-                    .into(),
-            ),
+            };
+            Failure::Other { what, next: Some(next.into()) }
         })
     }
 }
@@ -81,7 +106,26 @@ impl From<semel_sql::Error> for Failure {
 pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let OutboxCommand::Relay { name, database, exit } = command;
     let (cluster, pool) = (global.connect().await?, database.open(global).await?);
-    let mut relay = OutboxRelay::open(&cluster, pool, OutboxConfig::new(&name)).await?;
+    let (config, timeout) = (OutboxConfig::new(&name), database.timeout(global));
+    match pool {
+        Pool::Postgres(pool) => {
+            let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
+            run_relay(relay, &name, exit, global, io).await
+        }
+        Pool::Other(pool) => {
+            let relay = OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
+            run_relay(relay, &name, exit, global, io).await
+        }
+    }
+}
+
+async fn run_relay<DB: semel_sql::Database>(
+    mut relay: OutboxRelay<DB>,
+    name: &str,
+    exit: bool,
+    global: &Global,
+    io: &mut Io,
+) -> Result<(), Failure> {
     if exit {
         let sent = relay.drain().await?;
         return io.report(
@@ -101,8 +145,11 @@ pub(crate) async fn relay(command: OutboxCommand, global: &Global, io: &mut Io) 
 pub(crate) async fn verify(command: SinkCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
     let SinkCommand::Verify { name, database, rows } = command;
     let (cluster, pool) = (global.connect().await?, database.open(global).await?);
-    let found =
-        semel_sql::verify(&cluster, &pool, &name, &rows.map_or(Evidence::Journal, Evidence::Rows)).await?;
+    let (evidence, timeout) = (rows.map_or(Evidence::Journal, Evidence::Rows), database.timeout(global));
+    let found = match &pool {
+        Pool::Postgres(pool) => verify_with_timeout(&cluster, pool, &name, &evidence, timeout).await?,
+        Pool::Other(pool) => verify_with_timeout(&cluster, pool, &name, &evidence, timeout).await?,
+    };
     match global.output {
         Output::Text => io.print(&text(&found))?,
         Output::Json => io.json(&found.iter().map(to_json).collect())?,

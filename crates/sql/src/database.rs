@@ -1,13 +1,11 @@
 //! The databases that are spoken, and all in which they differ.
 
-use std::time::Duration;
-
 use futures::future::BoxFuture;
-use sqlx::{Executor as _, Pool, Row as _, Transaction};
+use sqlx::{Connection as _, Executor as _, Pool, Row as _};
 
-pub(crate) use self::sealed::Value;
-use self::sealed::{Dialect, Statements};
-use crate::Error;
+use self::sealed::Statements;
+pub(crate) use self::sealed::{Dialect, Value};
+use crate::{DEFAULT_TIMEOUT, Error, session::TimedPool};
 
 /// [`sqlx::Postgres`], [`sqlx::Sqlite`], or [`sqlx::Any`] for whichever of the two a URL names.
 ///
@@ -21,7 +19,7 @@ pub trait Database: Statements {}
 /// Makes the tables of `schema.sql` unless they are there; then it needs no right to make any. Sinks and relays do so when they
 /// open, so this is for who only calls [`enqueue`](crate::enqueue).
 ///
-/// Errors: [`Error::Database`].
+/// Errors: [`Error::Database`], also after [`DEFAULT_TIMEOUT`] without an answer.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -31,71 +29,30 @@ pub trait Database: Statements {}
 /// # }
 /// ```
 pub async fn create_tables<DB: Database>(pool: &Pool<DB>) -> Result<(), Error> {
+    Ok(create_missing(&TimedPool::new(pool.clone(), DEFAULT_TIMEOUT)?).await?)
+}
+
+pub(crate) async fn create_missing<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<()> {
     const SCHEMA: &str = include_str!("schema.sql");
-    let mut connection = pool.acquire().await?;
     // The last one that is made.
-    if DB::rows(&mut connection, "SELECT one FROM semel_outbox_relay", &[]).await.is_ok() {
-        return Ok(());
+    match pool.query("SELECT one FROM semel_outbox_relay", &[]).await {
+        Err(sqlx::Error::Database(_)) => {}
+        found => return found.map(drop),
     }
-    let script = match DB::dialect(&connection) {
+    let session = pool.acquire().await?;
+    let script = match session.dialect() {
         // One script is one transaction. IF NOT EXISTS alone fails for one of two that start together.
-        Dialect::Postgres => format!("SELECT pg_advisory_xact_lock(hashtext('semel tables'));\n{SCHEMA}"),
+        Dialect::Postgres => {
+            format!("SELECT 1 FROM pg_advisory_xact_lock(hashtext('semel tables'));\n{SCHEMA}")
+        }
         Dialect::Sqlite => SCHEMA.replace("BYTEA", "BLOB").replace("BIGSERIAL", "INTEGER"),
     };
-    Ok(DB::script(&mut connection, &script).await?)
-}
-
-/// Begins a transaction whose locks PostgreSQL takes back after `idle`, so that a process that stands still holds up no successor.
-///
-/// Its first statement must write: SQLite waits for its one writer only in a transaction that has read nothing yet.
-pub(crate) async fn begin<DB: Database>(
-    pool: &Pool<DB>,
-    idle: Duration,
-) -> sqlx::Result<Transaction<'static, DB>> {
-    begin_as(pool, idle, false).await
-}
-
-/// As [`begin`], and the commit returns when all that the transaction did is on stable storage, whatever the database's default is.
-///
-/// A connection to SQLite keeps `synchronous = EXTRA` afterwards. Below that, a power cut can leave the journal of a committed
-/// transaction, which then rolls it back.
-pub(crate) async fn begin_durable<DB: Database>(
-    pool: &Pool<DB>,
-    idle: Duration,
-) -> sqlx::Result<Transaction<'static, DB>> {
-    begin_as(pool, idle, true).await
-}
-
-async fn begin_as<DB: Database>(
-    pool: &Pool<DB>,
-    idle: Duration,
-    is_durable: bool,
-) -> sqlx::Result<Transaction<'static, DB>> {
-    // In a task of its own: sqlx does not roll back a BEGIN whose answer nobody waited for, and the pool's next user would be in it.
-    let pool = pool.clone();
-    let begun = tokio::spawn(async move {
-        let mut work = pool.begin().await?;
-        if is_durable {
-            let script = match DB::dialect(&work) {
-                Dialect::Postgres => "SET LOCAL synchronous_commit = on",
-                // It can't be set within a transaction.
-                Dialect::Sqlite => "COMMIT; PRAGMA synchronous = EXTRA; BEGIN",
-            };
-            DB::script(&mut work, script).await?;
-        }
-        Ok::<_, sqlx::Error>(work)
-    });
-    let mut work = begun.await.map_err(|_| sqlx::Error::WorkerCrashed)??;
-    if DB::dialect(&work) == Dialect::Postgres {
-        let millis = i32::try_from(idle.as_millis()).unwrap_or(i32::MAX).max(1);
-        DB::script(&mut work, &format!("SET LOCAL idle_in_transaction_session_timeout = {millis}")).await?;
-    }
-    Ok(work)
+    session.autocommit(&script, &[]).await.map(drop)
 }
 
 /// A column as bytes: SQLite keeps text as text, whatever the column says.
-pub(crate) fn as_bytes<DB: Database>(connection: &DB::Connection, column: &str) -> String {
-    match DB::dialect(connection) {
+pub(crate) fn as_bytes(dialect: Dialect, column: &str) -> String {
+    match dialect {
         Dialect::Postgres => column.to_owned(),
         Dialect::Sqlite => format!("CAST({column} AS BLOB)"),
     }
@@ -119,11 +76,9 @@ mod sealed {
     }
 
     /// sqlx's own traits would put a dozen bounds on each of our users' functions.
-    pub trait Statements: sqlx::Database {
+    pub trait Statements: sqlx::Database + sqlx::database::HasStatementCache {
         fn dialect(connection: &Self::Connection) -> Dialect;
-        /// Any number of statements without arguments.
-        fn script<'a>(on: &'a mut Self::Connection, sql: &'a str) -> BoxFuture<'a, sqlx::Result<()>>;
-        /// One statement, and what it returns.
+        /// One statement, or without values any number, and what they return.
         fn rows<'a>(
             on: &'a mut Self::Connection,
             sql: &'a str,
@@ -161,17 +116,18 @@ macro_rules! speak {
                 $dialect
             }
 
-            fn script<'a>(on: &'a mut Self::Connection, sql: &'a str) -> BoxFuture<'a, sqlx::Result<()>> {
-                let done = on.execute(sql);
-                Box::pin(async move { done.await.map(|_| ()) })
-            }
-
             fn rows<'a>(
                 on: &'a mut Self::Connection,
                 sql: &'a str,
                 values: &'a [Value<'a>],
             ) -> BoxFuture<'a, sqlx::Result<Vec<Self::Row>>> {
-                on.fetch_all(values.iter().fold(sqlx::query::<Self>(sql), |query, value| match *value {
+                if values.is_empty() {
+                    return on.fetch_all(sql);
+                }
+                // A pooler loses named statements. Where the application has some, it is safe to save their round trip.
+                let is_kept = Self::dialect(on) == Dialect::Sqlite || on.cached_statements_size() > 0;
+                let query = sqlx::query::<Self>(sql).persistent(is_kept);
+                on.fetch_all(values.iter().fold(query, |query, value| match *value {
                     Value::Number(number) => query.bind(number),
                     Value::Text(text) => query.bind(text),
                     Value::Bytes(bytes) => query.bind(bytes),

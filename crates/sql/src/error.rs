@@ -105,6 +105,12 @@ pub enum Error {
         #[source]
         cause: Box<semel_client::Error>,
     },
+    /// A sink's handler used a prepared statement that the server lacks, or has from another client. No record is to blame.
+    #[error(
+        "prepared statements are mixed up, as behind a pooler in transaction mode: give the sink a PgPool of its own with a \
+         statement cache, or give every query persistent(false)"
+    )]
+    PreparedStatement(#[source] Box<dyn StdError + Send + Sync>),
     /// The database says why.
     #[error(transparent)]
     Database(#[from] sqlx::Error),
@@ -138,7 +144,7 @@ impl Error {
 }
 
 /// Whether an error, or one of its causes, is trouble of the database's that says nothing about the statement.
-fn is_passing(error: &(dyn StdError + 'static)) -> bool {
+pub(crate) fn is_passing(error: &(dyn StdError + 'static)) -> bool {
     causes::chain(error).any(|error| {
         if let Some(said) = error.downcast_ref::<Box<dyn DatabaseError>>() {
             let code = said.code().unwrap_or_default();
@@ -150,6 +156,12 @@ fn is_passing(error: &(dyn StdError + 'static)) -> bool {
             Some(sqlx::Error::Io(_) | sqlx::Error::Protocol(_) | sqlx::Error::PoolTimedOut)
         )
     })
+}
+
+/// Whether an error, or one of its causes, is PostgreSQL's about a prepared statement that is missing or is there already.
+pub(crate) fn is_about_prepared_statement(error: &(dyn StdError + 'static)) -> bool {
+    let mut said = causes::chain(error).filter_map(|error| error.downcast_ref::<Box<dyn DatabaseError>>());
+    said.any(|said| matches!(said.code().as_deref(), Some("26000" | "42P05")))
 }
 
 /// By SQLSTATE: connection, deadlock or serialization, resources, shutdown, I/O; a lock's or an idle transaction's time-out, and a

@@ -12,7 +12,8 @@
 //! This crate must never:
 //! - go on from a position that the group remembers: only the database's counts;
 //! - pass over records that are gone, or over an outbox's rows that were committed late;
-//! - let a clock decide who may write.
+//! - let a clock decide who may write;
+//! - wait for the database without a limit (`session.rs`).
 //!
 //! Invariants:
 //! - a sink's position moves only from the epoch and offset that its writer read, with the rows of all records in between;
@@ -23,12 +24,17 @@
 mod database;
 mod error;
 mod outbox;
+mod postgres;
+mod session;
 mod sink;
 mod verify;
+mod watchdog;
 
 pub use database::{Database, create_tables};
 pub use error::Error;
 pub use outbox::{OutboxConfig, OutboxRelay, enqueue};
+pub use postgres::connect_postgres;
+pub use session::DEFAULT_TIMEOUT;
 pub use sink::{ExactlyOnceSink, SinkConfig, positions};
 pub use sqlx;
-pub use verify::{Evidence, Finding, Verified, verify};
+pub use verify::{Evidence, Finding, Verified, verify, verify_with_timeout};

@@ -20,10 +20,12 @@ use tokio::time::{Instant, sleep};
 
 use self::receipts::Receipts;
 pub use self::table::enqueue;
-use crate::{Database, Error, create_tables};
-
-/// Between two attempts.
-const RETRY: Duration = Duration::from_millis(250);
+pub(crate) use self::table::enqueue_in;
+use crate::{
+    DEFAULT_TIMEOUT, Database, Error,
+    database::create_missing,
+    session::{RETRY, TimedPool},
+};
 
 /// How an [`OutboxRelay`] works.
 ///
@@ -80,7 +82,7 @@ impl OutboxConfig {
 /// ```
 #[derive(Debug)]
 pub struct OutboxRelay<DB: Database> {
-    pool: Pool<DB>,
+    pool: TimedPool<DB>,
     config: OutboxConfig,
     outbox_id: String,
     receipts: Receipts,
@@ -91,8 +93,27 @@ pub struct OutboxRelay<DB: Database> {
     committing: Option<String>,
 }
 
+/// The rows that one call of [`OutboxRelay::drain`] takes out. They are counted before their commit, whose answer may be lost: the
+/// outbox is not empty until they are gone.
+#[derive(Default)]
+struct Deleted {
+    earlier_rows: usize,
+    last_batch: String,
+    last_rows: usize,
+}
+
+impl Deleted {
+    fn note(&mut self, batch: String, rows: usize) {
+        if batch != self.last_batch {
+            self.earlier_rows += self.last_rows;
+        }
+        (self.last_batch, self.last_rows) = (batch, rows);
+    }
+}
+
 impl<DB: Database> OutboxRelay<DB> {
-    /// Takes the outbox over: an earlier relay is fenced, and ends when it next has something to send.
+    /// Takes the outbox over: an earlier relay is fenced, and ends when it next has something to send. Each wait for the
+    /// database ends after [`DEFAULT_TIMEOUT`].
     ///
     /// Errors: [`Error::OutboxNamedOtherwise`], [`Error::OutboxNameTaken`], and the database's and the cluster's.
     ///
@@ -103,7 +124,27 @@ impl<DB: Database> OutboxRelay<DB> {
     /// # }
     /// ```
     pub async fn open(cluster: &Cluster, pool: Pool<DB>, config: OutboxConfig) -> Result<Self, Error> {
-        create_tables(&pool).await?;
+        Self::open_with_timeout(cluster, pool, config, DEFAULT_TIMEOUT).await
+    }
+
+    /// As [`open`](Self::open), with another limit on each wait for a connection, a statement or a commit. After it the relay takes
+    /// a new connection, and goes on from what the database says.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: semel_client::Cluster, pool: sqlx::PgPool) -> Result<(), semel_sql::Error> {
+    /// let (config, timeout) = (semel_sql::OutboxConfig::new("shop-outbox"), std::time::Duration::from_secs(5));
+    /// let relay = semel_sql::OutboxRelay::open_with_timeout(&cluster, pool, config, timeout).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn open_with_timeout(
+        cluster: &Cluster,
+        pool: Pool<DB>,
+        config: OutboxConfig,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let pool = TimedPool::new(pool, timeout)?;
+        create_missing(&pool).await?;
         let id_if_so_named =
             |(name, id)| if name == config.name { Ok(id) } else { Err(Error::OutboxNamedOtherwise { name }) };
         let known = table::identity(&pool).await?.map(id_if_so_named).transpose()?;
@@ -144,11 +185,11 @@ impl<DB: Database> OutboxRelay<DB> {
     /// # }
     /// ```
     pub async fn drain(&mut self) -> Result<usize, Error> {
-        let (mut rows, mut progress) = (0, Instant::now());
+        let (mut deleted, mut progress) = (Deleted::default(), Instant::now());
         loop {
-            match self.relay_batch().await {
-                Ok(None) => return Ok(rows),
-                Ok(Some(more)) => (rows, progress) = (rows + more, Instant::now()),
+            match self.relay_batch(&mut deleted).await {
+                Ok(false) => return Ok(deleted.earlier_rows + deleted.last_rows),
+                Ok(true) => progress = Instant::now(),
                 Err(error) if !error.is_retriable() => return Err(error),
                 Err(error) if progress.elapsed() >= self.config.task_timeout => {
                     return Err(Error::Stalled { waited: progress.elapsed(), cause: error.into() });
@@ -161,10 +202,10 @@ impl<DB: Database> OutboxRelay<DB> {
         }
     }
 
-    /// `None`: the outbox is empty.
-    async fn relay_batch(&mut self) -> Result<Option<usize>, Error> {
+    /// `false`: the outbox is empty.
+    async fn relay_batch(&mut self, deleted: &mut Deleted) -> Result<bool, Error> {
         let Some(batch) = table::seal(&self.pool, self.config.rows_max.max(1)).await? else {
-            return Ok(None);
+            return Ok(false);
         };
         tracing::trace!(step = "sealed");
         while self.sent.as_ref() != Some(&batch) {
@@ -173,7 +214,11 @@ impl<DB: Database> OutboxRelay<DB> {
             self.sent = self.committing.take();
             tracing::trace!(step = "sent");
         }
-        Ok(Some(table::delete(&self.pool, &batch).await?))
+        let (work, rows) = table::delete(&self.pool, &batch).await?;
+        deleted.note(batch, rows);
+        tracing::trace!(step = "deleting");
+        work.commit().await?;
+        Ok(true)
     }
 
     /// `Ok`: the batch in `committing` is in the log. That is this one, or one whose answer nobody had heard.

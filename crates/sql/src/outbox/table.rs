@@ -1,22 +1,28 @@
 //! The outbox's rows: put in, sealed into a batch, deleted.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use semel_client::{Header, NewRecord, PartitionIndex, ProducerRecord, Timestamp};
 use semel_env::{Entropy as _, RealEntropy};
 use serde_json::Value as Json;
-use sqlx::{Connection, Pool};
+use sqlx::Connection;
 
 use crate::{
     Database, Error,
-    database::{self, Value, as_bytes, required},
+    database::{Value, as_bytes, required},
+    session::{Session, TimedPool},
 };
 
 /// Nothing but statements happens in these transactions.
 const IDLE: Duration = Duration::from_secs(10);
 
+const INSERT: &str = "INSERT INTO semel_outbox (topic, partition_index, record_key, record_value, headers, timestamp_ms) \
+                      VALUES ($1, $2, $3, $4, $5, $6)";
+
 /// Puts a record into the outbox: it is sent, once, if the connection's transaction commits. Programs in other languages do the
 /// same with `INSERT INTO semel_outbox (topic, record_key, record_value) VALUES (…)`.
+///
+/// The connection is the caller's, and so is the timeout. Behind a pooler it must be in a transaction.
 ///
 /// Errors: the database's; the table is made by [`create_tables`](crate::create_tables).
 ///
@@ -35,18 +41,33 @@ where
     DB: Database<Connection = C>,
     C: Connection<Database = DB>,
 {
-    let sql = "INSERT INTO semel_outbox (topic, partition_index, record_key, record_value, headers, timestamp_ms) \
-               VALUES ($1, $2, $3, $4, $5, $6)";
-    let headers = (!record.headers.is_empty()).then(|| write_headers(&record.headers));
-    let values = [
+    let headers = headers_of(&record);
+    DB::rows(connection, INSERT, &row_of(&record, headers.as_deref())).await.map(drop)
+}
+
+/// As [`enqueue`], within the session's timeout.
+pub(crate) async fn enqueue_in<DB: Database>(
+    work: &mut Session<DB>,
+    record: ProducerRecord<'_>,
+) -> sqlx::Result<()> {
+    let headers = headers_of(&record);
+    work.rows(INSERT, &row_of(&record, headers.as_deref())).await.map(drop)
+}
+
+fn headers_of(record: &ProducerRecord<'_>) -> Option<String> {
+    (!record.headers.is_empty()).then(|| write_headers(&record.headers))
+}
+
+/// The values of [`INSERT`].
+fn row_of<'a>(record: &'a ProducerRecord<'_>, headers: Option<&'a str>) -> [Value<'a>; 6] {
+    [
         record.topic.into(),
         Value::Number(record.partition.map(|partition| partition.get().into())),
         Value::Bytes(record.key.as_deref()),
         Value::Bytes(record.value.as_deref()),
-        Value::Text(headers.as_deref()),
+        Value::Text(headers),
         Value::Number(record.timestamp.map(Timestamp::get)),
-    ];
-    DB::rows(connection, sql, &values).await.map(|_| ())
+    ]
 }
 
 /// One row.
@@ -84,65 +105,80 @@ impl Entry {
 }
 
 /// The outbox's name and id, if a relay has had it.
-pub(super) async fn identity<DB: Database>(pool: &Pool<DB>) -> sqlx::Result<Option<(String, String)>> {
-    let row = DB::rows(&mut *pool.acquire().await?, "SELECT name, outbox_id FROM semel_outbox_relay", &[])
-        .await?
-        .pop();
+pub(super) async fn identity<DB: Database>(pool: &TimedPool<DB>) -> sqlx::Result<Option<(String, String)>> {
+    let row = pool.query_retrying("SELECT name, outbox_id FROM semel_outbox_relay", &[]).await?.pop();
     row.map(|row| Ok((required(DB::text(&row, 0))?, required(DB::text(&row, 1))?))).transpose()
 }
 
 /// Gives the outbox a name and an id, unless it has them; those that it has then.
-pub(super) async fn christen<DB: Database>(pool: &Pool<DB>, name: &str) -> sqlx::Result<(String, String)> {
+pub(super) async fn christen<DB: Database>(
+    pool: &TimedPool<DB>,
+    name: &str,
+) -> sqlx::Result<(String, String)> {
     let sql =
         "INSERT INTO semel_outbox_relay (one, name, outbox_id) VALUES (1, $1, $2) ON CONFLICT DO NOTHING";
     let id = RealEntropy.uuid().to_string();
-    DB::rows(&mut *pool.acquire().await?, sql, &[name.into(), id.as_str().into()]).await?;
+    pool.query_retrying(sql, &[name.into(), id.as_str().into()]).await?;
     identity(pool).await?.ok_or(sqlx::Error::RowNotFound)
 }
 
 /// The batch that is sealed; if none is, the oldest `rows_max` rows become one. `None`: the outbox is empty.
 ///
 /// A batch is named at random and not counted: after a restore a number would come again, and new rows pass for sent.
-pub(super) async fn seal<DB: Database>(pool: &Pool<DB>, rows_max: u32) -> sqlx::Result<Option<String>> {
+pub(super) async fn seal<DB: Database>(pool: &TimedPool<DB>, rows_max: u32) -> sqlx::Result<Option<String>> {
     // An idle relay writes nothing.
-    if DB::rows(&mut *pool.acquire().await?, "SELECT id FROM semel_outbox LIMIT 1", &[]).await?.is_empty() {
+    if pool.query("SELECT id FROM semel_outbox LIMIT 1", &[]).await?.is_empty() {
         return Ok(None);
     }
     let new = RealEntropy.uuid().to_string();
-    let mut work = database::begin_durable(pool, IDLE).await?;
+    let mut work = pool.begin_durable(idle(pool)).await?;
     let sql = "UPDATE semel_outbox_relay SET batch = COALESCE(batch, $1) RETURNING batch";
-    let row =
-        DB::rows(&mut work, sql, &[new.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
+    let row = work.rows(sql, &[new.as_str().into()]).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
     let batch = required(DB::text(&row, 0))?;
     if batch == new {
         let sql = "UPDATE semel_outbox SET batch = $1 WHERE id IN (SELECT id FROM semel_outbox ORDER BY id LIMIT $2)";
-        DB::rows(&mut work, sql, &[new.as_str().into(), i64::from(rows_max).into()]).await?;
+        work.rows(sql, &[new.as_str().into(), i64::from(rows_max).into()]).await?;
     }
     tracing::trace!(step = "sealing");
     work.commit().await?;
     Ok(Some(batch))
 }
 
-/// By id.
-pub(super) async fn entries<DB: Database>(pool: &Pool<DB>, batch: &str) -> Result<Vec<Entry>, Error> {
-    let mut connection = pool.acquire().await?;
-    let [key, value] = ["record_key", "record_value"].map(|column| as_bytes::<DB>(&connection, column));
+/// The rows of a sealed batch, by id.
+pub(super) async fn entries<DB: Database>(pool: &TimedPool<DB>, batch: &str) -> Result<Vec<Entry>, Error> {
+    // It locks nothing, and a large batch may still be on its way when the server is done.
+    let mut work = pool.begin(pool.timeout()).await?;
+    let batch = [batch.into()];
+    // In a failover this may be a standby that lacks the seal yet. The batch would seem empty, and be deleted as sent.
+    if work.rows("SELECT one FROM semel_outbox_relay WHERE batch = $1", &batch).await?.is_empty() {
+        return Err(
+            sqlx::Error::Io(io::Error::other("this server does not have the batch that was sealed")).into()
+        );
+    }
+    let [key, value] = ["record_key", "record_value"].map(|column| as_bytes(work.dialect(), column));
     let sql = format!(
         "SELECT id, topic, partition_index, {key}, {value}, headers, timestamp_ms FROM semel_outbox WHERE batch = $1 ORDER BY id"
     );
-    DB::rows(&mut connection, &sql, &[batch.into()]).await?.iter().map(Entry::read::<DB>).collect()
+    let rows = work.rows(&sql, &batch).await?;
+    work.commit().await?;
+    rows.iter().map(Entry::read::<DB>).collect()
 }
 
-/// Deletes a batch that the log has; how many rows it had.
-pub(super) async fn delete<DB: Database>(pool: &Pool<DB>, batch: &str) -> sqlx::Result<usize> {
-    let mut work = database::begin(pool, IDLE).await?;
+/// Deletes a batch that the log has, in a transaction that is yet to be committed; how many rows it had.
+pub(super) async fn delete<DB: Database>(
+    pool: &TimedPool<DB>,
+    batch: &str,
+) -> sqlx::Result<(Session<DB>, usize)> {
+    let mut work = pool.begin(idle(pool)).await?;
     let batch = [batch.into()];
-    DB::rows(&mut work, "UPDATE semel_outbox_relay SET batch = NULL WHERE batch = $1", &batch).await?;
-    let rows =
-        DB::rows(&mut work, "DELETE FROM semel_outbox WHERE batch = $1 RETURNING id", &batch).await?.len();
-    tracing::trace!(step = "deleting");
-    work.commit().await?;
-    Ok(rows)
+    work.rows("UPDATE semel_outbox_relay SET batch = NULL WHERE batch = $1", &batch).await?;
+    let rows = work.rows("DELETE FROM semel_outbox WHERE batch = $1 RETURNING id", &batch).await?.len();
+    Ok((work, rows))
+}
+
+/// The locks of a lost connection are gone by the time that the relay has noticed.
+fn idle<DB: Database>(pool: &TimedPool<DB>) -> Duration {
+    IDLE.min(pool.timeout())
 }
 
 fn write_headers(headers: &[Header]) -> String {
@@ -168,6 +204,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::{DEFAULT_TIMEOUT, session::tests::sqlite};
 
     proptest! {
         #[test]
@@ -181,20 +218,26 @@ mod tests {
     /// A seal that a power cut undoes is made again under another name, and its rows are sent twice.
     #[tokio::test]
     async fn sqlite_seals_with_the_syncs_that_outlast_a_power_cut() {
-        let pool = sqlx::sqlite::SqlitePoolOptions::new()
-            .max_connections(1)
-            .connect("sqlite::memory:")
-            .await
-            .unwrap();
-        crate::create_tables(&pool).await.unwrap();
+        let pool = sqlite(DEFAULT_TIMEOUT).await;
         christen(&pool, "outbox").await.unwrap();
         let script = "PRAGMA synchronous = NORMAL; CREATE TABLE seen (level INTEGER);
             CREATE TRIGGER sealed AFTER UPDATE ON semel_outbox BEGIN INSERT INTO seen SELECT * FROM pragma_synchronous; END;
             INSERT INTO semel_outbox (topic) VALUES ('t')";
-        sqlx::raw_sql(script).execute(&pool).await.unwrap();
+        pool.query(script, &[]).await.unwrap();
         assert!(seal(&pool, 10).await.unwrap().is_some());
-        let levels: Vec<i64> = sqlx::query_scalar("SELECT level FROM seen").fetch_all(&pool).await.unwrap();
+        let seen = pool.query("SELECT level FROM seen", &[]).await.unwrap();
+        let levels: Vec<i64> = seen.iter().map(|row| sqlx::Row::get(row, 0)).collect();
         assert_eq!(levels, [3], "EXTRA");
+    }
+
+    #[tokio::test]
+    async fn a_server_that_lacks_the_seal_does_not_give_an_empty_batch() {
+        let pool = sqlite(DEFAULT_TIMEOUT).await;
+        christen(&pool, "outbox").await.unwrap();
+        pool.query("INSERT INTO semel_outbox (topic) VALUES ('t')", &[]).await.unwrap();
+        assert!(entries(&pool, "sealed elsewhere").await.is_err_and(|error| error.is_retriable()));
+        let batch = seal(&pool, 10).await.unwrap().unwrap();
+        assert_eq!(entries(&pool, &batch).await.unwrap().len(), 1);
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub struct SinkConfig {
     /// and an [`OutboxRelay`](crate::OutboxRelay) takes them to their topic. `None`: the first of them ends the sink.
     pub dead_letters: Option<DeadLetters>,
     /// How long the handler may leave its transaction without a statement, until PostgreSQL ends it: so long a process that stands
-    /// still holds its successor up. With SQLite it does until it goes on or is killed. 60 s.
+    /// still, or a lost connection, holds its successor up. With SQLite it does until it goes on or is killed. 60 s.
     pub idle_timeout: Duration,
     /// How long the database may be away, until the sink ends with [`Error::Stalled`](crate::Error::Stalled). 5 min.
     pub task_timeout: Duration,

@@ -27,15 +27,23 @@ use semel_client::{
 use semel_client_core::consumer::trials::{self, Blame, Handled, Trials, Verdict};
 use semel_env::{Entropy as _, RealEntropy};
 use semel_model::Millis;
-use sqlx::{Pool, Transaction};
+use sqlx::Pool;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::table::{Claim, Rows, Span};
 pub use self::{config::SinkConfig, table::positions};
-use crate::{Database, Error, create_tables, database, enqueue};
+use crate::{
+    DEFAULT_TIMEOUT, Database, Error,
+    database::create_missing,
+    error::is_about_prepared_statement,
+    outbox::enqueue_in,
+    session::{Session, TimedPool},
+};
 
 /// How often positions follow over what is no record, and the group hears of them.
 const TICK: Duration = Duration::from_secs(1);
+/// How often positions are read back, to notice a database that has lost commits.
+const AUDIT: Duration = Duration::from_secs(5);
 /// For the group's word on a member. It may need a poll first, which comes after this.
 const GROUP_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -65,14 +73,15 @@ const GROUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// |---|---|
 /// | the process, at any step | The next one goes on from the database's position. |
 /// | it stands still, and another takes over | Its next transaction finds a higher epoch and changes nothing. |
-/// | the database: away, full, a deadlock, a commit without an answer | What does not count comes again, for as long as [`task_timeout`](SinkConfig::task_timeout). |
+/// | the database: away, silent, full, a deadlock, a commit without an answer | What does not count comes again, for as long as [`task_timeout`](SinkConfig::task_timeout). |
+/// | it loses commits, in a failover or a restore | Their positions are lost with them, and the records come again. |
 /// | the handler, otherwise | The record is found and goes to the [`dead_letters`](SinkConfig::dead_letters); without them [`Error::Handler`]. |
 /// | records are deleted before they were read | [`Error::OutOfRange`]: nothing is passed over unasked. |
 ///
 /// The group gets the positions too, a second later, so that its lag can be watched as any other's. They are never read back.
 pub struct ExactlyOnceSink<DB: Database> {
     cluster: Cluster,
-    pool: Pool<DB>,
+    pool: TimedPool<DB>,
     name: String,
     config: SinkConfig,
     consumer: Consumer,
@@ -82,6 +91,7 @@ pub struct ExactlyOnceSink<DB: Database> {
     unfinished: Option<TopicPartition>,
     opened: Instant,
     next_tick: Instant,
+    next_audit: Instant,
 }
 
 /// The partitions that the group has given; `None`: not claimed yet. Changes by itself only within a poll.
@@ -90,12 +100,12 @@ struct Claims(Arc<Mutex<BTreeMap<TopicPartition, Option<Claim>>>>);
 
 /// A transaction in which the position has moved already.
 struct Begun<DB: Database> {
-    work: Transaction<'static, DB>,
+    work: Session<DB>,
     claim: Claim,
 }
 
 impl<DB: Database> ExactlyOnceSink<DB> {
-    /// Makes its tables if need be, and joins its group.
+    /// Makes its tables if need be, and joins its group. Each wait for the database ends after [`DEFAULT_TIMEOUT`].
     ///
     /// Errors: [`Error::Database`], [`Error::Config`]; [`Error::Cluster`] for a dead-letter topic that isn't there.
     ///
@@ -109,6 +119,29 @@ impl<DB: Database> ExactlyOnceSink<DB> {
     /// # }
     /// ```
     pub async fn open(cluster: &Cluster, pool: Pool<DB>, config: SinkConfig) -> Result<Self, Error> {
+        Self::open_with_timeout(cluster, pool, config, DEFAULT_TIMEOUT).await
+    }
+
+    /// As [`open`](Self::open), with another limit on each wait for a connection, a statement or a commit. After it the sink takes
+    /// a new connection, and goes on from the database's position.
+    ///
+    /// PostgreSQL ends each statement of the handler after `timeout` too. A handler that nothing wakes for longer than both that and
+    /// [`idle_timeout`](SinkConfig::idle_timeout) has lost its connection: it is dropped, and gets its records again.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: semel_client::Cluster, pool: sqlx::PgPool) -> Result<(), semel_sql::Error> {
+    /// let (config, timeout) = (semel_sql::SinkConfig::new("ledger", ["payments"]), std::time::Duration::from_secs(5));
+    /// let ledger = semel_sql::ExactlyOnceSink::open_with_timeout(&cluster, pool, config, timeout).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn open_with_timeout(
+        cluster: &Cluster,
+        pool: Pool<DB>,
+        config: SinkConfig,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let pool = TimedPool::new(pool, timeout)?;
         let name = config.consumer.group_id.clone().ok_or(ConsumerError::NoGroup)?;
         let mut trials =
             trials::Config { task_timeout: Millis::of(config.task_timeout), ..trials::Config::default() };
@@ -116,7 +149,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
             trials = trials.with(letters, &config.topics, Millis::of(config.consumer.max_poll_interval))?;
             cluster.topic(&letters.topic).await?;
         }
-        create_tables(&pool).await?;
+        create_missing(&pool).await?;
         let claims = Claims::default();
         let consumer = ConsumerConfig {
             auto_commit: None,
@@ -139,6 +172,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
             unfinished: None,
             opened,
             next_tick: opened,
+            next_audit: opened + AUDIT,
         })
     }
 
@@ -231,7 +265,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         let topic_id = cluster.admin().describe_topic(topic).await?.topic_id;
         let stable = cluster.offsets(topic, partition.partition, Isolation::ReadCommitted).await?;
         let first = if self.config.consumer.reset == Reset::Latest { stable.end } else { stable.start };
-        let mut work = database::begin(&self.pool, self.config.idle_timeout).await?;
+        let mut work = self.pool.begin(self.config.idle_timeout).await?;
         let claim = Rows { sink: &self.name, partition }.claim::<DB>(&mut work, &topic_id, first).await?;
         let claim = claim.ok_or_else(|| Error::TopicReplaced { topic: topic.to_owned() })?;
         tracing::trace!(step = "claiming");
@@ -259,6 +293,10 @@ impl<DB: Database> ExactlyOnceSink<DB> {
                 passed.push(nothing_before(&partition, position));
             }
         }
+        if Instant::now() >= self.next_audit {
+            passed.extend(self.lost_positions().await);
+            self.next_audit = Instant::now() + AUDIT;
+        }
         for nothing in passed {
             let moved = match self.begin(&nothing).await {
                 Ok(Some(begun)) => self.commit(begun, &nothing).await,
@@ -272,6 +310,18 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         self.tell_group();
         self.next_tick = Instant::now() + TICK;
         Ok(())
+    }
+
+    /// The claimed positions that the database is behind. Unless it is asked, only a partition's next record would bring that out.
+    async fn lost_positions(&mut self) -> Vec<Handled> {
+        // A database that is away ends only a sink that has something to write.
+        let Ok(stored) = table::stored_positions(&self.pool, &self.name).await else { return Vec::new() };
+        let mut lost = self.claims.positions();
+        lost.retain(|(partition, next)| {
+            stored.get(partition).is_none_or(|stored| stored < next)
+                && self.unfinished.as_ref() != Some(partition)
+        });
+        lost.iter().map(|(partition, next)| nothing_before(partition, *next)).collect()
     }
 
     fn tell_group(&self) {
@@ -324,20 +374,21 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         E: Into<Box<dyn StdError + Send + Sync>>,
         H: AsyncFnMut(&[Record], &mut DB::Connection) -> Result<(), E>,
     {
-        let blamed =
-            |cause| Error::Handler { partition: handled.partition.clone(), offset: handled.first, cause };
         let Some(mut begun) = self.begin(handled).await? else { return Ok(false) };
-        let result = handler(records, &mut begun.work).await.map_err(Into::into);
+        let (connection, watchdog) = begun.work.lend(self.config.idle_timeout);
+        let result =
+            watchdog.watch(handler(records, connection)).await.map(|result| result.map_err(Into::into));
+        let Some(result) = result else { return Err(begun.work.abandon(watchdog).into()) };
         if let Err(cause) = result {
             // If even this fails the records are not to blame, whatever the handler made of its error.
             begun.work.rollback().await?;
-            return Err(blamed(cause));
+            return Err(blame(handled, cause));
         }
         tracing::trace!(step = "handled");
         match self.commit(begun, handled).await {
             Ok(()) => Ok(true),
             // A deferred constraint, or a statement whose failure the handler kept to itself.
-            Err(Error::Database(cause @ sqlx::Error::Database(_))) => Err(blamed(cause.into())),
+            Err(Error::Database(cause @ sqlx::Error::Database(_))) => Err(blame(handled, cause.into())),
             Err(error) => Err(error),
         }
     }
@@ -347,7 +398,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
             return Ok(());
         };
         let error = letter.error.clone();
-        enqueue(&mut *begun.work, letter.write().to(&letters.topic)).await?;
+        enqueue_in(&mut begun.work, letter.write().to(&letters.topic)).await?;
         tracing::trace!(step = "burying");
         self.commit(begun, handled).await?;
         tracing::warn!(
@@ -361,7 +412,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
     async fn begin(&mut self, handled: &Handled) -> Result<Option<Begun<DB>>, Error> {
         let partition = &handled.partition;
         let Some(claim) = self.claims.get(partition) else { return Ok(None) };
-        let mut work = database::begin(&self.pool, self.config.idle_timeout).await?;
+        let mut work = self.pool.begin(self.config.idle_timeout).await?;
         if (Rows { sink: &self.name, partition }).advance::<DB>(&mut work, claim, handled.last.next()).await?
         {
             tracing::trace!(step = "begun");
@@ -429,6 +480,15 @@ pub(crate) async fn log_start(
     } else {
         Err(Error::OutOfRange { partition: of.clone(), offset, start, end })
     }
+}
+
+/// The error for what went wrong in a handler's transaction.
+fn blame(handled: &Handled, cause: Box<dyn StdError + Send + Sync>) -> Error {
+    // Or a pooler would make dead letters of good records.
+    if is_about_prepared_statement(&*cause) {
+        return Error::PreparedStatement(cause);
+    }
+    Error::Handler { partition: handled.partition.clone(), offset: handled.first, cause }
 }
 
 /// No records, and a position behind them.

@@ -6,15 +6,18 @@ use semel_client::{Offset, TopicPartition};
 use sqlx::Pool;
 
 use crate::{
-    Database, Error,
+    DEFAULT_TIMEOUT, Database, Error,
     database::{Value, required},
+    session::{Session, TimedPool},
 };
 
 const WHERE: &str = "WHERE sink = $1 AND topic = $2 AND partition_index = $3";
+const PROGRESS: &str = "SELECT topic, partition_index, topic_id, first_offset, next_offset FROM semel_sink_positions \
+                        WHERE sink = $1 ORDER BY topic, partition_index";
 
 /// How far a sink has come: the next offset of each partition that it has ever had.
 ///
-/// Errors: [`Error::Database`].
+/// Errors: [`Error::Database`], also after [`DEFAULT_TIMEOUT`] without an answer.
 ///
 /// ```no_run
 /// # async fn example(pool: sqlx::PgPool) -> Result<(), semel_sql::Error> {
@@ -28,7 +31,14 @@ pub async fn positions<DB: Database>(
     pool: &Pool<DB>,
     sink: &str,
 ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
-    let all = progress(pool, sink).await?;
+    Ok(stored_positions(&TimedPool::new(pool.clone(), DEFAULT_TIMEOUT)?, sink).await?)
+}
+
+pub(super) async fn stored_positions<DB: Database>(
+    pool: &TimedPool<DB>,
+    sink: &str,
+) -> sqlx::Result<BTreeMap<TopicPartition, Offset>> {
+    let all = read_progress::<DB>(&pool.query(PROGRESS, &[sink.into()]).await?)?;
     Ok(all.into_iter().map(|one| (one.partition, one.next)).collect())
 }
 
@@ -56,10 +66,11 @@ pub(super) struct Claim {
     pub(super) next: Offset,
 }
 
-pub(crate) async fn progress<DB: Database>(pool: &Pool<DB>, sink: &str) -> sqlx::Result<Vec<Progress>> {
-    let sql = "SELECT topic, partition_index, topic_id, first_offset, next_offset FROM semel_sink_positions \
-               WHERE sink = $1 ORDER BY topic, partition_index";
-    let rows = DB::rows(&mut *pool.acquire().await?, sql, &[sink.into()]).await?;
+pub(crate) async fn progress<DB: Database>(pool: &TimedPool<DB>, sink: &str) -> sqlx::Result<Vec<Progress>> {
+    read_progress::<DB>(&pool.query_retrying(PROGRESS, &[sink.into()]).await?)
+}
+
+fn read_progress<DB: Database>(rows: &[DB::Row]) -> sqlx::Result<Vec<Progress>> {
     let read = |row| {
         let index = i32::try_from(required(DB::number(row, 1))?);
         let index = index.map_err(|error| sqlx::Error::Decode(error.into()))?;
@@ -84,7 +95,7 @@ impl<'a> Rows<'a> {
     /// Raises the epoch, which fences every earlier writer; a new partition begins at `first`. `None`: the row is of another topic.
     pub(super) async fn claim<DB: Database>(
         self,
-        work: &mut DB::Connection,
+        work: &mut Session<DB>,
         topic_id: &'a str,
         first: Offset,
     ) -> sqlx::Result<Option<Claim>> {
@@ -93,11 +104,11 @@ impl<'a> Rows<'a> {
                    ON CONFLICT (sink, topic, partition_index) DO UPDATE SET epoch = old.epoch + 1 WHERE old.topic_id = $4 \
                    RETURNING epoch, next_offset";
         let values = self.with([topic_id.into(), first.get().into()]);
-        let Some(row) = DB::rows(work, sql, &values).await?.pop() else { return Ok(None) };
+        let Some(row) = work.rows(sql, &values).await?.pop() else { return Ok(None) };
         let claim = Claim { epoch: required(DB::number(&row, 0))?, next: offset::<DB>(&row, 1)? };
         if claim.epoch == 0 {
             // Whoever deletes a position begins anew, and so do the epochs.
-            DB::rows(work, &format!("DELETE FROM semel_sink_journal {WHERE}"), &self.with([])).await?;
+            work.rows(&format!("DELETE FROM semel_sink_journal {WHERE}"), &self.with([])).await?;
         }
         Ok(Some(claim))
     }
@@ -106,7 +117,7 @@ impl<'a> Rows<'a> {
     /// whose answer was lost and for a database that was restored.
     pub(super) async fn advance<DB: Database>(
         self,
-        work: &mut DB::Connection,
+        work: &mut Session<DB>,
         claim: Claim,
         next: Offset,
     ) -> sqlx::Result<bool> {
@@ -114,13 +125,13 @@ impl<'a> Rows<'a> {
             "UPDATE semel_sink_positions SET next_offset = $6 {WHERE} AND epoch = $4 AND next_offset = $5 RETURNING epoch"
         );
         let values = self.with([claim.epoch, claim.next.get(), next.get()].map(Value::from));
-        Ok(!DB::rows(work, &sql, &values).await?.is_empty())
+        Ok(!work.rows(&sql, &values).await?.is_empty())
     }
 
     /// Adds to what the journal has of an epoch.
     pub(super) async fn note<DB: Database>(
         self,
-        work: &mut DB::Connection,
+        work: &mut Session<DB>,
         epoch: i64,
         span: Span,
     ) -> sqlx::Result<()> {
@@ -128,15 +139,15 @@ impl<'a> Rows<'a> {
                    VALUES ($1, $2, $3, $4, $5, $6, $7) \
                    ON CONFLICT (sink, topic, partition_index, epoch) DO UPDATE SET next_offset = $6, records = old.records + $7";
         let values = self.with([epoch, span.first.get(), span.next.get(), span.records].map(Value::from));
-        DB::rows(work, sql, &values).await.map(|_| ())
+        work.rows(sql, &values).await.map(|_| ())
     }
 
     /// By first offset.
-    pub(crate) async fn journal<DB: Database>(self, pool: &Pool<DB>) -> sqlx::Result<Vec<Span>> {
+    pub(crate) async fn journal<DB: Database>(self, pool: &TimedPool<DB>) -> sqlx::Result<Vec<Span>> {
         let sql = format!(
             "SELECT first_offset, next_offset, records FROM semel_sink_journal {WHERE} ORDER BY first_offset"
         );
-        let rows = DB::rows(&mut *pool.acquire().await?, &sql, &self.with([])).await?;
+        let rows = pool.query_retrying(&sql, &self.with([])).await?;
         let read = |row| {
             let records = required(DB::number(row, 2))?;
             Ok(Span { first: offset::<DB>(row, 0)?, next: offset::<DB>(row, 1)?, records })

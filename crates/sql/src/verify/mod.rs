@@ -2,7 +2,7 @@
 
 mod tally;
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use semel_client::{Cluster, Isolation, Offset, ReadOptions, Resource, TopicPartition};
 use sqlx::Pool;
@@ -10,8 +10,9 @@ use sqlx::Pool;
 use self::tally::Tally;
 pub use self::tally::{Finding, Verified};
 use crate::{
-    Database, Error,
+    DEFAULT_TIMEOUT, Database, Error,
     database::Value,
+    session::TimedPool,
     sink::table::{self, Progress, Rows, Span},
 };
 
@@ -33,7 +34,7 @@ pub enum Evidence {
 }
 
 /// Holds a sink's database against the committed records of the log, partition by partition. It changes nothing, and the sink may
-/// run meanwhile.
+/// run meanwhile. Each wait for the database ends after [`DEFAULT_TIMEOUT`].
 ///
 /// Errors: [`Error::UnknownSink`], [`Error::TopicReplaced`], [`Error::OutOfRange`], and the database's and the cluster's.
 ///
@@ -51,6 +52,27 @@ pub async fn verify<DB: Database>(
     sink: &str,
     evidence: &Evidence,
 ) -> Result<Vec<Verified>, Error> {
+    verify_with_timeout(cluster, pool, sink, evidence, DEFAULT_TIMEOUT).await
+}
+
+/// As [`verify`], with another limit on each wait for a connection or a query. A query that fails for a reason that may pass, such
+/// as a failover, is tried again for four times as long.
+///
+/// ```no_run
+/// # async fn example(cluster: semel_client::Cluster, pool: sqlx::PgPool) -> Result<(), semel_sql::Error> {
+/// let timeout = std::time::Duration::from_secs(600);
+/// let found = semel_sql::verify_with_timeout(&cluster, &pool, "ledger", &semel_sql::Evidence::Journal, timeout).await?;
+/// # Ok(())
+/// # }
+/// ```
+pub async fn verify_with_timeout<DB: Database>(
+    cluster: &Cluster,
+    pool: &Pool<DB>,
+    sink: &str,
+    evidence: &Evidence,
+    timeout: Duration,
+) -> Result<Vec<Verified>, Error> {
+    let pool = &TimedPool::new(pool.clone(), timeout)?;
     let mut found = Vec::new();
     // Positions first: what is read later has everything up to them.
     for progress in table::progress(pool, sink).await? {
@@ -99,7 +121,7 @@ async fn is_compacted(cluster: &Cluster, topic: &str) -> Result<bool, Error> {
 }
 
 async fn rows<DB: Database>(
-    pool: &Pool<DB>,
+    pool: &TimedPool<DB>,
     query: &str,
     of: &TopicPartition,
     window: &Range<Offset>,
@@ -111,8 +133,7 @@ async fn rows<DB: Database>(
     );
     let [partition, from, until] =
         [of.partition.get().into(), window.start.get(), window.end.get()].map(Value::from);
-    let rows =
-        DB::rows(&mut *pool.acquire().await?, &sql, &[(&*of.topic).into(), partition, from, until]).await?;
+    let rows = pool.query_retrying(&sql, &[(&*of.topic).into(), partition, from, until]).await?;
     let span = |first: Offset| Span { first, next: first.next(), records: 1 };
     rows.iter().map(|row| table::offset::<DB>(row, 0).map(span)).collect()
 }

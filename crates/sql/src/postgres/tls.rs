@@ -1,0 +1,156 @@
+//! libpq's parameters of TLS: from the URL, else from the environment, else from `~/.postgresql`.
+
+use std::{
+    fmt::Display,
+    io,
+    path::{Path, PathBuf},
+};
+
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
+use sqlx::postgres::PgSslMode;
+use url::Url;
+
+/// Parameters that ask for what is not done here, their variables, and the values that ask for nothing.
+const UNSUPPORTED: [(&str, &str, &[&str]); 9] = [
+    ("sslcrl", "PGSSLCRL", &[]),
+    ("sslcrldir", "PGSSLCRLDIR", &[]),
+    ("sslpassword", "", &[]),
+    ("sslcertmode", "PGSSLCERTMODE", &["allow"]),
+    ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
+    ("requirepeer", "PGREQUIREPEER", &[]),
+    ("require_auth", "PGREQUIREAUTH", &[]),
+    ("channel_binding", "PGCHANNELBINDING", &["disable", "prefer"]),
+    ("gssencmode", "PGGSSENCMODE", &["disable", "prefer"]),
+];
+
+/// How a connection is encrypted.
+#[derive(Clone, Debug)]
+pub(super) struct TlsOptions {
+    /// `require` with a root has become `verify-ca`, and `verify-ca` always has one.
+    pub(super) mode: PgSslMode,
+    /// The file of the only CAs that are trusted; `None`: the system's.
+    pub(super) root: Option<PathBuf>,
+    /// The files of the client's certificate and key.
+    pub(super) client: Option<(PathBuf, PathBuf)>,
+}
+
+/// The client's chain of certificates, and its key.
+pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
+
+impl TlsOptions {
+    /// Errors: `Configuration`, naming the parameter.
+    pub(super) fn read(url: &Url, variable: impl Fn(&str) -> Option<String>) -> sqlx::Result<Self> {
+        let in_url = |names: &[&str]| {
+            let values = url.query_pairs().filter(|(name, _)| names.contains(&&**name));
+            values.last().map(|(_, value)| value.into_owned())
+        };
+        let given =
+            |names: &[&str], name| in_url(names).or_else(|| variable(name)).filter(|value| !value.is_empty());
+        let file = |given: Option<String>, default| {
+            let default = variable("HOME").map(|home| Path::new(&home).join(".postgresql").join(default));
+            given.map(PathBuf::from).or(default.filter(|path| path.is_file()))
+        };
+        for (parameter, name, harmless) in UNSUPPORTED {
+            if given(&[parameter], name).is_some_and(|value| !harmless.contains(&&*value)) {
+                // Without the value, which may be a password.
+                let source = if in_url(&[parameter]).is_some() { parameter } else { name };
+                return Err(invalid(match harmless {
+                    [] => format!("{source} is not supported: leave it out"),
+                    _ => format!("{source} is supported only as {}", harmless.join(" or ")),
+                }));
+            }
+        }
+        // sqlx's spellings count too, and JDBC's `ssl=true` as it does for libpq.
+        let jdbc = in_url(&["ssl"]).filter(|value| value == "true").map(|_| "require".to_owned());
+        let mode = in_url(&["sslmode", "ssl-mode"]).or(jdbc).or_else(|| given(&[], "PGSSLMODE"));
+        let mode = mode.map(|mode| parse_mode(&mode)).transpose()?;
+        let (mode, root) = match given(&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT") {
+            Some(root) if root == "system" => match mode {
+                None | Some(PgSslMode::VerifyFull) => (PgSslMode::VerifyFull, None),
+                Some(_) => return Err(invalid("sslrootcert=system needs sslmode=verify-full")),
+            },
+            root => match (mode.unwrap_or_default(), file(root, "root.crt")) {
+                // Anybody can get a certificate for some name from the system's CAs.
+                (PgSslMode::VerifyCa, None) => return Err(invalid("sslmode=verify-ca needs sslrootcert")),
+                (PgSslMode::Require, Some(root)) => (PgSslMode::VerifyCa, Some(root)),
+                both => both,
+            },
+        };
+        let certificate = file(given(&["sslcert", "ssl-cert"], "PGSSLCERT"), "postgresql.crt");
+        let key = file(given(&["sslkey", "ssl-key"], "PGSSLKEY"), "postgresql.key");
+        let client = match (certificate, key) {
+            _ if matches!(mode, PgSslMode::Disable) => None,
+            (Some(_), None) => return Err(invalid("sslcert needs sslkey")),
+            (certificate, key) => certificate.zip(key),
+        };
+        Ok(Self { mode, root, client })
+    }
+
+    /// Reads the client's files. Errors name the file.
+    pub(super) fn identity(&self) -> io::Result<Option<Identity>> {
+        let Some((certificate, key)) = &self.client else { return Ok(None) };
+        let chain = certificates("sslcert", certificate)?;
+        let key = PrivateKeyDer::from_pem_file(key).map_err(|error| {
+            unusable("sslkey", key, format!("{error}; it must be PEM without a password"))
+        })?;
+        Ok(Some((chain, key)))
+    }
+}
+
+/// Those of a PEM file, at least one.
+pub(super) fn certificates(parameter: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
+    match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+        Ok(all) if all.is_empty() => Err(unusable(parameter, path, "it has no certificate in PEM")),
+        all => all.map_err(|error| unusable(parameter, path, error)),
+    }
+}
+
+pub(super) fn unusable(parameter: &str, path: &Path, why: impl Display) -> io::Error {
+    io::Error::other(format!("cannot use {parameter} {}: {why}", path.display()))
+}
+
+/// sqlx takes a misspelt `PGSSLMODE` for `prefer`.
+fn parse_mode(mode: &str) -> sqlx::Result<PgSslMode> {
+    let modes = "disable, allow, prefer, require, verify-ca or verify-full";
+    mode.parse().map_err(|_| invalid(format!("sslmode is {mode:?}, and must be {modes}")))
+}
+
+pub(super) fn invalid(what: impl Into<String>) -> sqlx::Error {
+    sqlx::Error::Configuration(what.into().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_mean_what_they_mean_to_libpq() {
+        for (query, environment, expected) in [
+            ("", "", "Prefer None"),
+            ("ssl=true", "", "Require None"),
+            ("", "PGSSLMODE=require", "Require None"),
+            ("sslmode=disable", "PGSSLMODE=require", "Disable None"),
+            ("sslmode=require", "PGSSLROOTCERT=ca", r#"VerifyCa Some("ca")"#),
+            ("sslmode=require&sslrootcert=", "PGSSLROOTCERT=ca", "Require None"),
+            ("sslrootcert=system", "", "VerifyFull None"),
+            ("channel_binding=prefer", "", "Prefer None"),
+            ("", "PGSSLMODE=required", r#"sslmode is "required""#),
+            ("sslmode=require&sslrootcert=system", "", "needs sslmode=verify-full"),
+            ("sslmode=verify-ca", "", "needs sslrootcert"),
+            ("sslcert=own", "", "needs sslkey"),
+            ("sslcrl=revoked", "", "sslcrl is not supported"),
+            ("", "PGSSLCRL=revoked", "PGSSLCRL is not supported"),
+            ("sslpassword=secret", "", "sslpassword is not supported"),
+            ("ssl_min_protocol_version=TLSv1.3", "", "is supported only as TLSv1 or"),
+            ("channel_binding=require", "", "is supported only as disable or prefer"),
+        ] {
+            let url = format!("postgres://host/shop?{query}").parse().unwrap();
+            let variable = |name: &str| Some(environment.strip_prefix(name)?.strip_prefix('=')?.to_owned());
+            let read = match TlsOptions::read(&url, variable) {
+                Ok(TlsOptions { mode, root, .. }) => format!("{mode:?} {root:?}"),
+                Err(error) => error.to_string(),
+            };
+            assert!(read.contains(expected), "{query} {environment}: {read}");
+        }
+    }
+}
