@@ -1,7 +1,10 @@
 //! Between the log and a database, SQLite and PostgreSQL: sinks, their dead letters, and outboxes, killed at every step.
 
+mod failover;
 mod outbox;
+mod pooler;
 mod sink;
+mod tls;
 mod worker;
 
 use std::process::Command;

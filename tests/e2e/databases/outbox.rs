@@ -125,7 +125,7 @@ fn mistakes_are_named(stage: &mut Stage) -> Result<()> {
 
 impl Stage {
     /// As a program in any language would.
-    fn enqueue(&self, numbers: Range<i64>) -> Result<()> {
+    pub(super) fn enqueue(&self, numbers: Range<i64>) -> Result<()> {
         let rows: Vec<_> = numbers.map(|number| format!("('out', '{number}')")).collect();
         self.sql(&format!("INSERT INTO semel_outbox (topic, record_value) VALUES {}", rows.join(", ")))
             .map(drop)

@@ -137,7 +137,7 @@ fn verify_finds_what_is_wrong(stage: &mut Stage) -> Result<()> {
 
 impl Stage {
     /// In one transaction, even numbers to the first partition; returns when its markers are there.
-    fn write(&self, numbers: impl IntoIterator<Item = i64>) -> Result<()> {
+    pub(super) fn write(&self, numbers: impl IntoIterator<Item = i64>) -> Result<()> {
         self.runtime.block_on(async {
             let producer = || self.client.transactional("writer", TransactionalConfig::default());
             let mut writer = producer().await?;
@@ -155,7 +155,7 @@ impl Stage {
     }
 
     /// Waits until database and group stand at the log's end; then there must be these rows, once each.
-    fn has_applied(&self, expected: impl IntoIterator<Item = i64>) -> Result<()> {
+    pub(super) fn has_applied(&self, expected: impl IntoIterator<Item = i64>) -> Result<()> {
         for partition in [0, 1].map(PartitionIndex) {
             let end =
                 self.runtime.block_on(self.client.offsets("in", partition, Isolation::ReadUncommitted))?.end;
