@@ -322,7 +322,11 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
     let words = ["waits for member greedy", "to give up partitions."];
     cli.names_after("group greedy", "rebalancing", &words, || beat(&mut [&mut greedy, &mut waiting]))?;
 
+    let mut unfit = Member::joined(&node, Protocol::Streams, "unfit", "unfit")?;
     node.conn()?.delete_topic(INPUT)?;
+    cli.names_after("group unfit", "missing_topic", &["do not fit its topology"], || {
+        beat(&mut [&mut unfit])
+    })?;
     cli.names("group pair", "missing_topic", &["topic input, which does not exist"]).map(drop)
 }
 
@@ -476,6 +480,18 @@ fn partitions_without_a_leader_or_under_their_minimum() -> Result<()> {
     cli.names("topic strict", "under_replicated", &["strict-0"])?;
     ensure!(write(&mut Client::open(cluster.kafka_of(0))?, "strict", &[b"x"])? == E::None);
     Ok(())
+}
+
+#[test]
+fn a_leader_that_is_gone_and_that_no_controller_replaces() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    let cli = Cli(cluster.grpc_of(0), "--timeout 2".to_owned());
+    cluster.semel(30, &["topic", "create", "lone", "--assign", "0=2"])?.ok()?;
+    cluster.await_in_sync("lone", 1)?;
+    cli.clears("topic lone", "leader_unavailable")?;
+    cluster.kill_controller(0)?;
+    cluster.kill_broker(1)?;
+    cli.names("topic lone", "leader_unavailable", &["lone-0: broker 2 leads it"]).map(drop)
 }
 
 #[test]
