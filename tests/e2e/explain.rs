@@ -483,10 +483,10 @@ fn partitions_without_a_leader_or_under_their_minimum() -> Result<()> {
 }
 
 #[test]
-fn a_leader_that_is_gone_and_that_no_controller_replaces() -> Result<()> {
+fn long_a_leader_that_is_gone_and_that_no_controller_replaces() -> Result<()> {
     let mut cluster = Cluster::of(1, 2, &[])?;
-    let cli = Cli(cluster.grpc_of(0), "--timeout 2".to_owned());
-    cluster.semel(30, &["topic", "create", "lone", "--assign", "0=2"])?.ok()?;
+    let cli = Cli(cluster.grpc_of(0), String::new());
+    cli.run("topic create lone --assign 0=2")?;
     cluster.await_in_sync("lone", 1)?;
     cli.clears("topic lone", "leader_unavailable")?;
     cluster.kill_controller(0)?;
