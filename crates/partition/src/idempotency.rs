@@ -178,13 +178,22 @@ pub fn was_stored_at(base_offset: Offset, record_count: i32, duplicates: &[Dupli
 
 /// For each of `keys` that repeats an earlier one, in order: its position and that of the first.
 fn repeats(keys: &[KeyedRecord]) -> Vec<(usize, usize)> {
-    // Nearly every batch has none, and halves of digests are much quicker to sort.
-    let mut halves: Vec<u64> = keys.iter().map(|record| record.key as u64).collect();
-    halves.sort_unstable();
-    if halves.is_sorted_by(|one, next| one < next) {
+    if keys.len() < 2 {
         return Vec::new();
     }
-    let mut sorted: Vec<(u128, usize)> = keys.iter().map(|record| record.key).zip(0..).collect();
+    // Nearly every batch has none, so only the few keys are sorted that share their bit in a bitmap with another.
+    let last_word = keys.len().next_power_of_two() - 1;
+    let bit_of = |key: u128| ((key >> 6) as usize & last_word, 1_u64 << (key % 64));
+    let mut bitmap = vec![(0, 0); last_word + 1];
+    for record in keys {
+        let (word, bit) = bit_of(record.key);
+        let (taken, shared) = &mut bitmap[word];
+        *shared |= *taken & bit;
+        *taken |= bit;
+    }
+    let is_shared = |(word, bit): (usize, u64)| bitmap[word].1 & bit != 0;
+    let suspects = keys.iter().enumerate().filter(|(_, record)| is_shared(bit_of(record.key)));
+    let mut sorted: Vec<(u128, usize)> = suspects.map(|(at, record)| (record.key, at)).collect();
     sorted.sort_unstable();
     let same = sorted.chunk_by(|one, next| one.0 == next.0);
     let mut repeats: Vec<_> =
@@ -259,6 +268,20 @@ mod tests {
             ("p1 a2", "IDEMPOTENCY_KEY_REUSED final at 4"),
         ] {
             assert_eq!(decide(records).as_str(), expected, "{records}");
+        }
+    }
+
+    #[test]
+    fn repeats_are_found_in_batches_of_any_size_also_among_keys_that_end_alike() {
+        let mut random = semel_model::SplitMix64::new(1);
+        for (count, shift) in (0..200).flat_map(|count| [(count, 0), (count, 100)]) {
+            let mut draw = || u128::from(random.next_u64() % 500) << shift;
+            let keys: Vec<_> = (0..count)
+                .map(|offset_delta| KeyedRecord { offset_delta, key: draw(), content: 0 })
+                .collect();
+            let first_of = |at: usize| keys[..at].iter().position(|earlier| earlier.key == keys[at].key);
+            let expected: Vec<_> = (0..keys.len()).filter_map(|at| Some((at, first_of(at)?))).collect();
+            assert_eq!(repeats(&keys), expected, "{count} keys");
         }
     }
 

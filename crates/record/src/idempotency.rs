@@ -53,14 +53,12 @@ pub fn key_digest(key: &[u8]) -> u128 {
 
 fn content_digest(view: &RecordView<'_>) -> u64 {
     // Each part is hashed by itself, so that no byte can move from the key to the value. Null is all zeros.
-    let mut parts = [0; 18];
-    for (part, bytes) in parts.chunks_exact_mut(9).zip([view.key, view.value]) {
-        if let Some(bytes) = bytes {
-            part[0] = 1;
-            part[1..].copy_from_slice(&XxHash3_64::oneshot(bytes).to_be_bytes());
-        }
-    }
-    XxHash3_64::oneshot(&parts)
+    let part = |bytes: Option<&[u8]>| {
+        let mut part = [u8::from(bytes.is_some()); 9];
+        part[1..].copy_from_slice(&bytes.map_or(0, XxHash3_64::oneshot).to_be_bytes());
+        part
+    };
+    XxHash3_64::oneshot([part(view.key), part(view.value)].as_flattened())
 }
 
 /// The records of a stored batch that have a valid idempotency key, in order. An invalid key is passed over: it was stored

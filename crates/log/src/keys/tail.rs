@@ -11,8 +11,8 @@ use super::{
     format::{DISK_BYTES_PER_KEY, Entry, prefix},
 };
 
-/// An entry, its slots in the table, and its place in the list that sealing sorts.
-const MEMORY_BYTES_PER_KEY: u64 = 48 + 18 + 8;
+/// An entry, and its place in the list that sealing sorts. The table is counted by its own size.
+const MEMORY_BYTES_PER_KEY: usize = size_of::<Entry>() + size_of::<u64>();
 /// Entries that are fetched in a loop that does nothing else, so that their cache misses overlap.
 const FETCHED_AT_ONCE: usize = 256;
 
@@ -27,10 +27,24 @@ pub(super) struct Tail {
 }
 
 /// An entry's place, and the hash of its key: the table grows, and tells most keys apart, without a look at the entries.
+///
+/// It is one word: a load that spans two recent stores waits until all earlier stores have reached the cache.
 #[derive(Clone, Copy, Debug)]
-struct Slot {
-    hash: u32,
-    position: u32,
+struct Slot(u64);
+
+impl Slot {
+    /// A tail is sealed long before it has 2^32 entries.
+    const fn new(hash: u32, position: usize) -> Self {
+        Self((hash as u64) << 32 | position as u64)
+    }
+
+    const fn hash(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
+    const fn position(self) -> usize {
+        self.0 as u32 as usize
+    }
 }
 
 impl Tail {
@@ -62,26 +76,27 @@ impl Tail {
 
     pub(super) fn extend(&mut self, added: impl Iterator<Item = Entry>) {
         let Self { entries, latest, hash_seed, .. } = self;
-        for entry in added {
-            // A tail is sealed long before it has 2^32 entries.
-            let new = Slot { hash: hash(entry.key, *hash_seed), position: entries.len() as u32 };
-            let is_same =
-                |slot: &Slot| slot.hash == new.hash && entries[slot.position as usize].key == entry.key;
-            match latest.entry(widen(new.hash), is_same, |slot| widen(slot.hash)) {
+        let first = entries.len();
+        // In a loop of their own, so that no copy of an entry waits for a store to the table that has missed the cache.
+        added.for_each(|entry| entries.push(entry));
+        for position in first..entries.len() {
+            let key = entries[position].key;
+            let new = Slot::new(hash(key, *hash_seed), position);
+            let is_same = |slot: &Slot| slot.hash() == new.hash() && entries[slot.position()].key == key;
+            match latest.entry(widen(new.hash()), is_same, |slot| widen(slot.hash())) {
                 hash_table::Entry::Occupied(mut earlier) => *earlier.get_mut() = new,
                 hash_table::Entry::Vacant(free) => _ = free.insert(new),
             }
-            entries.push(entry);
         }
-        self.memory.set(self.entries.capacity() as u64 * MEMORY_BYTES_PER_KEY);
+        self.memory.set((entries.capacity() * MEMORY_BYTES_PER_KEY + latest.allocation_size()) as u64);
         self.disk_space.set(self.entries.len() as u64 * DISK_BYTES_PER_KEY);
     }
 
     #[inline]
     pub(super) fn get(&self, key: u128) -> Option<Entry> {
         let hash = hash(key, self.hash_seed);
-        let is_same = |slot: &Slot| slot.hash == hash && self.entries[slot.position as usize].key == key;
-        Some(self.entries[self.latest.find(widen(hash), is_same)?.position as usize])
+        let is_same = |slot: &Slot| slot.hash() == hash && self.entries[slot.position()].key == key;
+        Some(self.entries[self.latest.find(widen(hash), is_same)?.position()])
     }
 
     /// Gives `take` the latest entry of each key, in the order of the keys.
