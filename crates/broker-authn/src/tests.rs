@@ -130,7 +130,7 @@ fn settings_that_would_fail_open_or_never_work_are_refused() {
         (format!("{OAUTHBEARER}http://127.0.0.1:99999/keys"), "its port"),
         (
             format!("{OAUTHBEARER}https://127.0.0.1/ semel.oauthbearer.jwks.ca.file=/dev/null"),
-            "holds no certificate",
+            "/dev/null is empty",
         ),
     ] {
         let error = config(&settings, false).unwrap_err().to_string();

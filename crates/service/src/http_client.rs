@@ -12,11 +12,9 @@ use std::{
 
 use hyper::{Method, Request, StatusCode, Uri, body::Body as _, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, ServerName, pem::PemObject as _},
-};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
+use semel_tls::PemFile;
+pub use semel_tls::provider;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
@@ -161,25 +159,21 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// The cryptography of these connections.
-#[allow(deprecated, reason = "ring has no post-quantum key exchange; all of Semel's TLS is on it")]
-#[must_use]
-pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
 fn roots(ca_file: Option<&Path>) -> io::Result<RootCertStore> {
     let certificates = match ca_file {
-        Some(path) => CertificateDer::pem_file_iter(path)
-            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-            .map_err(|cause| io::Error::other(format!("cannot read {}: {cause}", path.display())))?,
+        Some(path) => {
+            let name = path.display().to_string();
+            let file = PemFile::read(path)
+                .map_err(|cause| io::Error::other(format!("cannot read {name}: {cause}")))?;
+            file.certificates(&name).map_err(|cause| io::Error::other(format!("{name} {cause}")))?
+        }
         None => rustls_native_certs::load_native_certs().certs,
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
     match ca_file {
         _ if !roots.is_empty() => Ok(roots),
-        Some(path) => Err(io::Error::other(format!("{} holds no certificate", path.display()))),
+        Some(path) => Err(io::Error::other(format!("{} holds no valid certificate", path.display()))),
         None => Err(io::Error::other(
             "the system has no CA certificates, so a PEM file with the issuer's CA is needed",
         )),

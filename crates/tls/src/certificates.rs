@@ -244,12 +244,13 @@ fn read(dir: &Path, purpose: Purpose) -> Result<Configs, Error> {
     })
 }
 
-/// Named, since a program that links the client may have chosen another one for itself.
+/// The cryptography of all of Semel's TLS. Named, since a program that links the client may have chosen another one for itself.
 #[allow(
     deprecated,
     reason = "ring has no post-quantum key exchange; aws-lc, which has, takes minutes to build"
 )]
-pub(crate) fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 

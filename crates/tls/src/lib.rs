@@ -16,7 +16,8 @@ mod inspect;
 mod socket;
 mod subject;
 
-pub use certificates::{Error, Settings, Speaks, Tls};
+pub use certificates::{Error, Settings, Speaks, Tls, provider};
 pub use expiry::Expiry;
+pub use files::PemFile;
 pub use inspect::{Flaw, inspect};
 pub use socket::{Socket, channel};

@@ -1,6 +1,7 @@
 //! TLS to PostgreSQL: each `sslmode`, and certificates of both sides. The server's `pg_hba.conf` tells what a connection is.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -84,6 +85,15 @@ fn postgresql_sslmodes_are_those_of_libpq() -> Result<()> {
         fs::copy(client.join(from), home.join(".postgresql").join(to))?;
     }
     check("certified@localhost", "sslmode=verify-ca", None)?;
+    // As an editor on Windows saves them, and `cat` joins them.
+    let saved = |path: PathBuf| anyhow::Ok(format!("\u{feff}{}", fs::read_to_string(path)?.trim_end()));
+    let folder = home.join(".postgresql");
+    fs::write(folder.join("root.crt"), saved(other.bare().join("ca.crt"))? + &saved(client.join("ca.crt"))?)?;
+    for name in ["postgresql.crt", "postgresql.key"] {
+        fs::write(folder.join(name), saved(folder.join(name))?)?;
+    }
+    check("certified@localhost", "sslmode=verify-ca", None)?;
+    check("certified@127.0.0.1", "sslrootcert=system", None)?;
     assert_eq!(stage.numbers("out")?, Vec::from_iter(0..sent));
     Ok(())
 }

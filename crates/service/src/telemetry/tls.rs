@@ -1,14 +1,11 @@
 //! The certificates of connections to a collector. They are apart from the node's own.
 
-use std::{fs::File, io::Read as _, path::PathBuf};
+use std::path::PathBuf;
 
 use rustls::{
     ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer},
 };
-
-/// Far more than a bundle of all public CAs has; a device that is named by mistake is not read whole.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The files of TLS to a collector.
 #[derive(Clone)]
@@ -57,24 +54,17 @@ impl TlsFiles {
     }
 }
 
-// The parser's errors are left out: they quote the file.
 impl PemFile {
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let all = CertificateDer::pem_slice_iter(&self.read()?).collect::<Result<Vec<_>, _>>();
-        let all = all.ok().filter(|all| !all.is_empty());
-        all.ok_or_else(|| format!("the file of {} holds no certificate in PEM", self.variable))
+        self.read()?.certificates("FILE").map_err(|cause| format!("the file of {} {cause}", self.variable))
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        PrivateKeyDer::from_pem_slice(&self.read()?)
-            .map_err(|_| format!("the file of {} holds no unencrypted private key in PEM", self.variable))
+        self.read()?.private_key("FILE").map_err(|cause| format!("the file of {} {cause}", self.variable))
     }
 
-    fn read(&self) -> Result<Vec<u8>, String> {
-        let mut bytes = Vec::new();
-        File::open(&self.path)
-            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-            .map_err(|error| format!("cannot read the file of {}: {error}", self.variable))?;
-        Ok(semel_input::decode(&bytes).map_or(bytes, String::into_bytes))
+    fn read(&self) -> Result<semel_tls::PemFile, String> {
+        semel_tls::PemFile::read(&self.path)
+            .map_err(|error| format!("cannot read the file of {}: {error}", self.variable))
     }
 }

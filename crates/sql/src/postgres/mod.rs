@@ -97,12 +97,9 @@ impl Server {
                 });
             }
             _ => {
-                // sqlx would take `system` for a file's name, and its errors name no file.
+                // sqlx would take `system` for a file's name.
                 options = options.ssl_root_cert_from_pem(Vec::new());
-                self.tls.identity().map_err(|error| sqlx::Error::Tls(error.into()))?;
-                if let Some((certificate, key)) = &self.tls.client {
-                    options = options.ssl_client_cert(certificate).ssl_client_key(key);
-                }
+                options = self.tls.with_identity(options).map_err(|error| sqlx::Error::Tls(error.into()))?;
             }
         }
         pool.connect_with(options).await.map_err(|error| match error {

@@ -6,8 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
-use sqlx::postgres::PgSslMode;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use semel_tls::PemFile;
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::Url;
 
 /// Parameters that ask for what is not done here, their variables, and the values that ask for nothing.
@@ -90,19 +91,33 @@ impl TlsOptions {
     pub(super) fn identity(&self) -> io::Result<Option<Identity>> {
         let Some((certificate, key)) = &self.client else { return Ok(None) };
         let chain = certificates("sslcert", certificate)?;
-        let key = PrivateKeyDer::from_pem_file(key).map_err(|error| {
-            unusable("sslkey", key, format!("{error}; it must be PEM without a password"))
-        })?;
-        Ok(Some((chain, key)))
+        let found = read("sslkey", key)?.private_key(&key.display().to_string());
+        Ok(Some((chain, found.map_err(|cause| unusable("sslkey", key, format!("it {cause}")))?)))
+    }
+
+    /// Gives sqlx the client's files. It reads a path for each connection, and so sees a renewal, but can't parse a file that needs
+    /// mending.
+    pub(super) fn with_identity(&self, options: PgConnectOptions) -> io::Result<PgConnectOptions> {
+        let Some((certificate, key)) = &self.client else { return Ok(options) };
+        // sqlx's errors name no file.
+        self.identity()?;
+        let files = [read("sslcert", certificate)?, read("sslkey", key)?];
+        Ok(if files.iter().any(PemFile::is_mended) {
+            options.ssl_client_cert_from_pem(files[0].bytes()).ssl_client_key_from_pem(files[1].bytes())
+        } else {
+            options.ssl_client_cert(certificate).ssl_client_key(key)
+        })
     }
 }
 
 /// Those of a PEM file, at least one.
 pub(super) fn certificates(parameter: &str, path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
-        Ok(all) if all.is_empty() => Err(unusable(parameter, path, "it has no certificate in PEM")),
-        all => all.map_err(|error| unusable(parameter, path, error)),
-    }
+    let found = read(parameter, path)?.certificates(&path.display().to_string());
+    found.map_err(|cause| unusable(parameter, path, format!("it {cause}")))
+}
+
+fn read(parameter: &str, path: &Path) -> io::Result<PemFile> {
+    PemFile::read(path).map_err(|error| unusable(parameter, path, error))
 }
 
 pub(super) fn unusable(parameter: &str, path: &Path, why: impl Display) -> io::Error {

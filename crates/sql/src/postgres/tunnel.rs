@@ -131,8 +131,7 @@ async fn connect(target: Arc<Target>) -> io::Result<TlsStream<TcpStream>> {
 }
 
 fn client_config(tls: &TlsOptions) -> io::Result<ClientConfig> {
-    #[allow(deprecated, reason = "ring has no post-quantum key exchange; all of Semel's TLS is on it")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = semel_tls::provider();
     let root = tls.root.as_deref().ok_or_else(|| io::Error::other("there is no sslrootcert"))?;
     let verifier = Verifier::new(root, matches!(tls.mode, PgSslMode::VerifyFull), provider.clone())?;
     let config = ClientConfig::builder_with_provider(provider)
