@@ -489,7 +489,7 @@ impl<D: Disk> LogDir<D> {
     pub fn mark_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
         self.journal.close()?;
         let path = self.path.join(CLEAN_SHUTDOWN);
-        let text = format!("{{\"version\":\"0\",\"broker_epoch\":\"{broker_epoch}\"}}");
+        let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
         self.disk.write_atomic(&path, text.as_bytes()).doing("write", &path)
     }
 }
@@ -531,9 +531,10 @@ fn parse_topic_id(text: &str) -> Option<TopicId> {
     TopicId::parse(lines.next()?.strip_prefix("topic_id: ")?)
 }
 
-/// The number in `"broker_epoch":"42"`; `None` if there is none (older Kafkas left the file empty) or it is -1.
+/// The number in Kafka's `"brokerEpoch":42`, or in format version 1's `"broker_epoch":"42"`; `None` if there is none (older Kafkas
+/// left the file empty) or it is -1.
 fn parse_broker_epoch(text: &str) -> Option<BrokerEpoch> {
-    let (_, rest) = text.split_once("\"broker_epoch\"")?;
+    let (_, rest) = text.split_once("\"brokerEpoch\"").or_else(|| text.split_once("\"broker_epoch\""))?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start();
     let rest = rest.strip_prefix('"').unwrap_or(rest);
     let digits = rest.split(|letter: char| !letter.is_ascii_digit()).next()?;
@@ -582,7 +583,7 @@ mod tests {
             "version: 0\ntopic_id: AQEBAQEBAQEBAQEBAQEBAQ"
         );
         dir.mark_clean(BrokerEpoch(42)).unwrap();
-        assert_eq!(text(&disk, "/data/.kafka_cleanshutdown"), r#"{"version":"0","broker_epoch":"42"}"#);
+        assert_eq!(text(&disk, "/data/.kafka_cleanshutdown"), r#"{"version":0,"brokerEpoch":42}"#);
         dir.write_recovery_points(&Offsets::from([(name("a-b", 3), Offset(9))])).unwrap();
         assert_eq!(text(&disk, "/data/recovery-point-offset-checkpoint"), "0\n1\na-b 3 9\n");
     }
@@ -598,6 +599,8 @@ mod tests {
             Some(BrokerEpoch(5))
         );
         assert_eq!(parse_broker_epoch("{\"broker_epoch\":\"-1\"}"), None);
+        assert_eq!(parse_broker_epoch(r#"{"version":0,"brokerEpoch":16}"#), Some(BrokerEpoch(16)));
+        assert_eq!(parse_broker_epoch(r#"{"version":0,"brokerEpoch":null}"#), None);
         assert_eq!(parse_broker_epoch(""), None);
     }
 

@@ -51,9 +51,9 @@ fn a_signal_while_no_controller_is_there_ends_the_process_cleanly() {
         assert!(output.stdout.is_empty(), "it said that it is ready");
         if run == 0 {
             assert!(!mark.exists(), "a new directory was never properly ended");
-            std::fs::write(&mark, "{\"version\":\"0\",\"broker_epoch\":\"7\"}").unwrap();
+            std::fs::write(&mark, r#"{"version":0,"brokerEpoch":7}"#).unwrap();
         } else {
-            assert_eq!(std::fs::read_to_string(&mark).unwrap(), "{\"version\":\"0\",\"broker_epoch\":\"7\"}");
+            assert_eq!(std::fs::read_to_string(&mark).unwrap(), r#"{"version":0,"brokerEpoch":7}"#);
         }
     }
 }
