@@ -20,7 +20,7 @@ use semel_tests::node::{Dev, Process, binary};
 use semel_tests::programs::Programs;
 use semel_tests::tools::{self, Output};
 use semel_tests::typed::Client;
-use semel_tests::{clock, http, wait};
+use semel_tests::{balancer, clock, http, wait};
 use tempfile::TempDir;
 use tonic::Code;
 
@@ -214,6 +214,19 @@ fn every_role_keeps_clients_and_strangers_out_of_its_internal_services() -> Resu
     wait::until("the refusal", LIMIT, || {
         Ok(refused.tail().contains("the node secret is none of").then_some(()))
     })
+}
+
+/// A slow look-up of a peer's name takes from the same time as a slow handshake.
+#[test]
+fn controllers_elect_a_leader_over_connections_that_are_slow_to_open() -> Result<()> {
+    let ca = Authority::new()?;
+    let mut cluster =
+        Cluster::planned(Programs::default().with_tls(&ca.issue("node", |_| ())?), [2, 0, 0], &[])?;
+    let slow =
+        |index| balancer::start_slow(vec![cluster.controller_address(index)], Duration::from_millis(600));
+    let voters = format!("1={},2={}", slow(0)?, slow(1)?);
+    (0..2).try_for_each(|index| cluster.start_controller_with(index, ["--voters", &voters]))?;
+    (0..2).try_for_each(|index| cluster.await_controller(index))
 }
 
 #[test]

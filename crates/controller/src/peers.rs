@@ -119,9 +119,10 @@ struct Peer {
 impl Peer {
     async fn run(mut self) {
         let config = ChannelConfig {
-            connect_timeout: Duration::from_millis(500),
             keepalive_interval: Duration::from_secs(2),
             keepalive_timeout: Duration::from_secs(2),
+            // With TLS the time to connect covers the name's look-up and the handshake too.
+            ..ChannelConfig::default()
         };
         let mut was_reached = true;
         let mut open: Option<(String, RaftServiceClient<grpc::Channel>)> = None;
