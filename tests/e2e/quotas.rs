@@ -87,6 +87,19 @@ fn a_client_over_its_quota_is_told_and_held_up() -> Result<()> {
     node.stop()
 }
 
+#[test]
+fn a_batch_far_over_the_rate_is_paid_in_full_unless_the_quota_is_lifted() -> Result<()> {
+    let mut node = Dev::start()?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
+    let (mut writer, mut admin) = (Client::open(node.kafka())?, Client::open(node.kafka())?);
+    ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", Some(RATE / 300.0))? == E::None);
+    let told = write(&mut writer)?;
+    ensure!((295_000..305_000).contains(&told), "{told} ms");
+    ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", None)? == E::None);
+    ensure!(write(&mut writer)? == 0);
+    node.stop()
+}
+
 /// A node with the topic `t` and two users who may do everything, of whom `noisy` has these quotas.
 fn with_quotas(quotas: &[(&str, f64)]) -> Result<Secured> {
     let mut secured = Secured::start(&[])?;

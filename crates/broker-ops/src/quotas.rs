@@ -25,8 +25,13 @@ use crate::{
     throttles::Throttles,
 };
 
-/// Clients give a request up after 30 s. What is still owed then makes the next rest as long.
-const REST_MAX: Duration = Duration::from_secs(20);
+/// Request time is charged to all requests, also to heartbeats, which clients give up after 30 s. What is still owed then makes the next
+/// rest as long.
+const TIME_REST_MAX: Duration = Duration::from_secs(20);
+/// One batch passes after each rest, so a byte rate holds only with long ones. A connection whose client has left is kept as long.
+const BYTES_REST_MAX: Duration = Duration::from_secs(600);
+/// A long rest ends early if its quota is raised or removed.
+const REST_STEP: Duration = Duration::from_secs(1);
 
 /// Clients whose use is known. Beyond that, those who owe nothing are forgotten, and then those who have owed for longest.
 const KNOWN_MAX: usize = 100_000;
@@ -103,9 +108,12 @@ impl Quotas {
     /// Waits while a client is over its quota. For a protocol that can't mute a connection this comes before a request is worked on, so
     /// that a caller who gives up meanwhile has neither written nor been charged.
     pub async fn throttle(&self, context: &RequestContext, kind: QuotaKind) {
-        let owed = self.charge(context, kind, 0).max(self.charge(context, QuotaKind::RequestTime, 0));
-        if !owed.is_zero() {
-            tokio::time::sleep(owed).await;
+        let owed = || self.charge(context, kind, 0).max(self.charge(context, QuotaKind::RequestTime, 0));
+        let mut left = owed();
+        while !left.is_zero() {
+            let step = left.min(REST_STEP);
+            tokio::time::sleep(step).await;
+            left = left.saturating_sub(step).min(owed());
         }
     }
 
@@ -147,7 +155,8 @@ impl Quotas {
         let rest = if used.room(rate, now) > 0 { 0 } else { used.wait(rate).0.unsigned_abs() };
         *owes_until = now.saturating_add(Duration::from_millis(rest));
         drop(known);
-        let rest = Duration::from_millis(rest).min(REST_MAX);
+        let most = if kind == QuotaKind::RequestTime { TIME_REST_MAX } else { BYTES_REST_MAX };
+        let rest = Duration::from_millis(rest).min(most);
         if bytes > 0 && !rest.is_zero() {
             self.throttles.throttled((principal, client_id), kind.name(), &entity, rest);
         }

@@ -34,6 +34,7 @@ use crate::{
     gate::{Gate, Output},
     gateway::Shared,
     inbound::{self, BadLength, Inbound},
+    mute::Mute,
     outbound::{BadAnswer, Outbound, Sent},
     pool::Share,
     responses,
@@ -180,7 +181,7 @@ pub(crate) struct Connection<B: Backend> {
     software: Option<Arc<ClientSoftware>>,
     client: Client,
     /// No request is begun while the client is over its quota.
-    muted: Option<Pin<Box<Sleep>>>,
+    muted: Option<Mute>,
     /// The thread's time that no quota was charged with yet.
     busy: Duration,
     stream: Socket,
@@ -264,7 +265,7 @@ impl<B: Backend> Connection<B> {
         let mut sent = Sent::default();
         for _ in 0..ROUNDS_MAX {
             // What has waited goes first: nothing more is read, nor the end of the stream, before that is done.
-            let has_rested = self.muted.take_if(|until| until.as_mut().poll(cx).is_ready()).is_some();
+            let has_rested = self.poll_mute(cx);
             let has_stepped = self.poll_gate(cx);
             let mut moved = (has_rested || has_stepped) && self.dispatch()?;
             moved |= has_stepped;
@@ -573,6 +574,19 @@ impl<B: Backend> Connection<B> {
         Ok(moved)
     }
 
+    /// Whether a rest has just ended.
+    fn poll_mute(&mut self, cx: &mut Context<'_>) -> bool {
+        let owed = || {
+            let kinds = [Traffic::Produced, Traffic::Fetched, Traffic::RequestTime];
+            kinds
+                .map(|traffic| self.shared.backend.charge(&self.client, traffic, 0))
+                .into_iter()
+                .max()
+                .unwrap_or_default()
+        };
+        self.muted.take_if(|mute| mute.poll(cx, owed).is_ready()).is_some()
+    }
+
     /// Counts a request that is done against its client's quota. One that is over it is told so in the answer, and rests.
     fn throttle(&mut self, key: ApiKey, frame_bytes: usize, state: &mut State<B::Range>, now: Instant) {
         // Whose quota counts is not settled before a login, and a rest must not delay its renewal.
@@ -590,8 +604,8 @@ impl<B: Backend> Connection<B> {
         let nanos = u64::try_from(std::mem::take(&mut self.busy).as_nanos()).unwrap_or(u64::MAX);
         let pause = for_bytes.max(charge(Traffic::RequestTime, nanos));
         if !pause.is_zero() {
-            if self.muted.as_ref().is_none_or(|until| until.deadline() < now + pause) {
-                self.muted = Some(Box::pin(tokio::time::sleep_until(now + pause)));
+            if self.muted.as_ref().is_none_or(|mute| mute.end() < now + pause) {
+                self.muted = Some(Mute::new(now, pause));
             }
             if let State::Ready(answer) = state {
                 responses::throttled(&mut answer.response, pause);

@@ -26,6 +26,7 @@ mod gateway;
 mod inbound;
 mod limits;
 mod metrics;
+mod mute;
 mod outbound;
 mod pool;
 mod responses;
