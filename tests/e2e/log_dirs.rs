@@ -30,7 +30,7 @@ fn places(client: &mut Client) -> Result<Vec<(usize, bool)>> {
 }
 
 #[test]
-fn replicas_move_under_load_and_a_move_that_is_cut_short_loses_nothing() -> Result<()> {
+fn replicas_move_under_load_and_a_move_outlasts_restarts() -> Result<()> {
     const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
     let mut cluster = Cluster::of(1, 3, &[])?;
     cluster.add_log_dirs()?;
@@ -55,12 +55,25 @@ fn replicas_move_under_load_and_a_move_that_is_cut_short_loses_nothing() -> Resu
     ensure!(places(&mut client)? == [(0, true), (1, false)]);
     let copy = cluster.log_dirs(0)[0].join("t-0.arriving");
     wait::until("the copy", LIMIT, || Ok(copy.exists().then_some(())))?;
-    cluster.kill_broker(0)?;
-    cluster.start_broker(0)?;
-    let mut client = Client::open(cluster.kafka_of(0))?;
-    ensure!(places(&mut client)? == [(1, false)] && !copy.exists());
+    for end in [Cluster::kill_broker, Cluster::stop_broker] {
+        end(&mut cluster, 0)?;
+        cluster.start_broker(0)?;
+        client = Client::open(cluster.kafka_of(0))?;
+        ensure!(places(&mut client)? == [(0, true), (1, false)]);
+    }
+    let mut other = Client::open(cluster.kafka_of(1))?;
+    other.set_configs(4, "2", &[(RATE, "1")])?;
+    for to in cluster.log_dirs(1) {
+        ensure!(ask(&mut other, "t", &to)? == E::None);
+    }
+    ensure!(!cluster.log_dirs(1)[0].join("t-0.awaited").exists(), "a move that was cancelled");
+    other.set_configs(4, "2", &[(RATE, "1000000000")])?;
 
     client.set_configs(4, "1", &[(RATE, "1000000000")])?;
+    wait::until("the move's end", LIMIT, || {
+        Ok((places(&mut client)? == [(0, false)] && !cluster.log_dirs(0)[0].join("t-0.awaited").exists())
+            .then_some(()))
+    })?;
     move_all(&cluster, 0)?;
     cluster.await_in_sync("t", 3)?;
     load.finish()?.check(&cluster.addresses())?;

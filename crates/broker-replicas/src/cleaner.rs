@@ -42,6 +42,7 @@ pub struct Cleaner {
 impl Cleaner {
     /// Errors: the system refused a thread.
     pub fn start(partitions: Arc<Partitions>, relocations: Arc<Relocations>) -> io::Result<Self> {
+        semel_env::blocking(|| relocations.resume(&partitions));
         let stopping = Arc::new(AtomicBool::new(false));
         let (kept, stop) = (relocations.clone(), stopping.clone());
         let thread = std::thread::Builder::new().name("cleaner".to_owned()).spawn(move || {

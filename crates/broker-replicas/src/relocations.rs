@@ -1,6 +1,6 @@
 //! Replicas that are to move to another log directory of this broker (KIP-113): one at a time, while they are read and written.
 //!
-//! The cleaner's thread does it, so that a log is not compacted while it moves. A wish ends with the process: whoever had it asks again.
+//! The cleaner's thread does it, so that a log is not compacted while it moves. A move that a restart cuts short begins anew.
 
 use std::{
     collections::BTreeMap,
@@ -13,8 +13,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use semel_env::blocking;
 use semel_kafka_wire::ErrorCode;
-use semel_log::{PartitionName, Relocation, SwitchError};
+use semel_log::{PartitionName, Relocation, StorageError, SwitchError};
 use semel_metadata::config::broker::REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND;
 use semel_model::{TopicPartition, causes::one_line};
 use semel_partition::throttle::Quota;
@@ -35,23 +36,29 @@ const MEANWHILE: Duration = Duration::from_secs(15);
 /// Where replicas are to go.
 #[derive(Default)]
 pub struct Relocations {
-    wanted: Mutex<BTreeMap<TopicPartition, Arc<Directory>>>,
+    wanted: Mutex<BTreeMap<TopicPartition, Move>>,
+    /// Held while `wanted` and the directories' notes of it change together. `wanted` is never held over a disk's work.
+    noting: Mutex<()>,
     /// Of the cleaner's thread.
     pub(crate) attention: Attention,
+}
+
+#[derive(Clone)]
+struct Move {
+    name: PartitionName,
+    to: Arc<Directory>,
 }
 
 impl Relocations {
     /// Where a replica is to go, if anywhere.
     pub fn target_of(&self, id: TopicPartition) -> Option<Arc<Directory>> {
-        self.wanted.lock().get(&id).cloned()
+        self.wanted.lock().get(&id).map(|wanted| wanted.to.clone())
     }
 
     fn is_wanted(&self, id: TopicPartition, to: &Arc<Directory>) -> bool {
         self.target_of(id).is_some_and(|target| Arc::ptr_eq(&target, to))
     }
-}
 
-impl Relocations {
     /// Has the cleaner's thread look at its settings again.
     pub fn wake_cleaner(&self) {
         self.attention.call(Call::Relocate);
@@ -88,13 +95,51 @@ impl Relocations {
         if partition.is_offline() {
             return Err(Failure::new(ErrorCode::KafkaStorageError, "the replica is offline"));
         }
-        if !Arc::ptr_eq(to, &partition.directory()) {
-            let checked = Relocation::new(&to.dir, name_of(&partition)).check();
-            checked.map_err(|error| Failure::new(ErrorCode::KafkaStorageError, one_line(&error)))?;
-        }
-        self.wanted.lock().insert(partition.id, to.clone());
+        blocking(|| self.want(&partition, to))
+            .map_err(|error| Failure::new(ErrorCode::KafkaStorageError, one_line(&error)))?;
         self.attention.call(Call::Relocate);
         Ok(())
+    }
+
+    /// Takes up the moves that the last process left.
+    pub(crate) fn resume(&self, partitions: &Partitions) {
+        for to in partitions.directories().iter().filter(|to| !to.dir.has_failed()) {
+            for name in to.dir.awaited_logs().inspect_err(|error| to.trouble(error)).unwrap_or_default() {
+                let resumed = self.relocate(partitions, name.topic.as_str(), name.partition.0, to.dir.path());
+                if let Err(failure) = resumed {
+                    tracing::warn!(partition = %name, to = %to.dir.path().display(), error = failure.message, "cannot move log");
+                    forget(&Move { name, to: to.clone() });
+                }
+            }
+        }
+    }
+
+    fn want(&self, partition: &Partition, to: &Arc<Directory>) -> Result<(), StorageError> {
+        let (_noting, name) = (self.noting.lock(), name_of(partition));
+        if !Arc::ptr_eq(to, &partition.directory()) {
+            Relocation::new(&to.dir, name.clone()).check()?;
+            to.dir.await_log(&name)?;
+        }
+        let earlier = self.wanted.lock().insert(partition.id, Move { name, to: to.clone() });
+        earlier.filter(|earlier| !Arc::ptr_eq(&earlier.to, to)).inspect(forget);
+        Ok(())
+    }
+
+    /// Unless the replica is wanted elsewhere by now.
+    fn end(&self, id: TopicPartition, ended: &Move) {
+        let _noting = self.noting.lock();
+        if self.is_wanted(id, &ended.to) {
+            forget(ended);
+            self.wanted.lock().remove(&id);
+        }
+    }
+}
+
+fn forget(Move { name, to }: &Move) {
+    if !to.dir.has_failed()
+        && let Err(error) = to.dir.stop_awaiting(name)
+    {
+        to.trouble(&error);
     }
 }
 
@@ -109,8 +154,9 @@ pub(crate) fn relocate_one(
     stop: &AtomicBool,
     meanwhile: &mut dyn FnMut(),
 ) -> bool {
-    let next = relocations.wanted.lock().first_key_value().map(|(id, to)| (*id, to.clone()));
-    let Some((id, to)) = next else { return false };
+    let next = relocations.wanted.lock().first_key_value().map(|(id, wanted)| (*id, wanted.clone()));
+    let Some((id, wanted)) = next else { return false };
+    let to = wanted.to.clone();
     if let Ok(partition) = partitions.by_id(id)
         && !Arc::ptr_eq(&partition.directory(), &to)
     {
@@ -147,12 +193,14 @@ pub(crate) fn relocate_one(
             Err(error) if goes_on() => {
                 tracing::warn!(partition = name, to = %path, error = format!("{error:#}"), "cannot move log");
             }
+            // The next start takes it up.
+            Ok(false) | Err(_) if stop.load(Ordering::Relaxed) => return true,
             Ok(false) | Err(_) => {
                 tracing::info!(partition = name, to = %path, "move between log directories was cancelled")
             }
         }
     }
-    relocations.wanted.lock().retain(|other, target| *other != id || !Arc::ptr_eq(target, &to));
+    relocations.end(id, &wanted);
     true
 }
 

@@ -10,6 +10,7 @@
 //! ```text
 //! <log dir>/.lock  meta.properties  .kafka_cleanshutdown  *-offset-checkpoint        LogDir
 //! <log dir>/semel-journal-0  semel-journal-1         only while in use, or after a crash   Journal
+//! <log dir>/<topic>-<partition>.awaited              only while that log is to move here   relocate
 //! <log dir>/<topic>-<partition>/                                                     PartitionLog
 //!     <base offset>.log        record batches                                        scan, append, read
 //!     <base offset>.index      offset → position, sparse                             index

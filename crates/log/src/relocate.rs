@@ -6,7 +6,8 @@
 //!                      removes it           from/t-0 is there, which goes now
 //! ```
 //!
-//! So at every moment exactly one copy counts, and it is whole. Nothing may compact the log meanwhile.
+//! So at every moment exactly one copy counts, and it is whole. Nothing may compact the log meanwhile. The empty file
+//! `to/t-0.awaited` stands from the request to the end of the move, so that a start takes the move up again.
 
 use crate::journal::Link;
 use std::{
@@ -31,6 +32,7 @@ use crate::{
 
 const ARRIVING: &str = ".arriving";
 const ARRIVED: &str = ".arrived";
+const AWAITED: &str = ".awaited";
 /// Bytes that are copied at once.
 const PIECE: u64 = 1 << 20;
 
@@ -84,6 +86,39 @@ impl<D: Disk> PartitionLog<D> {
             active: (self.active.base_offset, self.active.size),
             key_runs: self.keys().map(|keys| keys.run_paths()).unwrap_or_default(),
         }
+    }
+}
+
+impl<D: Disk> LogDir<D> {
+    /// Notes on stable storage that a log is to move here.
+    pub fn await_log(&self, name: &PartitionName) -> Result<(), StorageError> {
+        let path = self.path().join(format!("{name}{AWAITED}"));
+        self.disk().open(&path, Open::Create).and_then(|file| file.sync_all()).doing("create", &path)?;
+        self.disk().sync_dir(self.path()).doing("sync", self.path())
+    }
+
+    /// Removes the note of [`await_log`](Self::await_log), if there is one.
+    pub fn stop_awaiting(&self, name: &PartitionName) -> Result<(), StorageError> {
+        let path = self.path().join(format!("{name}{AWAITED}"));
+        match self.disk().remove_file(&path) {
+            // A name that is too long for a note has none.
+            Err(cause)
+                if matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) =>
+            {
+                return Ok(());
+            }
+            removed => removed.doing("remove", &path)?,
+        }
+        self.disk().sync_dir(self.path()).doing("sync", self.path())
+    }
+
+    /// The logs that are to move here.
+    pub fn awaited_logs(&self) -> Result<Vec<PartitionName>, StorageError> {
+        let entries = self.disk().read_dir(self.path()).doing("list", self.path())?;
+        Ok(entries
+            .iter()
+            .filter_map(|entry| PartitionName::parse(entry.name.strip_suffix(AWAITED)?))
+            .collect())
     }
 }
 
