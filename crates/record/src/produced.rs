@@ -207,9 +207,11 @@ fn walk(
     record_bytes_max: usize,
     mut visit: impl FnMut(&RecordView<'_>),
 ) -> Result<Timestamp, BatchError> {
-    let mut largest = Timestamp::NONE;
-    for (index, view) in (0..).zip(views) {
+    let (mut largest, mut index) = (Timestamp::NONE, -1);
+    // Counted by hand: `zip` is not inlined here, and then copies each view.
+    for view in views {
         let view = view?;
+        index += 1;
         if view.raw.len() > record_bytes_max {
             return Err(BatchError::RecordTooLarge { index, size: view.raw.len(), max: record_bytes_max });
         }

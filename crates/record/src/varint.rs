@@ -48,6 +48,7 @@ const fn size_u64(raw: u64) -> usize {
     bits.div_ceil(7)
 }
 
+#[inline]
 fn take_u64(from: &mut &[u8], bytes_max: usize) -> Option<u64> {
     let mut raw = 0_u64;
     for (at, &byte) in from.iter().take(bytes_max).enumerate() {

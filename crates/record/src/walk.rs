@@ -230,6 +230,7 @@ pub(crate) fn put_record(
 }
 
 /// Appends a nullable key or value with its length.
+#[inline]
 pub(crate) fn put_nullable(to: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes {
         None => varint::put_i32(to, -1),

@@ -163,8 +163,13 @@ impl Producer {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn send(&self, record: ProducerRecord<'_>) -> Result<Receipt, Error> {
-        self.hand_over(record, Keys::Optional).await
+    pub async fn send(&self, mut record: ProducerRecord<'_>) -> Result<Receipt, Error> {
+        match self.offer(&mut record, Keys::Optional)? {
+            Placement::Placed(receipt) => Ok(receipt),
+            Placement::Full | Placement::Unknown => {
+                Box::pin(self.inner().place_slowly(&record, Keys::Optional)).await
+            }
+        }
     }
 
     /// [`send`](Self::send) with an idempotency key of 1 to 256 bytes: within the topic's window the record is stored once, whichever
@@ -195,19 +200,23 @@ impl Producer {
         idempotency::set_key(&mut record, idempotency_key.as_ref())?;
         let topic = record.topic;
         self.inner().cluster.require_keys_and_conditions(|| format!("send a record to {topic}")).await?;
-        self.hand_over(record, Keys::Required).await
+        match self.offer(&mut record, Keys::Required)? {
+            Placement::Placed(receipt) => Ok(receipt),
+            Placement::Full | Placement::Unknown => {
+                Box::pin(self.inner().place_slowly(&record, Keys::Required)).await
+            }
+        }
     }
 
-    async fn hand_over(&self, mut record: ProducerRecord<'_>, keys: Keys) -> Result<Receipt, Error> {
+    /// The part of a send that never waits. A future of its own would cost each record two more copies.
+    #[inline]
+    fn offer(&self, record: &mut ProducerRecord<'_>, keys: Keys) -> Result<Placement, Error> {
         let inner = self.inner();
         for interceptor in &inner.config.interceptors {
-            interceptor.on_send(&mut record);
+            interceptor.on_send(record);
         }
-        telemetry::carry_trace(&mut record);
-        match inner.place(&record, keys, false)? {
-            Placement::Placed(receipt) => Ok(receipt),
-            Placement::Full | Placement::Unknown => Box::pin(inner.place_slowly(&record, keys)).await,
-        }
+        telemetry::carry_trace(record);
+        inner.place(record, keys, false)
     }
 
     /// The same with a call back instead of a receipt. `told` runs in the producer's own task: it must not block. If it panics,
