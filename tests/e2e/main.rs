@@ -5,6 +5,7 @@
 //! a wrong Semel.
 
 mod acls;
+mod admin;
 mod bad_input;
 mod bank;
 mod both_protocols;

@@ -48,10 +48,8 @@ pub(crate) fn describe_producers(
                 .iter()
                 .map(|index| {
                     let mut answer = PartitionResponse { partition_index: *index, ..Default::default() };
-                    match records.describe_producers(&call.context, &topic.name, *index) {
-                        Ok((producers, _)) => {
-                            answer.active_producers = producers.into_iter().map(state).collect()
-                        }
+                    match records.describe_replica_producers(&call.context, &topic.name, *index) {
+                        Ok(producers) => answer.active_producers = producers.into_iter().map(state).collect(),
                         Err(failure) => {
                             answer.error_code = failure.code;
                             answer.error_message = Some(KString::from(failure.message));

@@ -381,6 +381,16 @@ impl Partition {
         self.as_leader(None, |replica, _| Ok(replica.active_producers().collect()))
     }
 
+    /// The producers that this replica remembers, as leader or follower. Errors: NOT_LEADER_OR_FOLLOWER if it was removed.
+    pub fn replica_producers(&self) -> Result<Vec<ProducerSnapshotEntry>, Failure> {
+        self.tend(|replica, _| replica.active_producers().collect()).ok_or_else(|| {
+            Failure::new(
+                ErrorCode::NotLeaderOrFollower,
+                "this broker no longer has a replica of the partition",
+            )
+        })
+    }
+
     /// Whether a batch of that producer is remembered here.
     pub fn knows_producer(&self, id: semel_model::ProducerId) -> bool {
         self.lock().store.replica.knows_producer(id)

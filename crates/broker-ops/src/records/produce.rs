@@ -116,6 +116,16 @@ impl Records {
         let partition = self.partition(context, Operation::Read, TopicRef::Name(topic), index)?;
         Ok((partition.active_producers()?, partition.watermarks()))
     }
+
+    /// The producers that this broker's replica remembers, also if it follows: Kafka's tools ask one broker about all of its replicas.
+    pub fn describe_replica_producers(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        index: i32,
+    ) -> Result<Vec<ProducerSnapshotEntry>, Failure> {
+        self.partition(context, Operation::Read, TopicRef::Name(topic), index)?.replica_producers()
+    }
 }
 
 impl Produce<'_> {
