@@ -9,7 +9,7 @@ use semel_kafka_gateway::{
     RequestContext as Header, Traffic, fetch_session::SessionCache,
 };
 use semel_kafka_wire::{ApiKey, Request};
-use semel_metadata::feature::FEATURES;
+use semel_metadata::feature::{FEATURES, KRAFT_LEVEL, KRAFT_VERSION};
 
 use crate::{
     call::Call,
@@ -101,12 +101,14 @@ impl Backend for KafkaBackend {
             min: *one.levels.start(),
             max: *one.levels.end(),
         });
+        let kraft = FeatureRange { name: KRAFT_VERSION, min: KRAFT_LEVEL, max: KRAFT_LEVEL };
         NodeInfo {
             cluster_id: image.cluster_id().map(str::to_owned),
             node_id: Some(cluster.broker_id().get()),
-            supported_features: supported.collect(),
+            supported_features: supported.chain([kraft]).collect(),
             finalized_features: cluster
                 .finalized_features(&image)
+                .chain([(KRAFT_VERSION, KRAFT_LEVEL)])
                 .map(|(name, level)| FeatureLevel { name, level })
                 .collect(),
             // Java's producer believes the levels of the greatest epoch, and none at -1.

@@ -10,6 +10,11 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 /// Whether groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
+/// Whether controllers can be added and removed while they run (KIP-853). They always can, so it is not among [`FEATURES`] and no
+/// record holds its level.
+pub const KRAFT_VERSION: &str = "kraft.version";
+/// The only level of [`KRAFT_VERSION`].
+pub const KRAFT_LEVEL: i16 = 1;
 /// Whether there are share groups (KIP-932).
 pub const SHARE_VERSION: &str = "share.version";
 /// Whether Kafka Streams may use a protocol of its own (KIP-1071).

@@ -53,8 +53,8 @@ impl Admin {
             })
             .await?;
         self.applied(response.metadata_index).await;
-        match response.results.into_iter().find_map(|result| result.error) {
-            Some(error) => Err(error.into()),
+        match refusal(response.results.into_iter().filter_map(|result| result.error.map(Failure::from))) {
+            Some(failure) => Err(failure),
             None => {
                 for feature in request.features.iter().filter(|_| !request.validate_only) {
                     context.audit(
@@ -131,4 +131,19 @@ impl Admin {
         }
         Err(Failure::new(ErrorCode::NotController, "there is no active controller"))
     }
+}
+
+/// One failure that names each cause. A feature that failed only because another was refused is none.
+fn refusal(failures: impl Iterator<Item = Failure>) -> Option<Failure> {
+    /// A request may name any number of features that do not exist.
+    const CAUSES_MAX: usize = 8;
+    let (consequences, causes): (Vec<_>, Vec<_>) =
+        failures.partition(|failure| failure.code == ErrorCode::FeatureUpdateFailed);
+    let all = causes.into_iter().take(CAUSES_MAX).reduce(|mut all, next| {
+        if !all.message.contains(&next.message) {
+            all.message = format!("{}; {}", all.message, next.message);
+        }
+        all
+    });
+    all.or_else(|| consequences.into_iter().next())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use semel_metadata::{
     Record,
-    feature::{ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, feature},
+    feature::{ELIGIBLE_LEADER_REPLICAS, KRAFT_LEVEL, KRAFT_VERSION, METADATA_VERSION, feature},
 };
 use semel_model::MetadataIndex;
 use semel_rsm::{Ctx, Outcome};
@@ -59,6 +59,7 @@ impl Control {
                 Ok(_) if is_refused => Err(Error::FeatureUpdateFailed(
                     "another feature of the request was refused: none was changed".to_owned(),
                 )),
+                Ok(_) if update.name == KRAFT_VERSION => Ok(()),
                 Ok(level) => {
                     if level != self.image.feature(&update.name) {
                         changes.push(Record::FeatureLevel { name: update.name.as_str().into(), level });
@@ -84,11 +85,25 @@ impl Control {
             return Err(Error::InvalidRequest(format!("feature {name} is in the request twice")));
         }
         let refuse = |why: String| Err(Error::InvalidUpdateVersion(why));
+        if name == KRAFT_VERSION {
+            // `kafka-features upgrade --release-version` always names it.
+            if update.level == i32::from(KRAFT_LEVEL) {
+                return Ok(KRAFT_LEVEL);
+            }
+            return refuse(format!(
+                "feature {name} is always at level {KRAFT_LEVEL}: controllers can be added and removed in every cluster"
+            ));
+        }
         let Some(known) = feature(name) else { return refuse(format!("there is no feature {name}")) };
         let level = i16::try_from(update.level).ok().filter(|level| known.levels.contains(level));
         let Some(level) = level else {
+            let hint = if name == METADATA_VERSION && update.level > i32::from(*known.levels.end()) {
+                ": the levels are Semel's own, and `semel cluster upgrade` goes to the newest"
+            } else {
+                ""
+            };
             return refuse(format!(
-                "feature {name} has levels {} to {}, not {}",
+                "feature {name} has levels {} to {}, not {}{hint}",
                 known.levels.start(),
                 known.levels.end(),
                 update.level
