@@ -8,12 +8,12 @@ use semel_kafka_wire::{
             AlterConfigsRequest, AlterConfigsResourceResponse, AlterConfigsResponse, AlterableConfig,
         },
         describe_configs::{
-            DescribeConfigsRequest, DescribeConfigsResourceResult, DescribeConfigsResponse,
-            DescribeConfigsResult, DescribeConfigsSynonym,
+            DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+            DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
         },
         incremental_alter_configs::{
-            AlterConfigsResourceResponse as IncrementalResponse, IncrementalAlterConfigsRequest,
-            IncrementalAlterConfigsResponse,
+            AlterConfigsResource as IncrementalResource, AlterConfigsResourceResponse as IncrementalResponse,
+            IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
         },
         list_config_resources::{ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse},
     },
@@ -31,20 +31,26 @@ use crate::{call::Call, errors::error_fields};
 /// Kafka's numbers of the resource types that have configurations here.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const GROUP: i8 = 32;
-/// Kafka lists these too. There are none here.
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
+
+/// Kafka's number of the source of a logger's level.
+const LOGGER_SOURCE: i8 = 6;
 
 fn resource_type(kafka: i8) -> Result<v1::ResourceType, Failure> {
     match kafka {
         TOPIC => Ok(v1::ResourceType::Topic),
         BROKER => Ok(v1::ResourceType::Broker),
         GROUP => Ok(v1::ResourceType::Group),
+        BROKER_LOGGER => Err(Failure::new(
+            ErrorCode::InvalidRequest,
+            "loggers are changed by IncrementalAlterConfigs only",
+        )),
         other => Err(Failure::new(
             ErrorCode::InvalidRequest,
             format!(
-                "resource type {other} has no configuration here: use 2 (topic), 4 (broker) or 32 (group)"
+                "there is no resource type {other}: use 2 (topic), 4 (broker), 8 (broker logger), 16 (client metrics) or 32 (group)"
             ),
         )),
     }
@@ -59,34 +65,56 @@ pub(crate) fn describe_configs(
         .resources
         .iter()
         .map(|resource| {
-            let entries = resource_type(resource.resource_type)
-                .and_then(|kind| admin.config_entries(&call.context, kind, &resource.resource_name));
             let mut result = DescribeConfigsResult {
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name.clone(),
                 ..Default::default()
             };
-            match entries {
+            match entries(admin, call, request, resource) {
                 Err(failure) => {
                     result.error_code = failure.code;
                     result.error_message = Some(KString::from(failure.message));
                 }
-                Ok(entries) => {
+                Ok(mut entries) => {
                     // Kafka takes a null or an empty list of keys for "all".
-                    let keys = resource.configuration_keys.as_deref().filter(|keys| !keys.is_empty());
-                    result.configs = entries
-                        .into_iter()
-                        .filter(|entry| {
-                            keys.is_none_or(|keys| keys.iter().any(|key| *key == entry.resolved.def.name))
-                        })
-                        .map(|entry| describe(entry, request.include_synonyms, request.include_documentation))
-                        .collect();
+                    if let Some(keys) = resource.configuration_keys.as_deref().filter(|keys| !keys.is_empty())
+                    {
+                        entries.retain(|entry| keys.contains(&entry.name));
+                    }
+                    result.configs = entries;
                 }
             }
             result
         })
         .collect();
     DescribeConfigsResponse { results, ..Default::default() }
+}
+
+fn entries(
+    admin: &Admin,
+    call: &Call,
+    request: &DescribeConfigsRequest,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
+    let (context, name) = (&call.context, &resource.resource_name);
+    Ok(match resource.resource_type {
+        BROKER_LOGGER => admin.log_levels(context, name)?.into_iter().map(describe_logger).collect(),
+        kind => {
+            let entries = admin.config_entries(context, resource_type(kind)?, name)?.into_iter();
+            entries
+                .map(|entry| describe(entry, request.include_synonyms, request.include_documentation))
+                .collect()
+        }
+    })
+}
+
+fn describe_logger((name, level): (&'static str, &'static str)) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult {
+        name: KString::from_static(name),
+        value: Some(KString::from_static(level)),
+        config_source: LOGGER_SOURCE,
+        ..Default::default()
+    }
 }
 
 /// KIP-1142: everything that has a configuration, by type; no type is all of them.
@@ -238,46 +266,66 @@ pub(crate) async fn alter_configs(
     AlterConfigsResponse { responses, ..Default::default() }
 }
 
+fn incremental_changes(resource: &IncrementalResource) -> Result<Vec<Change>, Failure> {
+    let changes = resource.configs.iter().map(|config| {
+        let operation = match config.config_operation {
+            0 => Operation::Set,
+            1 => Operation::Delete,
+            2 => Operation::Append,
+            3 => Operation::Subtract,
+            other => {
+                return Err(Failure::new(
+                    ErrorCode::InvalidRequest,
+                    format!("unknown config operation {other}"),
+                ));
+            }
+        };
+        change(&config.name, operation, config.value.as_ref())
+    });
+    changes.collect()
+}
+
 pub(crate) async fn incremental_alter_configs(
     admin: &Admin,
     call: &Call,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let resources = request
-        .resources
-        .into_iter()
-        .map(|resource| {
-            let changes = resource.configs.iter().map(|config| {
-                let operation = match config.config_operation {
-                    0 => Operation::Set,
-                    1 => Operation::Delete,
-                    2 => Operation::Append,
-                    3 => Operation::Subtract,
-                    other => {
-                        return Err(Failure::new(
-                            ErrorCode::InvalidRequest,
-                            format!("unknown config operation {other}"),
-                        ));
-                    }
-                };
-                change(&config.name, operation, config.value.as_ref())
-            });
-            let changes = changes.collect();
-            wanted(resource.resource_type, resource.resource_name, false, changes)
-        })
-        .collect();
-    let responses = alter(admin, call, resources, request.validate_only)
-        .await
-        .into_iter()
-        .map(|altered| {
-            let (error_code, error_message) = error_fields(altered.failure);
-            IncrementalResponse {
-                error_code,
-                error_message,
-                resource_type: altered.kind,
-                resource_name: altered.name,
-            }
-        })
-        .collect();
-    IncrementalAlterConfigsResponse { responses, ..Default::default() }
+    let IncrementalAlterConfigsRequest { resources, validate_only } = request;
+    // Loggers are this broker's own; the rest is the controller's.
+    let is_logger = |resource: &&IncrementalResource| resource.resource_type == BROKER_LOGGER;
+    let are_loggers_repeated = resources.iter().filter(is_logger).count() > 1;
+    let alter_loggers = |resource: &IncrementalResource| {
+        if are_loggers_repeated {
+            return Err(Failure::new(
+                ErrorCode::InvalidRequest,
+                "a request may name one broker's loggers, once",
+            ));
+        }
+        admin.alter_log_levels(
+            &call.context,
+            &resource.resource_name,
+            &incremental_changes(resource)?,
+            validate_only,
+        )
+    };
+    let stored = resources.iter().filter(|resource| !is_logger(resource)).map(|resource| {
+        wanted(resource.resource_type, resource.resource_name.clone(), false, incremental_changes(resource))
+    });
+    let stored = stored.collect();
+    let mut altered = alter(admin, call, stored, validate_only).await.into_iter();
+    let responses = resources.iter().map(|resource| {
+        let failure = if is_logger(&resource) {
+            alter_loggers(resource).err()
+        } else {
+            altered.next().and_then(|one| one.failure)
+        };
+        let (error_code, error_message) = error_fields(failure);
+        IncrementalResponse {
+            error_code,
+            error_message,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+        }
+    });
+    IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }

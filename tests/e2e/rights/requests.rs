@@ -166,11 +166,13 @@ fn about_the_cluster(request: &mut Request, case: &Case) -> Result<()> {
         None => (2, case.topic(), "retention.bytes"),
         Some("brokers") => (4, "", "log.retention.bytes"),
         Some("group") => (32, case.group(), "share.record.lock.duration.ms"),
+        Some("loggers") => (8, "0", "root"),
         Some(other) => bail!("{other} has no configuration"),
     };
+    let valid = if case.value("of") == Some("loggers") { "INFO" } else { "31000" };
     let resource = (resource_type, KString::from(resource_name));
     let (name, value) =
-        (KString::from(setting), Some(KString::from(if case.has("invalid") { "nonsense" } else { "31000" })));
+        (KString::from(setting), Some(KString::from(if case.has("invalid") { "nonsense" } else { valid })));
     match request {
         Request::DescribeConfigs(request) => {
             let own = &mut request.resources[0];

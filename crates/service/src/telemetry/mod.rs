@@ -13,6 +13,7 @@ mod destination;
 mod endpoint;
 mod exporter;
 mod filters;
+mod loggers;
 mod metrics;
 mod outages;
 mod pipeline;
@@ -27,6 +28,7 @@ mod variables;
 
 use std::io::IsTerminal as _;
 
+pub use loggers::{LoggerError, Loggers, loggers};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::ExporterBuildError;
 use opentelemetry_sdk::trace::SdkTracerProvider;
@@ -141,6 +143,7 @@ pub fn init(config: &TelemetryConfig) -> Result<Guard, TelemetryError> {
 /// With a collector it must be called within a runtime (`runtime.enter()` is enough). Errors: [`TelemetryError`].
 pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, TelemetryError> {
     let (log_filter, warning) = log_filter(config)?;
+    let (loggers, log_filter) = Loggers::new(log_filter);
 
     let format = tracing_subscriber::fmt::layer();
     let log = match config.log_format {
@@ -175,6 +178,7 @@ pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, Tel
     };
     tracing_subscriber::registry().with(log).with(traces).try_init().map_err(TelemetryError::Twice)?;
     propagators.install();
+    loggers.install();
     for warning in warning.iter().chain(&warnings) {
         tracing::warn!("{warning}");
     }
