@@ -1,5 +1,6 @@
 //! What Kafka's admin tools ask of a broker: producers, features, loggers, client metrics and quotas.
 
+mod client_metrics;
 mod features;
 mod loggers;
 mod producers;

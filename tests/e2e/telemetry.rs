@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::metrics::v1::ResourceMetrics;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message as _;
 use semel_tests::cluster::Cluster;
@@ -22,14 +23,16 @@ use semel_tests::{tools, wait};
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-struct Seen {
+pub(crate) struct Seen {
     connections: usize,
+    /// The metrics of Kafka clients, which a broker has passed on.
+    pub(crate) of_clients: Vec<ResourceMetrics>,
     /// For each span and metric: the service, the role, the node id and its own name, with spaces between.
     items: BTreeSet<String>,
 }
 
 /// A collector of OTLP/HTTP. One that is not `is_up` closes each connection.
-fn collector(is_up: bool) -> Result<(SocketAddr, Arc<Mutex<Seen>>)> {
+pub(crate) fn collector(is_up: bool) -> Result<(SocketAddr, Arc<Mutex<Seen>>)> {
     let (listener, seen) = (TcpListener::bind("127.0.0.1:0")?, Arc::<Mutex<Seen>>::default());
     let (address, shared) = (listener.local_addr()?, seen.clone());
     thread::spawn(move || {
@@ -53,13 +56,12 @@ fn serve(stream: TcpStream, seen: &Mutex<Seen>) -> Result<()> {
             head.iter().find_map(|line| line.strip_prefix("content-length: ")).context("a request")?;
         let mut body = vec![0; length.parse()?];
         stream.read_exact(&mut body)?;
-        seen.lock().unwrap().items.extend(items(&head[0], &body)?);
+        record(&head[0], &body, &mut seen.lock().unwrap())?;
         stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")?;
     }
 }
 
-fn items(request_line: &str, body: &[u8]) -> Result<Vec<String>> {
-    let mut items = Vec::new();
+fn record(request_line: &str, body: &[u8], Seen { items, of_clients, .. }: &mut Seen) -> Result<()> {
     if request_line.starts_with("POST /v1/traces ") {
         for one in ExportTraceServiceRequest::decode(body)?.resource_spans {
             let node = node_of(&one.resource.unwrap_or_default());
@@ -68,27 +70,30 @@ fn items(request_line: &str, body: &[u8]) -> Result<Vec<String>> {
         }
     } else {
         for one in ExportMetricsServiceRequest::decode(body)?.resource_metrics {
-            let node = node_of(&one.resource.unwrap_or_default());
+            let node = node_of(&one.resource.clone().unwrap_or_default());
             let metrics = one.scope_metrics.iter().flat_map(|scope| &scope.metrics);
             items.extend(metrics.map(|metric| format!("{node} {}", metric.name)));
+            of_clients.extend(node.starts_with("kafka-client ").then_some(one));
         }
     }
-    Ok(items)
+    Ok(())
+}
+
+/// `-` if there is none.
+pub(crate) fn attribute(resource: &Resource, key: &str) -> String {
+    let found = resource.attributes.iter().find(|one| one.key == key);
+    match found.and_then(|one| one.value.clone()?.value) {
+        Some(Value::StringValue(text)) => text,
+        Some(Value::IntValue(number)) => number.to_string(),
+        _ => "-".to_owned(),
+    }
 }
 
 fn node_of(resource: &Resource) -> String {
-    let attribute = |key: &str| {
-        let found = resource.attributes.iter().find(|one| one.key == key);
-        match found.and_then(|one| one.value.clone()?.value) {
-            Some(Value::StringValue(text)) => text,
-            Some(Value::IntValue(number)) => number.to_string(),
-            _ => "-".to_owned(),
-        }
-    };
-    ["service.name", "semel.node.role", "semel.node.id"].map(attribute).join(" ")
+    ["service.name", "semel.node.role", "semel.node.id"].map(|key| attribute(resource, key)).join(" ")
 }
 
-fn exporting_to(endpoint: &str) -> Programs {
+pub(crate) fn exporting_to(endpoint: &str) -> Programs {
     Programs::default()
         .with_variable("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)
         .with_variable("OTEL_BSP_SCHEDULE_DELAY", "20")

@@ -374,6 +374,8 @@ fn operated(key: ApiKey, version: i16, topic: &str) -> Result<Request> {
             ..Default::default()
         }
         .into(),
+        ApiKey::GetTelemetrySubscriptions => m::GetTelemetrySubscriptionsRequest::default().into(),
+        ApiKey::PushTelemetry => m::PushTelemetryRequest::default().into(),
         ApiKey::SaslHandshake => m::SaslHandshakeRequest::default().into(),
         ApiKey::SaslAuthenticate => m::SaslAuthenticateRequest::default().into(),
         ApiKey::DescribeUserScramCredentials => m::DescribeUserScramCredentialsRequest::default().into(),

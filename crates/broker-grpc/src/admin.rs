@@ -256,7 +256,8 @@ impl AdminService for AdminApi {
     ) -> Result<Response<v1::AlterConfigsResponse>, Status> {
         let context = context(&request);
         let v1::AlterConfigsRequest { r#type, name, changes, validate_only } = request.into_inner();
-        let resource = internal::alter_configs_request::Resource { r#type, name, changes, replace: false };
+        let resource =
+            internal::alter_configs_request::Resource { r#type, name, changes, ..Default::default() };
         only(self.gate.get()?.admin.alter_configs(&context, vec![resource], validate_only, WITHIN).await)??;
         Ok(Response::new(v1::AlterConfigsResponse {}))
     }

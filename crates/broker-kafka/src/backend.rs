@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_ops::{Operations, QuotaKind, RequestContext};
+use semel_broker_ops::{ClientMetrics, Operations, QuotaKind, RequestContext};
 use semel_env::Clock;
 use semel_kafka_gateway::{
     ApiRange, Backend, Client, ConnectionInfo, FeatureLevel, FeatureRange, NodeInfo, Reply,
@@ -38,6 +38,7 @@ impl KafkaBackend {
             coordinators,
             shares,
             quotas,
+            client_metrics,
             health: _,
             inspection: _,
         } = operations;
@@ -53,6 +54,7 @@ impl KafkaBackend {
                 coordinators,
                 shares,
                 quotas,
+                client_metrics,
                 fetch_sessions,
                 held_heartbeats,
             }),
@@ -69,7 +71,12 @@ impl Backend for KafkaBackend {
     }
 
     fn apis(&self) -> Vec<ApiRange> {
-        requests::served().filter_map(ApiRange::all).collect()
+        // As in Kafka, clients are not offered these where their metrics would go nowhere.
+        let is_telemetry = |key| matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
+        requests::served()
+            .filter(|key| !is_telemetry(*key) || ClientMetrics::is_served())
+            .filter_map(ApiRange::all)
+            .collect()
     }
 
     fn outlives_its_client(&self, key: ApiKey) -> bool {

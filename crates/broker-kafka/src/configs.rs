@@ -18,6 +18,7 @@ use semel_kafka_wire::{
         list_config_resources::{ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse},
     },
 };
+use semel_metadata::config::{ConfigDef, Source, client_metrics::SUBSCRIPTION_CONFIGS};
 use semel_proto::{
     internal::v1 as internal,
     v1::{
@@ -35,8 +36,9 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Kafka's number of the source of a logger's level.
+/// Kafka's numbers of the sources that no [`Source`] names.
 const LOGGER_SOURCE: i8 = 6;
+const CLIENT_METRICS_SOURCE: i8 = 7;
 
 fn resource_type(kafka: i8) -> Result<v1::ResourceType, Failure> {
     match kafka {
@@ -99,6 +101,13 @@ fn entries(
     let (context, name) = (&call.context, &resource.resource_name);
     Ok(match resource.resource_type {
         BROKER_LOGGER => admin.log_levels(context, name)?.into_iter().map(describe_logger).collect(),
+        CLIENT_METRICS => {
+            let own = admin.client_metrics_entries(context, name)?;
+            let entry = |def: &ConfigDef| {
+                describe_subscription(def, own.get(def.name).map(|value| &**value), request)
+            };
+            SUBSCRIPTION_CONFIGS.iter().map(entry).collect()
+        }
         kind => {
             let entries = admin.config_entries(context, resource_type(kind)?, name)?.into_iter();
             entries
@@ -113,6 +122,28 @@ fn describe_logger((name, level): (&'static str, &'static str)) -> DescribeConfi
         name: KString::from_static(name),
         value: Some(KString::from_static(level)),
         config_source: LOGGER_SOURCE,
+        ..Default::default()
+    }
+}
+
+fn describe_subscription(
+    def: &ConfigDef,
+    own: Option<&str>,
+    request: &DescribeConfigsRequest,
+) -> DescribeConfigsResourceResult {
+    let name = KString::from_static(def.name);
+    let synonym = own.filter(|_| request.include_synonyms).map(|value| DescribeConfigsSynonym {
+        name: name.clone(),
+        value: Some(value.into()),
+        source: CLIENT_METRICS_SOURCE,
+    });
+    DescribeConfigsResourceResult {
+        name,
+        value: Some(own.unwrap_or(def.default).into()),
+        config_source: own.map_or(Source::Default as i8, |_| CLIENT_METRICS_SOURCE),
+        config_type: def.kind.kafka_type(),
+        documentation: request.include_documentation.then(|| KString::from_static(def.doc)),
+        synonyms: synonym.into_iter().collect(),
         ..Default::default()
     }
 }
@@ -146,6 +177,9 @@ pub(crate) fn list_config_resources(
                 image.alive_brokers().for_each(|broker| add(KString::from(broker.id.to_string())));
             }
             GROUP => image.configured_groups().for_each(|id| add(KString::from(id))),
+            CLIENT_METRICS => {
+                image.client_metrics_subscriptions().for_each(|(name, _)| add(KString::from(&**name)))
+            }
             _ => {}
         }
     }
@@ -216,13 +250,14 @@ fn wanted(
     changes: Result<Vec<Change>, Failure>,
 ) -> (i8, KString, Wanted) {
     let resource = changes.and_then(|changes| {
-        let kind = resource_type(kind)?;
-
+        let client_metrics = kind == CLIENT_METRICS;
+        let kind = if client_metrics { v1::ResourceType::Unspecified } else { resource_type(kind)? };
         Ok(internal::alter_configs_request::Resource {
             r#type: kind.into(),
             name: name.to_string(),
             changes,
             replace,
+            client_metrics,
         })
     });
     (kind, name, resource)

@@ -6,6 +6,7 @@
 mod acls;
 mod backend;
 mod call;
+mod client_metrics;
 mod configs;
 mod coordinated;
 mod errors;

@@ -142,5 +142,5 @@ fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
         })
     });
     let changes = changes.collect::<Result<_, Failure>>()?;
-    Ok(Resource { r#type: ResourceType::Quota.into(), name: entity, changes, replace: false })
+    Ok(Resource { r#type: ResourceType::Quota.into(), name: entity, changes, ..Default::default() })
 }

@@ -15,7 +15,9 @@
 
 use std::sync::Arc;
 
-use semel_broker_ops::{Access, Admin, Cluster, Coordinators, LogDirAdmin, Quotas, Records, Shares};
+use semel_broker_ops::{
+    Access, Admin, ClientMetrics, Cluster, Coordinators, LogDirAdmin, Quotas, Records, Shares,
+};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{ApiKey, Request};
 
@@ -31,6 +33,7 @@ pub(crate) struct Services {
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) shares: Arc<Shares>,
     pub(crate) quotas: Arc<Quotas>,
+    pub(crate) client_metrics: Arc<ClientMetrics>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
     pub(crate) held_heartbeats: Arc<HeldHeartbeats>,
 }
@@ -155,6 +158,10 @@ requests! {
     RemoveRaftVoter: change quorum::remove_raft_voter(admin, cluster);
     UnregisterBroker: change quorum::unregister_broker(admin);
     UpdateFeatures: change quorum::update_features(admin);
+
+    // Clients' metrics. A client that closes does not always wait for the response to its last push.
+    GetTelemetrySubscriptions: now client_metrics::subscriptions(client_metrics);
+    PushTelemetry: change client_metrics::push(client_metrics);
 
     // Users, quotas and ACLs
     DescribeUserScramCredentials: now users::describe(cluster);

@@ -145,7 +145,7 @@ fn check(call: &Call, request: &Request) -> Result<(), Box<Response>> {
         | Request::DeleteRecords(_)
         // CREATE or DELETE on each topic or on the cluster; ALTER on each topic.
         | Request::CreateTopics(_) | Request::DeleteTopics(_) | Request::CreatePartitions(_)
-        // DESCRIBE_CONFIGS or ALTER_CONFIGS on each topic or group, or on the cluster for brokers and quotas.
+        // DESCRIBE_CONFIGS or ALTER_CONFIGS on each topic or group, or on the cluster for all else.
         | Request::DescribeConfigs(_) | Request::AlterConfigs(_) | Request::IncrementalAlterConfigs(_) | Request::AlterClientQuotas(_)
         // DESCRIBE on each group or transactional id, and on the topics in the response.
         | Request::FindCoordinator(_) | Request::OffsetFetch(_) | Request::DescribeGroups(_) | Request::ConsumerGroupDescribe(_)
@@ -161,6 +161,7 @@ fn check(call: &Call, request: &Request) -> Result<(), Box<Response>> {
         | Request::DeleteAcls(_)
         // Nothing.
         | Request::DescribeCluster(_) | Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_)
+        | Request::GetTelemetrySubscriptions(_) | Request::PushTelemetry(_)
         // Not served.
         | Request::ReadShareGroupState(_) | Request::WriteShareGroupState(_) => Ok(()),
     }

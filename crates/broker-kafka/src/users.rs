@@ -102,7 +102,7 @@ fn resource(user: &str, changes: Vec<Result<Change, Failure>>) -> Result<Resourc
     {
         return Err(twice(user));
     }
-    Ok(Resource { r#type: ResourceType::User.into(), name: user.to_owned(), changes, replace: false })
+    Ok(Resource { r#type: ResourceType::User.into(), name: user.to_owned(), changes, ..Default::default() })
 }
 
 fn deletion(image: &ClusterImage, user: &str, number: i8) -> Result<Change, Failure> {

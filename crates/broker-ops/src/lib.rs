@@ -8,6 +8,7 @@
 
 mod access;
 mod admin;
+mod client_metrics;
 mod cluster;
 mod context;
 mod coordinators;
@@ -30,6 +31,7 @@ pub use admin::{
     replicas::{Named, Outcome},
     within,
 };
+pub use client_metrics::{ClientMetrics, ClientSubscription, Push, Software};
 pub use cluster::{Cluster, ids, offline};
 pub use context::{Origin, RequestContext};
 pub use coordinators::{Coordinators, GroupProtocol};

@@ -9,8 +9,9 @@ use semel_broker_replicas::{Partitions, Relocations};
 use semel_env::Clock;
 
 use crate::{
-    access::Access, admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
-    inspection::Inspection, log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
+    access::Access, admin::Admin, client_metrics::ClientMetrics, cluster::Cluster,
+    coordinators::Coordinators, diagnostics::Diagnostics, inspection::Inspection, log_dirs::LogDirAdmin,
+    quotas::Quotas, records::Records, shares::Shares,
 };
 
 /// The services that the APIs call. A handler is given only those that it needs.
@@ -32,6 +33,8 @@ pub struct Operations {
     pub shares: Arc<Shares>,
     /// Clients' quotas.
     pub quotas: Arc<Quotas>,
+    /// Clients' own metrics.
+    pub client_metrics: Arc<ClientMetrics>,
     /// Health checks.
     pub health: Arc<Diagnostics>,
     /// Evidence for diagnosis.
@@ -78,6 +81,7 @@ impl Operations {
                 relocations,
             }),
             shares: Arc::new(shares),
+            client_metrics: Arc::new(ClientMetrics::new(membership.clone(), registry)),
             health: Arc::new(Diagnostics { access: access.clone(), check: health }),
             inspection: Arc::new(Inspection {
                 membership: membership.clone(),

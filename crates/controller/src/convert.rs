@@ -343,6 +343,7 @@ pub(crate) fn alter_configs(request: pb::AlterConfigsRequest) -> Result<Request,
     for resource in request.resources {
         let unknown = |field, value: i32| MalformedMetadata::OutOfRange { field, value: i64::from(value) };
         let reference = match v1::ResourceType::try_from(resource.r#type) {
+            _ if resource.client_metrics => ResourceRef::ClientMetrics(resource.name),
             Ok(v1::ResourceType::Topic) => ResourceRef::Topic(resource.name),
             Ok(v1::ResourceType::Broker) => ResourceRef::Broker(resource.name),
             Ok(v1::ResourceType::Group) => ResourceRef::Group(resource.name),
@@ -376,6 +377,7 @@ pub(crate) fn altered_configs(reply: Reply, _: ControllerEpoch) -> Result<pb::Al
             ResourceRef::Group(name) => (v1::ResourceType::Group, name),
             ResourceRef::User(name) => (v1::ResourceType::User, name),
             ResourceRef::Quota(name) => (v1::ResourceType::Quota, name),
+            ResourceRef::ClientMetrics(name) => (v1::ResourceType::Unspecified, name),
         };
         let error = result.err().as_ref().map(error);
         pb::alter_configs_response::Result { r#type: kind.into(), name, error }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        Source, StaticConfigs, Support, TOPIC_CONFIGS, broker_setting,
+        Source, StaticConfigs, Support, TOPIC_CONFIGS, broker_setting, client_metrics,
         quota::{self, Address, Entity, Who},
         resolve_topic, validate_broker, validate_group, validate_topic,
     },
@@ -21,6 +21,7 @@ use crate::{
 
 /// Kafka's numbers of the other kinds of resources.
 const BROKER: i8 = 4;
+const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 /// What stands in every broker's file, and means nothing to the next one.
@@ -110,6 +111,9 @@ fn resource(kind: i8, whose: &str, key: &str, value: &str) -> Option<ConfigResou
         BROKER => validate_broker(key, value, false)
             .ok()
             .and(whose.parse().ok().map(|id| ConfigResource::Broker(BrokerId(id)))),
+        CLIENT_METRICS => {
+            client_metrics::canonical(key, value).ok().map(|_| ConfigResource::ClientMetrics(whose.into()))
+        }
         GROUP => validate_group(key, value, None).ok().map(|()| ConfigResource::Group(whose.into())),
         _ => None,
     }

@@ -48,6 +48,8 @@ pub(crate) fn unsupported(key: ApiKey, version: i16) -> Option<Response> {
         UpdateFeatures(_) => UpdateFeaturesResponse,
         UnregisterBroker(_) => UnregisterBrokerResponse,
         ListConfigResources(_) => ListConfigResourcesResponse,
+        GetTelemetrySubscriptions(_) => GetTelemetrySubscriptionsResponse,
+        PushTelemetry(_) => PushTelemetryResponse,
         AddRaftVoter(_) => AddRaftVoterResponse,
         RemoveRaftVoter(_) => RemoveRaftVoterResponse,
     })

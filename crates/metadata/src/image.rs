@@ -47,6 +47,7 @@ pub struct ClusterImage {
     pub(crate) user_configs: OrdMap<Arc<str>, Configs>,
     pub(crate) quotas: OrdMap<Entity, Configs>,
     pub(crate) address_quotas: OrdMap<Address, Configs>,
+    pub(crate) client_metrics: OrdMap<Arc<str>, Configs>,
     pub(crate) acls: Acls,
     /// Follows from `files` and `cluster_configs`.
     pub(crate) access: Option<Arc<AccessControl>>,
@@ -224,6 +225,7 @@ impl ClusterImage {
             user_configs: OrdMap::new(),
             quotas: OrdMap::new(),
             address_quotas: OrdMap::new(),
+            client_metrics: OrdMap::new(),
             acls: Acls::default(),
             access: None,
             next_producer_id: ProducerId(0),
@@ -429,6 +431,17 @@ impl ClusterImage {
         self.address_quotas.iter()
     }
 
+    /// The entries of a subscription to clients' metrics; empty if there is none of this name.
+    #[must_use]
+    pub fn client_metrics(&self, name: &str) -> &Configs {
+        self.client_metrics.get(name).unwrap_or(&NO_CONFIGS)
+    }
+
+    /// Every subscription to clients' metrics, by name.
+    pub fn client_metrics_subscriptions(&self) -> impl ExactSizeIterator<Item = (&Arc<str>, &Configs)> {
+        self.client_metrics.iter()
+    }
+
     /// The first producer id that was never handed out.
     #[must_use]
     pub fn next_producer_id(&self) -> ProducerId {
@@ -608,6 +621,9 @@ impl ClusterImage {
         for (address, configs) in &self.address_quotas {
             push_configs(&mut records, at, &ConfigResource::AddressQuota(*address), configs);
         }
+        for (name, configs) in &self.client_metrics {
+            push_configs(&mut records, at, &ConfigResource::ClientMetrics(name.clone()), configs);
+        }
         records.extend(self.acls.iter().map(|acl| (at, Record::AclChange { acl, deleted: false })));
         if self.next_producer_id > ProducerId(0) {
             records.push((
@@ -739,6 +755,7 @@ impl ClusterImage {
             ConfigResource::User(name) => set_of(&mut self.user_configs, name, key, value),
             ConfigResource::Quota(entity) => set_of(&mut self.quotas, entity, key, value),
             ConfigResource::AddressQuota(address) => set_of(&mut self.address_quotas, address, key, value),
+            ConfigResource::ClientMetrics(name) => set_of(&mut self.client_metrics, name, key, value),
             ConfigResource::Cluster => {
                 set(&mut self.cluster_configs, key, value);
                 self.resolve_access();

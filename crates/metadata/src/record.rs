@@ -212,6 +212,8 @@ pub enum ConfigResource {
     Quota(crate::config::quota::Entity),
     /// Connections from an IP address, or from each that has no quota of its own. From [`crate::version::ACLS`] on.
     AddressQuota(crate::config::quota::Address),
+    /// A subscription to clients' metrics (KIP-714), which exists by its entries.
+    ClientMetrics(Arc<str>),
 }
 
 /// Drawn by a process at its start: tells the retry of a registration from another process with the same id.

@@ -41,6 +41,7 @@ fn record() -> impl Strategy<Value = Record> {
         (0..3_i32).prop_map(|n| ConfigResource::Broker(BrokerId(n))),
         Just(ConfigResource::Cluster),
         Just(ConfigResource::Group("g".into())),
+        Just(ConfigResource::ClientMetrics("m".into())),
     ];
     prop_oneof![
         1 => Just(Record::ClusterCreated { cluster_id: "AAAAAAAAAAAAAAAAAAAAAQ".into() }),

@@ -202,6 +202,7 @@ impl From<&Record> for pb::MetadataRecord {
             }),
             Record::ConfigChange { resource, key, value } => {
                 use pb::config_change::Resource;
+                let mut key = key.to_string();
                 let (resource, name) = match resource {
                     ConfigResource::Topic(name) => (Resource::Topic, name.to_string()),
                     ConfigResource::Broker(id) => (Resource::Broker, id.to_string()),
@@ -210,11 +211,15 @@ impl From<&Record> for pb::MetadataRecord {
                     ConfigResource::User(name) => (Resource::User, name.to_string()),
                     ConfigResource::Quota(entity) => (Resource::Quota, entity.to_string()),
                     ConfigResource::AddressQuota(address) => (Resource::Quota, address.to_string()),
+                    ConfigResource::ClientMetrics(name) => {
+                        key = format!("{CLIENT_METRICS_PREFIX}{key}/{name}");
+                        (Resource::Cluster, String::new())
+                    }
                 };
                 P::ConfigChange(pb::ConfigChange {
                     resource: resource.into(),
                     name,
-                    key: key.to_string(),
+                    key,
                     value: value.as_ref().map(ToString::to_string),
                 })
             }
@@ -321,11 +326,7 @@ impl TryFrom<pb::MetadataRecord> for Record {
                 removing_replicas: state.removing_replicas.into_iter().map(BrokerId).collect(),
                 elr: state.elr.into_iter().map(BrokerId).collect(),
             }),
-            P::ConfigChange(change) => Self::ConfigChange {
-                resource: config_resource(change.resource, &change.name)?,
-                key: change.key.into(),
-                value: change.value.map(Arc::from),
-            },
+            P::ConfigChange(change) => config_change(change)?,
             P::ProducerIdBlock(block) => Self::ProducerIdBlock {
                 broker: BrokerId(block.broker_id),
                 epoch: BrokerEpoch(block.broker_epoch),
@@ -459,6 +460,19 @@ pub fn directory_ids(ids: &[Bytes]) -> Result<Arc<[DirectoryId]>, MalformedMetad
 pub fn port(value: i32) -> Result<u16, MalformedMetadata> {
     let wrong = MalformedMetadata::OutOfRange { field: "kafka_port", value: i64::from(value) };
     u16::try_from(value).map_err(|_| wrong)
+}
+
+/// A subscription's entry is stored as one of the cluster's, `client-metrics/KEY/NAME`. Builds without client metrics keep such an
+/// entry and pass over it, so it needs no level of `metadata.version`.
+const CLIENT_METRICS_PREFIX: &str = "client-metrics/";
+
+fn config_change(change: pb::ConfigChange) -> Result<Record, MalformedMetadata> {
+    let subscribed = change.key.strip_prefix(CLIENT_METRICS_PREFIX).and_then(|rest| rest.split_once('/'));
+    let (resource, key) = match (config_resource(change.resource, &change.name)?, subscribed) {
+        (ConfigResource::Cluster, Some((key, name))) => (ConfigResource::ClientMetrics(name.into()), key),
+        (resource, _) => (resource, &*change.key),
+    };
+    Ok(Record::ConfigChange { resource, key: key.into(), value: change.value.map(Arc::from) })
 }
 
 fn config_resource(kind: i32, name: &str) -> Result<ConfigResource, MalformedMetadata> {
@@ -638,6 +652,11 @@ mod tests {
                 resource: ConfigResource::AddressQuota(Address::parse("ips/::1").unwrap()),
                 key: "connection_creation_rate".into(),
                 value: Some("2.5".into()),
+            },
+            Record::ConfigChange {
+                resource: ConfigResource::ClientMetrics("team/web".into()),
+                key: "metrics".into(),
+                value: Some("*".into()),
             },
         ]
     }

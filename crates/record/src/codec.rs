@@ -80,6 +80,13 @@ impl Codec {
             _ => None,
         }
     }
+
+    /// The plain bytes of what a Kafka client has compressed outside a batch.
+    ///
+    /// Errors: [`BatchError::DecompressedTooLarge`], [`BatchError::Decompress`].
+    pub fn decompress(self, packed: &[u8], limits: &DecodeLimits) -> Result<Vec<u8>, BatchError> {
+        decompress(self, packed, limits)
+    }
 }
 
 impl fmt::Display for Codec {

@@ -2,9 +2,9 @@
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
-use semel_tests::batch::{Batch, Producer, TRANSACTIONAL};
+use semel_tests::batch::{Batch, Producer};
 use semel_tests::cluster::Cluster;
-use semel_tests::typed::Client;
+use semel_tests::typed::{Client, TRANSACTIONAL};
 use semel_tests::wire::LIMIT;
 use semel_tests::{clock, wait};
 

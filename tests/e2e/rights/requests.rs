@@ -167,6 +167,7 @@ fn about_the_cluster(request: &mut Request, case: &Case) -> Result<()> {
         Some("brokers") => (4, "", "log.retention.bytes"),
         Some("group") => (32, case.group(), "share.record.lock.duration.ms"),
         Some("loggers") => (8, "0", "root"),
+        Some("client-metrics") => (16, "producers", "interval.ms"),
         Some(other) => bail!("{other} has no configuration"),
     };
     let valid = if case.value("of") == Some("loggers") { "INFO" } else { "31000" };

@@ -24,7 +24,7 @@ use semel_proto::{
 use semel_service::controllers::Repeat;
 
 use super::Admin;
-use crate::context::RequestContext;
+use crate::{client_metrics::ClientMetrics, context::RequestContext};
 
 /// One entry for a client.
 pub struct Entry {
@@ -62,6 +62,7 @@ const fn guarded(kind: ResourceType, name: &str) -> Guarded<'_> {
 
 fn audit(context: &RequestContext, resource: &Resource) {
     let (action, shows_values) = match resource.r#type() {
+        _ if resource.client_metrics => ("alter_client_metrics", true),
         ResourceType::Topic => ("alter_topic_configs", true),
         ResourceType::Group => ("alter_group_configs", true),
         ResourceType::Quota => ("alter_quota", true),
@@ -109,6 +110,15 @@ impl Admin {
                 Err(Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic, broker or group"))
             }
         }
+    }
+
+    /// The entries of a subscription to clients' metrics; none if it does not exist. Errors: INVALID_REQUEST.
+    pub fn client_metrics_entries(&self, context: &RequestContext, name: &str) -> Result<Configs, Failure> {
+        self.access.require_on_cluster(context, Right::DescribeConfigs)?;
+        if name.is_empty() {
+            return Err(Failure::new(ErrorCode::InvalidRequest, "name a subscription to client metrics"));
+        }
+        Ok(self.membership.metadata.image().client_metrics(name).clone())
     }
 
     /// Changes settings; the results are in the order of the resources.
@@ -160,7 +170,10 @@ impl Admin {
                     .iter()
                     .zip(&response.results)
                     .filter(|(_, result)| result.error.is_none() && !validate_only);
-                done.for_each(|(resource, _)| audit(context, resource));
+                for (resource, _) in done {
+                    audit(context, resource);
+                    self.warn_if_unserved(resource);
+                }
                 let mut answers = response.results.into_iter();
                 for result in forwarded {
                     *result = match answers.next() {
@@ -175,6 +188,19 @@ impl Admin {
             Err(failure) => forwarded.for_each(|result| *result = Err(failure.clone())),
         }
         results
+    }
+
+    /// It is not refused: other brokers may have a collector, and this one may get one.
+    fn warn_if_unserved(&self, resource: &Resource) {
+        if resource.client_metrics
+            && !ClientMetrics::is_served()
+            && !self.membership.metadata.image().client_metrics(&resource.name).is_empty()
+        {
+            tracing::warn!(
+                subscription = ?resource.name,
+                "this broker collects no client metrics, as it has no OpenTelemetry collector: set OTEL_EXPORTER_OTLP_ENDPOINT"
+            );
+        }
     }
 
     /// What the controllers can't check: the bounds of a group's settings are this broker's.

@@ -1,11 +1,12 @@
-//! Configuration changes of topics, brokers, groups, users and quotas, entry by entry or as a whole (KIP-339).
+//! Configuration changes of topics, brokers, groups, users, quotas and client metrics, entry by entry or as a whole (KIP-339).
 
 use std::sync::Arc;
 
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, Support, broker_def, broker_setting, quota, split_list,
+        ConfigDef, InvalidConfig, Kind, Support, broker_def, broker_setting, client_metrics, quota,
+        split_list,
         topic::SEMEL_IDEMPOTENCY_KEYS,
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
@@ -60,6 +61,8 @@ pub enum ResourceRef {
     User(String),
     /// The text of a [`quota::Entity`].
     Quota(String),
+    /// The name of a subscription to clients' metrics.
+    ClientMetrics(String),
 }
 
 /// A change of one entry.
@@ -117,6 +120,7 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         ConfigResource::User(name) => changes.image().user_configs(name).clone(),
         ConfigResource::Quota(entity) => changes.image().quota(entity).clone(),
         ConfigResource::AddressQuota(address) => changes.image().address_quota(*address).clone(),
+        ConfigResource::ClientMetrics(name) => changes.image().client_metrics(name).clone(),
     };
     let mut next = if asked.replace { Configs::new() } else { now.clone() };
     for (name, operation) in &asked.changes {
@@ -131,6 +135,9 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
     }
     if let ConfigResource::Topic(_) = resource {
         validate_topic_together(|name| next.get(name).map(|value| &**value))?;
+    }
+    if matches!(resource, ConfigResource::ClientMetrics(_)) && now.is_empty() && !next.is_empty() {
+        check_new_subscription(changes.image())?;
     }
     let gone = now.keys().filter(|key| !next.contains_key(*key)).map(|key| (key, None));
     let set = next.iter().filter(|(key, value)| now.get(*key) != Some(*value));
@@ -155,7 +162,18 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         | ConfigResource::Group(_)
         | ConfigResource::User(_)
         | ConfigResource::Quota(_)
-        | ConfigResource::AddressQuota(_) => {}
+        | ConfigResource::AddressQuota(_)
+        | ConfigResource::ClientMetrics(_) => {}
+    }
+    Ok(())
+}
+
+fn check_new_subscription(image: &ClusterImage) -> Result<(), Error> {
+    let count = image.client_metrics_subscriptions().len();
+    if count >= client_metrics::SUBSCRIPTIONS_MAX {
+        return Err(Error::InvalidRequest(format!(
+            "the cluster has {count} subscriptions to client metrics, and takes no more: delete one"
+        )));
     }
     Ok(())
 }
@@ -181,12 +199,16 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
             }
             Ok(ConfigResource::Topic(name))
         }
-        ResourceRef::Group(name) | ResourceRef::User(name) | ResourceRef::Quota(name)
+        ResourceRef::Group(name)
+        | ResourceRef::User(name)
+        | ResourceRef::Quota(name)
+        | ResourceRef::ClientMetrics(name)
             if !(1..=CONFIG_VALUE_LENGTH_MAX).contains(&name.len()) =>
         {
             Err(Error::InvalidRequest("the name is empty or too long".to_owned()))
         }
         ResourceRef::Group(id) => Ok(ConfigResource::Group(id.as_str().into())),
+        ResourceRef::ClientMetrics(name) => Ok(ConfigResource::ClientMetrics(name.as_str().into())),
         ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
         ResourceRef::Quota(text) if let Some(address) = quota::Address::parse(text) => {
             super::alter_acls::require_level(changes.image(), "quotas of addresses")?;
@@ -215,6 +237,7 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
     match resource {
         ConfigResource::Topic(_) => topic_def(name),
         ConfigResource::Broker(_) | ConfigResource::Cluster => broker_def(name),
+        ConfigResource::ClientMetrics(_) => client_metrics::definition(name),
         // They have no lists.
         ConfigResource::Group(_)
         | ConfigResource::User(_)
@@ -241,6 +264,16 @@ fn canonical(resource: &ConfigResource, name: &str, value: String) -> Result<Str
         ConfigResource::Group(_) => canonical_group(name, &value, None)?,
         ConfigResource::AddressQuota(_) => quota::Address::validate(name, &value).map(|()| value)?,
         ConfigResource::Quota(_) => quota::validate(name, &value).map(|()| value)?,
+        ConfigResource::ClientMetrics(_) => {
+            client_metrics::canonical(name, &value).map_err(|why| match why {
+                // Kafka's codes differ from those of other resources here.
+                InvalidConfig::UnknownName { .. } => Error::InvalidRequest(why.to_string()),
+                InvalidConfig::OutOfBounds { .. } if name == client_metrics::INTERVAL_MS.name() => {
+                    Error::InvalidRequest(why.to_string())
+                }
+                other => other.into(),
+            })?
+        }
         ConfigResource::User(_) => {
             let mechanism = Mechanism::named(name)
                 .ok_or_else(|| Error::InvalidConfig(format!("there is no mechanism {name}")))?;

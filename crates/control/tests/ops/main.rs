@@ -514,3 +514,22 @@ fn producer_ids_come_in_blocks() {
     let stale = AllocateProducerIds::Broker(broker, BrokerEpoch(1));
     assert!(matches!(bench.ask(Request::AllocateProducerIds(stale)), Err(Error::StaleBrokerEpoch(_))));
 }
+
+#[test]
+fn subscriptions_to_client_metrics_are_bounded_and_outlast_the_clusters_settings() {
+    use semel_metadata::config::client_metrics::SUBSCRIPTIONS_MAX;
+    let mut bench = Bench::new();
+    let alter = |bench: &mut Bench, number: usize, operation| {
+        bench.alter(ResourceRef::ClientMetrics(number.to_string()), false, &[("metrics", operation)])
+    };
+    let append = |prefix: &str| ConfigOperation::Append(prefix.to_owned());
+    for number in 0..SUBSCRIPTIONS_MAX {
+        assert_eq!(alter(&mut bench, number, append("a.")), "ok");
+    }
+    assert!(alter(&mut bench, SUBSCRIPTIONS_MAX, append("a.")).contains("delete one"));
+    assert_eq!(alter(&mut bench, 1, append("b.")), "ok");
+    assert_eq!(alter(&mut bench, 0, ConfigOperation::Delete), "ok");
+    assert_eq!(alter(&mut bench, SUBSCRIPTIONS_MAX, append("a.")), "ok");
+    assert_eq!(bench.alter(ResourceRef::Broker(String::new()), true, &[]), "ok");
+    assert_eq!(&*bench.image().client_metrics("1")["metrics"], "a.,b.");
+}

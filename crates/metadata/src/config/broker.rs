@@ -353,6 +353,8 @@ settings! {
     SSL_PRINCIPAL_MAPPING_RULES: String = plain("ssl.principal.mapping.rules", "DEFAULT").of_node();
     /// The principals that may do everything, separated by semicolons: `User:admin;User:CN=ops`.
     SUPER_USERS: String = plain("super.users", UNSET).decided_by(Controller);
+    /// The largest push of a client's metrics, before and after decompression; more than 3 MiB counts as 3 MiB.
+    TELEMETRY_MAX_BYTES: i32 = bytes("telemetry.max.bytes", "1048576").at_least(1);
     /// The longest transaction timeout a producer may ask for.
     TRANSACTION_MAX_TIMEOUT_MS: i64 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
     /// Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).

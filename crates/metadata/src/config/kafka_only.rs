@@ -130,8 +130,7 @@ const FAMILIES: &[Family] = &[
         doc: "Not supported by Semel: it has no such feature.",
         names: "\
             client.quota.callback.class cordoned.log.dirs log.cleaner.io.max.bytes.per.second=1.7976931348623157E308 \
-            log.dir.failure.timeout.ms=30000 max.request.partition.size.limit=2000 offsets.topic.compression.codec=0 \
-            telemetry.max.bytes=1048576",
+            log.dir.failure.timeout.ms=30000 max.request.partition.size.limit=2000 offsets.topic.compression.codec=0",
     },
     Family {
         support: Support::Unsupported,

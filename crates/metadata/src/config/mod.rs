@@ -4,6 +4,7 @@
 //! [`validate`] checks a change at run time and [`review`] a node's file; [`resolve`] finds the value in force, and where it came from.
 
 pub mod broker;
+pub mod client_metrics;
 pub mod files;
 pub mod group;
 mod kafka_only;
@@ -122,7 +123,7 @@ pub enum InvalidConfig {
     /// There is no such setting.
     #[error("unknown {what} config name: {name}{}", suggestion(what, name))]
     UnknownName {
-        /// "topic", "broker", "group" or "quota".
+        /// "topic", "broker", "group", "quota" or "client metrics".
         what: &'static str,
         /// As given.
         name: String,
@@ -252,6 +253,7 @@ pub fn suggestion(what: &str, name: &str) -> String {
             .map(|topic| topic.def.name)
             .or_else(|| semel_input::nearest(name, names(TOPIC_SETTINGS))),
         "group" => semel_input::nearest(name, names(group::GROUP_SETTINGS)),
+        client_metrics::WHAT => semel_input::nearest(name, names(client_metrics::SUBSCRIPTION_SETTINGS)),
         "broker" if topic_setting(name).is_some() => {
             topic_def(name).and_then(|def| def.broker_defaults.first()).map(|(name, _)| *name)
         }

@@ -73,6 +73,7 @@ impl Protocol {
 }
 
 /// The collector of one signal, and the form of the requests to it.
+#[derive(Clone)]
 pub(super) struct Destination {
     pub(super) signal: Signal,
     pub(super) protocol: Protocol,

@@ -7,6 +7,7 @@ use hyper::Uri;
 use crate::http_client::{self, InvalidUrl};
 
 /// A collector's URL. `Display` ends at the port: some vendors put a token into the path or the query.
+#[derive(Clone)]
 pub(super) struct Endpoint {
     /// With the scheme `http` or `https`, and without a user name.
     pub(super) uri: Uri,

@@ -3,6 +3,7 @@
 //! `settings` reads the standard `OTEL_` variables. `pipeline` runs on a thread of its own: it takes batches from `spans` and `metrics`
 //! and gives them to an `exporter` each, which retries. The exporter is not that of `opentelemetry-otlp`, which has TLS and HTTP only
 //! with further dependencies, and whose batch processor neither applies `OTEL_BSP_EXPORT_TIMEOUT` nor reports failures to its caller.
+//! Clients' metrics go through `relabel` and `relay`; `loggers` changes the log's filter while the process runs.
 //!
 //! Invariants:
 //! - no `OTEL_` variable and no collector keeps a process from starting, and no request waits for a collector;
@@ -18,6 +19,8 @@ mod metrics;
 mod outages;
 mod pipeline;
 mod protocol;
+mod relabel;
+mod relay;
 mod resource;
 mod settings;
 mod spans;
@@ -32,6 +35,8 @@ pub use loggers::{LoggerError, Loggers, loggers};
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_otlp::ExporterBuildError;
 use opentelemetry_sdk::trace::SdkTracerProvider;
+pub use relabel::{PushError, relabel};
+pub use relay::{MetricRelay, PUSH_BYTES_MAX, metric_relay};
 pub use resource::Program;
 use serde::Deserialize;
 use tracing_subscriber::{Layer as _, layer::SubscriberExt as _, util::SubscriberInitExt as _};
@@ -179,6 +184,9 @@ pub fn init_as(config: &TelemetryConfig, program: &Program) -> Result<Guard, Tel
     tracing_subscriber::registry().with(log).with(traces).try_init().map_err(TelemetryError::Twice)?;
     propagators.install();
     loggers.install();
+    if let Some(relay) = pipeline.relay.clone() {
+        relay.install();
+    }
     for warning in warning.iter().chain(&warnings) {
         tracing::warn!("{warning}");
     }

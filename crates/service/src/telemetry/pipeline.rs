@@ -15,6 +15,7 @@ use super::{
     exporter::Exporter,
     metrics::MetricReader,
     outages::Outages,
+    relay::{MetricRelay, RelayExporter},
     settings::Settings,
     spans::{IS_EXPORT_THREAD, SpanBatcher},
 };
@@ -28,7 +29,8 @@ const FAILING_FLUSH_MAX: Duration = Duration::from_millis(200);
 /// All that exports, before it runs.
 pub(super) struct Pipeline {
     spans: Option<(SpanBatcher, Arc<Outages>)>,
-    metrics: Option<(MetricReader, Arc<Outages>)>,
+    metrics: Option<(MetricReader, RelayExporter, Arc<Outages>)>,
+    pub(super) relay: Option<MetricRelay>,
     pub(super) registry: Arc<OnceLock<Registry>>,
     pub(super) stop: CancellationToken,
 }
@@ -58,11 +60,16 @@ impl Pipeline {
                 ((batcher, of_traces), provider)
             })
             .unzip();
-        let metrics = metrics.map(|(destination, settings)| {
-            let exporter = Exporter::new(destination, of_metrics.clone(), stop.clone());
-            (MetricReader::new(settings, &resource, exporter, registry.clone()), of_metrics)
-        });
-        (Self { spans, metrics, registry, stop }, provider)
+        let (metrics, relay) = metrics
+            .map(|(destination, settings)| {
+                // One each, so that clients' metrics never hold up the node's.
+                let exporter = || Exporter::new(destination.clone(), of_metrics.clone(), stop.clone());
+                let (relay, relayed) = MetricRelay::new(exporter(), settings.export_timeout);
+                let reader = MetricReader::new(settings, &resource, exporter(), registry.clone());
+                ((reader, relayed, of_metrics.clone()), relay)
+            })
+            .unzip();
+        (Self { spans, metrics, relay, registry, stop }, provider)
     }
 
     pub(super) fn spawn(self) -> io::Result<ExportThread> {
@@ -97,8 +104,11 @@ impl Pipeline {
             }
         };
         let metrics = async {
-            if let Some((reader, outages)) = metrics {
-                with_bounded_flush(reader.run(&stop), Signal::Metrics, &outages, &stop).await;
+            if let Some((reader, relayed, outages)) = metrics {
+                let both = async {
+                    tokio::join!(reader.run(&stop), relayed.run(&stop));
+                };
+                with_bounded_flush(both, Signal::Metrics, &outages, &stop).await;
             }
         };
         tokio::join!(traces, metrics);
