@@ -2,14 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_broker_ops::{Operations, QuotaKind, RequestContext};
+use semel_broker_ops::{ClientMetrics, Operations, QuotaKind, RequestContext};
 use semel_env::Clock;
 use semel_kafka_gateway::{
     ApiRange, Backend, Client, ConnectionInfo, FeatureLevel, FeatureRange, NodeInfo, Reply,
     RequestContext as Header, Traffic, fetch_session::SessionCache,
 };
 use semel_kafka_wire::{ApiKey, Request};
-use semel_metadata::feature::FEATURES;
+use semel_metadata::feature::{FEATURES, KRAFT_LEVEL, KRAFT_VERSION};
 
 use crate::{
     call::Call,
@@ -38,6 +38,7 @@ impl KafkaBackend {
             coordinators,
             shares,
             quotas,
+            client_metrics,
             health: _,
             inspection: _,
         } = operations;
@@ -53,6 +54,7 @@ impl KafkaBackend {
                 coordinators,
                 shares,
                 quotas,
+                client_metrics,
                 fetch_sessions,
                 held_heartbeats,
             }),
@@ -69,7 +71,12 @@ impl Backend for KafkaBackend {
     }
 
     fn apis(&self) -> Vec<ApiRange> {
-        requests::served().filter_map(ApiRange::all).collect()
+        // As in Kafka, clients are not offered these where their metrics would go nowhere.
+        let is_telemetry = |key| matches!(key, ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry);
+        requests::served()
+            .filter(|key| !is_telemetry(*key) || ClientMetrics::is_served())
+            .filter_map(ApiRange::all)
+            .collect()
     }
 
     fn outlives_its_client(&self, key: ApiKey) -> bool {
@@ -101,12 +108,14 @@ impl Backend for KafkaBackend {
             min: *one.levels.start(),
             max: *one.levels.end(),
         });
+        let kraft = FeatureRange { name: KRAFT_VERSION, min: KRAFT_LEVEL, max: KRAFT_LEVEL };
         NodeInfo {
             cluster_id: image.cluster_id().map(str::to_owned),
             node_id: Some(cluster.broker_id().get()),
-            supported_features: supported.collect(),
+            supported_features: supported.chain([kraft]).collect(),
             finalized_features: cluster
                 .finalized_features(&image)
+                .chain([(KRAFT_VERSION, KRAFT_LEVEL)])
                 .map(|(name, level)| FeatureLevel { name, level })
                 .collect(),
             // Java's producer believes the levels of the greatest epoch, and none at -1.
