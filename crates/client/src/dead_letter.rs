@@ -4,9 +4,9 @@ use std::error::Error;
 
 use bytes::Bytes;
 use semel_model::{Offset, PartitionIndex, Timestamp, causes};
-use semel_record::RecordHeader;
+use semel_record::{RecordHeader, escaping};
 
-use crate::{NewRecord, Record, idempotency};
+use crate::{NewRecord, Record};
 
 /// Header of a dead letter: the topic that the record was for, or was read from.
 ///
@@ -166,7 +166,7 @@ impl DeadLetter {
         // The last ones are ours; earlier ones of the same name were the record's, which may have died before.
         let added = letter.headers.iter().rposition(|header| header.key == DEAD_LETTER_TOPIC.as_bytes())?;
         let ours = letter.headers.split_off(added);
-        idempotency::unescape(&mut letter.headers);
+        escaping::unescape(&mut letter.headers);
         let text = |key: &str| {
             let found = ours.iter().find(|header| header.key == key.as_bytes())?;
             Some(String::from_utf8_lossy(found.value.as_deref()?).into_owned())
@@ -198,7 +198,7 @@ impl DeadLetter {
     #[must_use]
     pub fn write(self) -> NewRecord {
         let mut record = self.record;
-        idempotency::escape(&mut record.headers);
+        escaping::escape(&mut record.headers);
         let mut add = |key: &'static str, value: Option<String>| {
             let value = value.map(|text| Some(Bytes::from(cut(text))));
             record

@@ -8,7 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use semel_proto::v1::{self, ErrorCode};
-use semel_record::idempotency::{self, KEY_BYTES_MAX};
+use semel_record::{
+    escaping::{ACTING, set_aside},
+    idempotency::{self, KEY_BYTES_MAX},
+};
 
 use crate::{Cluster, Error, Header, ProducerRecord, Refusal, Resource};
 
@@ -37,10 +40,6 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// ```
 pub const EXPECTED_OFFSET: &str = idempotency::EXPECTED_OFFSET;
 
-/// The headers that a broker acts on.
-const ACTING: [&str; 2] = [IDEMPOTENCY_KEY, EXPECTED_OFFSET];
-/// Before the name of such a header, this makes it plain data.
-const ORIGINAL: &str = "semel.original.";
 const KEYS_SETTING: &str = "semel.idempotency.keys";
 /// How long a topic is believed not to check keys. It is short, because to be wrong about that may drop a record.
 const UNCHECKED_MAX_AGE: Duration = Duration::from_secs(1);
@@ -148,49 +147,9 @@ pub(crate) fn set_key(record: &mut ProducerRecord<'_>, key: &[u8]) -> Result<(),
     Ok(())
 }
 
-/// Makes data of the headers that a broker acts on. Those that are data already get another prefix, so that [`unescape`] gives
-/// back exactly what there was.
-pub(crate) fn escape(headers: &mut [Header]) {
-    headers.iter_mut().filter(|header| acts_without_prefixes(&header.key)).for_each(set_aside);
-}
-
-/// Undoes [`escape`].
-pub(crate) fn unescape(headers: &mut [Header]) {
-    for header in headers {
-        if header.key.starts_with(ORIGINAL.as_bytes()) && acts_without_prefixes(&header.key) {
-            header.key = header.key.slice(ORIGINAL.len()..);
-        }
-    }
-}
-
-fn set_aside(header: &mut Header) {
-    header.key = [ORIGINAL.as_bytes(), &header.key].concat().into();
-}
-
-/// Whether this is the name of a header that a broker acts on, with any number of prefixes.
-fn acts_without_prefixes(mut name: &[u8]) -> bool {
-    while let Some(rest) = name.strip_prefix(ORIGINAL.as_bytes()) {
-        name = rest;
-    }
-    ACTING.iter().any(|acting| name == acting.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn escaping_leaves_nothing_that_acts_and_is_undone_exactly() {
-        let names =
-            [IDEMPOTENCY_KEY, EXPECTED_OFFSET, "semel.original.idempotency-key", "semel.original.x", "y"];
-        let headers = names.map(|name| Header { key: name.into(), value: Some("1".into()) });
-        let mut escaped = headers.clone();
-        escape(&mut escaped);
-        assert!(escaped.iter().all(|header| ACTING.iter().all(|name| header.key != name.as_bytes())));
-        assert_eq!(escaped[3..], headers[3..]);
-        unescape(&mut escaped);
-        assert_eq!(escaped, headers);
-    }
 
     #[test]
     fn a_key_replaces_another_and_has_its_bounds() {

@@ -24,11 +24,13 @@ pub mod codec;
 pub mod control;
 mod crc;
 pub mod error;
+pub mod escaping;
 pub mod header;
 pub mod idempotency;
 pub mod produced;
 pub mod producer_state;
 pub mod retain;
+pub mod share_letter;
 mod varint;
 pub mod walk;
 
