@@ -66,6 +66,7 @@ mod security;
 mod send_once;
 mod settings;
 mod shard_leaders;
+mod share_letters;
 mod shares;
 mod suites;
 mod telemetry;

@@ -3,6 +3,7 @@
 //! The expectations are in `rights/kafka.txt`, of which Apache Kafka is the judge (`scripts/test peer rights::`), and `rights/grpc.txt`.
 
 pub(crate) mod calls;
+mod dead_letters;
 pub(crate) mod fixture;
 pub(crate) mod grpc;
 mod kafka;

@@ -4,6 +4,7 @@
 //! (`scripts/test peer`) unless their names begin with `semel_`. Ages come from old timestamps, and times are asserted as lower
 //! bounds, which hold on a loaded machine.
 
+mod assignments;
 mod cases;
 mod classic_groups;
 mod compaction;

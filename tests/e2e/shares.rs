@@ -19,36 +19,43 @@ use semel_tests::typed::Client;
 use semel_tests::wire::{self, Conn};
 use semel_tests::{clock, wait};
 
-const GROUP: &str = "workers";
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
+pub(crate) const GROUP: &str = "workers";
+pub(crate) const ACCEPT: i8 = 1;
+pub(crate) const RELEASE: i8 = 2;
 
 /// A member that reads one partition of `t`: 0, unless a test says otherwise.
-struct Worker {
+pub(crate) struct Worker {
     name: &'static str,
     client: Client,
     topic_id: TopicId,
     epoch: i32,
     patience_ms: i32,
-    partition: i32,
+    pub(crate) partition: i32,
 }
 
 impl Worker {
-    fn join(name: &'static str, leader: SocketAddr) -> Result<Self> {
-        let heartbeat = m::ShareGroupHeartbeatRequest {
+    pub(crate) fn joining(name: &'static str) -> m::ShareGroupHeartbeatRequest {
+        m::ShareGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: name.into(),
             subscribed_topic_names: Some(vec!["t".into()]),
             ..Default::default()
-        };
+        }
+    }
+
+    pub(crate) fn join(name: &'static str, leader: SocketAddr) -> Result<Self> {
         let (mut routed, began) = (Routed::new(vec![leader], wire::LIMIT), clock::now());
         let joined = routed.ask(
             &Place::Group(GROUP.into()),
             || began.elapsed() < wire::LIMIT,
-            |client| Ok((client.ask(1, heartbeat.clone())?.error_code, ())),
+            |client| Ok((client.ask(1, Self::joining(name))?.error_code, ())),
         );
         ensure!(joined.is_ok(), "{joined:?}");
-        let mut client = Client::open(leader)?;
+        Self::on(name, Client::open(leader)?)
+    }
+
+    /// One that has joined, on a connection to the leader.
+    pub(crate) fn on(name: &'static str, mut client: Client) -> Result<Self> {
         Ok(Self { name, topic_id: client.topic_id("t")?, client, epoch: 0, patience_ms: 200, partition: 0 })
     }
 
@@ -77,12 +84,12 @@ impl Worker {
         Ok(answer.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default())
     }
 
-    fn say(&mut self, said: &[(i64, i8)]) -> Result<E> {
+    pub(crate) fn say(&mut self, said: &[(i64, i8)]) -> Result<E> {
         Ok(self.ask(said, 0)?.acknowledge_error_code)
     }
 
     /// Waits for records: their offsets, each with how often it was delivered.
-    fn take(&mut self, max_records: i32) -> Result<Vec<(i64, i16)>> {
+    pub(crate) fn take(&mut self, max_records: i32) -> Result<Vec<(i64, i16)>> {
         let data = wait::until(format!("records for {}", self.name), wire::LIMIT, || {
             Ok(Some(self.ask(&[], max_records)?).filter(|data| !data.acquired_records.is_empty()))
         })?;
@@ -98,7 +105,7 @@ impl Worker {
     }
 }
 
-fn write(client: &mut Client, count: usize) -> Result<()> {
+pub(crate) fn write(client: &mut Client, count: usize) -> Result<()> {
     let batch = Batch::of(clock::unix_ms(), &vec![(None, Some(&b"job"[..])); count]);
     ensure!(client.produce_batch(9, None, "t", 0, &batch)?.0 == E::None);
     Ok(())

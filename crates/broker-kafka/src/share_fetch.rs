@@ -197,8 +197,9 @@ fn acknowledgements(
     may_renew: bool,
 ) -> Result<Vec<Acknowledgement>, Failure> {
     let verdict = |kind: &i8| match kind {
-        0 | 1 | 3 => Ok(Verdict::Done),
+        0 | 1 => Ok(Verdict::Done),
         2 => Ok(Verdict::Release),
+        3 => Ok(Verdict::Reject),
         4 if may_renew => Ok(Verdict::Renew),
         _ => Err(invalid("an acknowledgement is of no type that this request may have")),
     };

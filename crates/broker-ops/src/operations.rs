@@ -9,8 +9,16 @@ use semel_broker_replicas::{Partitions, Relocations};
 use semel_env::Clock;
 
 use crate::{
-    access::Access, admin::Admin, cluster::Cluster, coordinators::Coordinators, diagnostics::Diagnostics,
-    inspection::Inspection, log_dirs::LogDirAdmin, quotas::Quotas, records::Records, shares::Shares,
+    access::Access,
+    admin::Admin,
+    cluster::Cluster,
+    coordinators::Coordinators,
+    diagnostics::Diagnostics,
+    inspection::Inspection,
+    log_dirs::LogDirAdmin,
+    quotas::Quotas,
+    records::Records,
+    shares::{Shares, dead_letters::DeadLetters},
 };
 
 /// The services that the APIs call. A handler is given only those that it needs.
@@ -60,6 +68,9 @@ impl Operations {
             access.clone(),
             clock.clone(),
         );
+        let admin = Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone()));
+        let dead_letters =
+            DeadLetters::new(membership.clone(), access.clone(), admin.clone(), clock.clone(), registry);
         let shares = Shares::new(
             membership.clone(),
             partitions.clone(),
@@ -67,10 +78,11 @@ impl Operations {
             quotas.clone(),
             access.clone(),
             clock.clone(),
+            dead_letters,
         );
         Self {
             cluster: Arc::new(Cluster::new(membership.clone())),
-            admin: Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone())),
+            admin,
             records: Arc::new(records),
             log_dirs: Arc::new(LogDirAdmin {
                 access: access.clone(),

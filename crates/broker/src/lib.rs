@@ -135,6 +135,8 @@ impl Broker {
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_kafka.clone())?;
         let maintenance = Maintenance::start(&layers).map_err(StartError::Thread)?;
         tasks.spawn("health", monitor(check, &registry, &health, &layers.stop));
+        let resuming = operations.shares.clone().resume_dead_letters();
+        tasks.spawn("dead letters", layers.stop.clone().run_until_cancelled_owned(resuming));
         door.open_logins(logins, membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
         door.open(operations, layers.leader.clone());
         let kafka_task = tokio::spawn(serving);

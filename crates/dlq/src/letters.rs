@@ -5,6 +5,8 @@ use std::{fmt, str::FromStr};
 use semel_client::{Cluster, DeadLetter, Error, Header, Isolation, NewRecord, ReadOptions, Reader, v1};
 use semel_model::{Offset, PartitionIndex, Timestamp};
 
+use crate::share;
+
 /// Where a dead letter lies in its topic: `PARTITION/OFFSET`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
@@ -45,6 +47,8 @@ pub struct Found {
     pub died: Option<Timestamp>,
     /// The record, its source and its error.
     pub letter: DeadLetter,
+    /// Whether it is a share group's letter that only says where its record is. It can't be replayed.
+    pub lacks_copy: bool,
 }
 
 /// What a partition had when the work began: nothing that comes later is looked at, so that what dies again does not go round.
@@ -100,8 +104,11 @@ impl Letters {
             for record in self.ready.by_ref() {
                 let place = Place { partition: self.partition, offset: record.offset };
                 let died = record.timestamp_ms.map(Timestamp);
-                match DeadLetter::read(owned(record)) {
-                    Some(letter) => return Ok(Some(Found { place, died, letter })),
+                let record = owned(record);
+                let is_shares = share::is_letter(&record);
+                let lacks_copy = is_shares && record.key.is_none() && record.value.is_none();
+                match if is_shares { share::read(record) } else { DeadLetter::read(record) } {
+                    Some(letter) => return Ok(Some(Found { place, died, letter, lacks_copy })),
                     None => self.others += 1,
                 }
             }

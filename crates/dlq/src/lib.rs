@@ -10,6 +10,7 @@ mod filter;
 mod letters;
 mod progress;
 mod replay;
+mod share;
 mod summary;
 
 pub use filter::Filter;

@@ -47,6 +47,8 @@ pub struct Tally {
     pub groups: BTreeSet<String>,
     /// May have arrived, and were not asked for.
     pub uncertain: i64,
+    /// Letters of share groups that have no record to put back.
+    pub without_copy: i64,
     /// By source and cause.
     pub summary: Summary,
 }
@@ -158,7 +160,7 @@ impl Replay {
             let id = format!("{GROUP}-{}", self.topic);
             Some(cluster.transactional(&id, TransactionalConfig::default()).await.map_err(stopped)?)
         };
-        tally.uncertain = 0;
+        (tally.uncertain, tally.without_copy) = (0, 0);
         let mut progress = Progress::load(cluster, &self.topic, spans).await?;
         let forwarder = &Forwarder::new(cluster);
         for span in spans {
@@ -197,7 +199,9 @@ impl Pass<'_> {
         while let Some(found) = letters.next().await? {
             let offset = found.place.offset;
             if !self.progress.has(offset) && self.replay.filter.has(found.place, &found.letter) {
-                if found.letter.is_uncertain && !self.replay.uncertain {
+                if found.lacks_copy {
+                    tally.without_copy += 1;
+                } else if found.letter.is_uncertain && !self.replay.uncertain {
                     tally.uncertain += 1;
                 } else {
                     self.progress.add(offset);

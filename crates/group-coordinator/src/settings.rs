@@ -14,7 +14,12 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
     let membership = |default, keys| membership(settings, default, keys);
     let mut consumers = membership(
         default.consumer.members,
-        [GROUP_CONSUMER_SESSION_TIMEOUT_MS, GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS, GROUP_CONSUMER_MAX_SIZE],
+        [
+            GROUP_CONSUMER_SESSION_TIMEOUT_MS,
+            GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS,
+            GROUP_CONSUMER_MAX_SIZE,
+            GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        ],
     );
     if settings.is_given(SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS) {
         consumers.heartbeat_interval_min = settings.millis(SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS);
@@ -43,14 +48,23 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
                     GROUP_STREAMS_SESSION_TIMEOUT_MS,
                     GROUP_STREAMS_HEARTBEAT_INTERVAL_MS,
                     GROUP_STREAMS_MAX_SIZE,
+                    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS,
                 ],
             ),
             standby_replicas: settings.size(GROUP_STREAMS_NUM_STANDBY_REPLICAS),
             initial_delay: settings.millis(GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS),
+            acceptable_recovery_lag: settings.value(GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG),
+            task_offset_interval: settings.millis(GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS),
+            rack_tags: settings.value(GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS),
         },
         share: membership(
             default.share,
-            [GROUP_SHARE_SESSION_TIMEOUT_MS, GROUP_SHARE_HEARTBEAT_INTERVAL_MS, GROUP_SHARE_MAX_SIZE],
+            [
+                GROUP_SHARE_SESSION_TIMEOUT_MS,
+                GROUP_SHARE_HEARTBEAT_INTERVAL_MS,
+                GROUP_SHARE_MAX_SIZE,
+                GROUP_SHARE_ASSIGNMENT_INTERVAL_MS,
+            ],
         ),
     };
     config.validate().map_err(|error| error.to_string())?;
@@ -61,7 +75,7 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
 fn membership(
     settings: &Effective,
     default: Membership,
-    [session, interval, size]: [Key<i32>; 3],
+    [session, interval, size, assignment_interval]: [Key<i32>; 4],
 ) -> Membership {
     let heartbeat_interval = settings.millis(interval);
     Membership {
@@ -73,6 +87,7 @@ fn membership(
             default.heartbeat_interval_min
         },
         max_size: max_size(settings, size),
+        assignment_interval: settings.millis(assignment_interval),
         ..default
     }
 }

@@ -2,8 +2,17 @@
 
 use std::str::FromStr;
 
-use semel_metadata::Configs;
-use semel_model::Millis;
+use semel_metadata::{
+    Configs,
+    config::{
+        group::{
+            STREAMS_ACCEPTABLE_RECOVERY_LAG, STREAMS_RACK_AWARE_ASSIGNMENT_TAGS,
+            STREAMS_TASK_OFFSET_INTERVAL_MS,
+        },
+        split_list,
+    },
+};
+use semel_model::{Millis, Timestamp};
 
 use crate::consumer;
 
@@ -47,6 +56,8 @@ pub struct Membership {
     pub heartbeat_interval_min: Millis,
     /// `max.size`: members of a group. 1 or more; 200 for share groups, else no limit.
     pub max_size: usize,
+    /// `assignment.interval.ms`: the shortest time between two assignments. 0 or more; 0.
+    pub assignment_interval: Millis,
 }
 
 /// `group.streams.*`.
@@ -58,6 +69,12 @@ pub struct StreamsConfig {
     pub standby_replicas: usize,
     /// `group.streams.initial.rebalance.delay.ms`: how long a group's first member waits for more. 3 s.
     pub initial_delay: Millis,
+    /// `group.streams.acceptable.recovery.lag`, in records, which members are told. 10,000.
+    pub acceptable_recovery_lag: i64,
+    /// `group.streams.task.offset.interval.ms`, which members are told. 60 s.
+    pub task_offset_interval: Millis,
+    /// `group.streams.rack.aware.assignment.tags`: client tags in whose values a task's copies are to differ. None.
+    pub rack_tags: Vec<String>,
 }
 
 /// A setting that is out of range, or two that disagree.
@@ -96,6 +113,9 @@ impl Default for Config {
                 members: Membership::new("streams", usize::MAX),
                 standby_replicas: 0,
                 initial_delay: Millis::from_secs(3),
+                acceptable_recovery_lag: 10_000,
+                task_offset_interval: Millis::from_secs(60),
+                rack_tags: Vec::new(),
             },
             share: Membership::new("share", 200),
         }
@@ -129,10 +149,40 @@ impl Config {
     }
 }
 
+/// Each gives the value for a group with these settings of its own.
+impl StreamsConfig {
+    pub(crate) fn acceptable_recovery_lag_of(&self, own: &Configs) -> i64 {
+        own_number(own, STREAMS_ACCEPTABLE_RECOVERY_LAG.name()).unwrap_or(self.acceptable_recovery_lag)
+    }
+
+    pub(crate) fn task_offset_interval_of(&self, own: &Configs) -> Millis {
+        own_number(own, STREAMS_TASK_OFFSET_INTERVAL_MS.name()).map_or(self.task_offset_interval, Millis)
+    }
+
+    pub(crate) fn rack_tags_of<'a>(&'a self, own: &'a Configs) -> Vec<&'a str> {
+        match own.get(STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name()) {
+            Some(tags) => split_list(tags).collect(),
+            None => self.rack_tags.iter().map(String::as_str).collect(),
+        }
+    }
+}
+
 impl Membership {
     pub(crate) const fn new(kind: &'static str, max_size: usize) -> Self {
         let (session_timeout, heartbeat_interval) = (Millis::from_secs(45), Millis::from_secs(5));
-        Self { kind, session_timeout, heartbeat_interval, heartbeat_interval_min: Millis(500), max_size }
+        Self {
+            kind,
+            session_timeout,
+            heartbeat_interval,
+            heartbeat_interval_min: Millis(500),
+            max_size,
+            assignment_interval: Millis(0),
+        }
+    }
+
+    /// Whether an assignment made `at` is too recent for another. A wall clock that is set back ends the wait.
+    pub(crate) fn defers_assignment(&self, at: Option<Timestamp>, now: Timestamp) -> bool {
+        at.is_some_and(|at| (Millis(0)..self.assignment_interval).contains(&now.since(at)))
     }
 
     /// The whole name of one of its settings.
@@ -157,6 +207,7 @@ impl Membership {
             session_timeout,
             heartbeat_interval: longest,
             heartbeat_interval_min: shortest.min(longest),
+            assignment_interval: millis("assignment.interval.ms").unwrap_or(self.assignment_interval),
             ..*self
         }
     }

@@ -10,7 +10,7 @@ pub const METADATA_VERSION: &str = "metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 /// Whether groups may use the consumer protocol (KIP-848).
 pub const GROUP_VERSION: &str = "group.version";
-/// Whether there are share groups (KIP-932).
+/// Whether there are share groups (KIP-932), and at level 2 their dead letters (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 /// Whether Kafka Streams may use a protocol of its own (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
@@ -31,7 +31,7 @@ pub const FEATURES: &[Feature] = &[
     Feature { name: ELIGIBLE_LEADER_REPLICAS, levels: 0..=1 },
     Feature { name: GROUP_VERSION, levels: 0..=1 },
     Feature { name: METADATA_VERSION, levels: version::FIRST..=version::LATEST },
-    Feature { name: SHARE_VERSION, levels: 0..=1 },
+    Feature { name: SHARE_VERSION, levels: 0..=2 },
     Feature { name: STREAMS_VERSION, levels: 0..=1 },
     Feature { name: TRANSACTION_VERSION, levels: 0..=2 },
 ];

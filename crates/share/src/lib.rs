@@ -8,18 +8,22 @@
 //! - a record is one member's at a time;
 //! - a record is passed over only if it was accepted, rejected, handed out as often as it may be, or is no longer in the log;
 //! - what was accepted or rejected in a [`Progress`] that was stored is never handed out again;
+//! - with dead letters (KIP-1191), a record that is given up is done only after its letter was written, and its letter is due only
+//!   after the progress has stored that;
 //! - no more than [`Limits::window`] records lie between the first that is open and the last that was handed out.
 //!
 //! Delivery is at least once: a record whose member is slow, or whose leader fails, goes to somebody again.
 //!
 //! Start with [`Queue`].
 
+mod letters;
 mod progress;
 mod queue;
 mod sessions;
 mod writes;
 
+pub use letters::{LetterBatch, LetterFormat, LogRange, Source};
 pub use progress::{Progress, Run};
-pub use queue::{Acknowledgement, Acquired, Batch, Limits, Queue, Refused, Verdict, Wanted};
+pub use queue::{Acknowledgement, Acquired, Batch, Cause, Due, Limits, Queue, Refused, Verdict, Wanted};
 pub use sessions::{Member, SessionError, Sessions, Ticket};
 pub use writes::Writes;

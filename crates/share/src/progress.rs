@@ -5,6 +5,7 @@ use semel_model::Offset;
 /// Kafka's `DeliveryState`. What was given up (4, archived) is read as done too.
 const AVAILABLE: i8 = 0;
 const ACKNOWLEDGED: i8 = 2;
+const ARCHIVING: i8 = 3;
 
 /// What a new leader must know. Who has a record is not part of it: those are handed out again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +23,10 @@ pub struct Run {
     pub first: Offset,
     /// Inclusive.
     pub last: Offset,
-    /// Whether they are never to be handed out again.
+    /// Whether nothing is left to do with them.
     pub is_done: bool,
+    /// Whether they were given up, and wait for their dead letters. They are not done then, and are never handed out again.
+    pub is_archiving: bool,
     /// How often they were handed out; 0 for those that are done.
     pub deliveries: i16,
 }
@@ -69,7 +72,8 @@ impl Run {
         Self {
             first: Offset(first_offset),
             last: Offset(last_offset),
-            is_done: delivery_state >= ACKNOWLEDGED,
+            is_done: delivery_state >= ACKNOWLEDGED && delivery_state != ARCHIVING,
+            is_archiving: delivery_state == ARCHIVING,
             deliveries: delivery_count,
         }
     }
@@ -77,6 +81,10 @@ impl Run {
     /// Kafka's `DeliveryState`.
     #[must_use]
     pub const fn delivery_state(&self) -> i8 {
-        if self.is_done { ACKNOWLEDGED } else { AVAILABLE }
+        match (self.is_done, self.is_archiving) {
+            (true, _) => ACKNOWLEDGED,
+            (false, true) => ARCHIVING,
+            (false, false) => AVAILABLE,
+        }
     }
 }

@@ -1,7 +1,9 @@
 //! Members of each kind of group, one request at a time.
 
 use anyhow::{Context as _, Result};
-use semel_kafka_wire::messages::streams_group_heartbeat::{Subtopology, TaskIds, TopicInfo, Topology};
+use semel_kafka_wire::messages::streams_group_heartbeat::{
+    KeyValue, Subtopology, TaskIds, TopicInfo, Topology,
+};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::typed::{Client, is_early};
 use semel_tests::wait;
@@ -143,6 +145,10 @@ pub(crate) struct Member {
     pub(crate) interval_ms: i32,
     pub(crate) active: Vec<TaskIds>,
     pub(crate) standby: Vec<TaskIds>,
+    /// Of a streams member: its client tag `zone`, the version that it speaks, and its last response.
+    pub(crate) zone: Option<&'static str>,
+    pub(crate) version: i16,
+    pub(crate) response: m::StreamsGroupHeartbeatResponse,
 }
 
 impl Member {
@@ -157,6 +163,9 @@ impl Member {
             interval_ms: 0,
             active: Vec::new(),
             standby: Vec::new(),
+            zone: None,
+            version: 0,
+            response: Default::default(),
         })
     }
 
@@ -223,9 +232,11 @@ impl Member {
             standby_tasks: Some(self.standby.clone()),
             warmup_tasks: Some(Vec::new()),
             process_id: Some(self.id.as_str().into()),
+            client_tags: self.zone.map(|zone| vec![KeyValue { key: "zone".into(), value: zone.into() }]),
             ..Default::default()
         };
-        let answer = self.client.ask(0, request)?;
+        let answer = self.client.ask(self.version, request)?;
+        self.response = answer.clone();
         if let (Some(active), Some(standby)) = (answer.active_tasks, answer.standby_tasks) {
             (self.active, self.standby) = (active, standby);
         }

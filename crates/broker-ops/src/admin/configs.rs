@@ -122,7 +122,7 @@ impl Admin {
         let rights = self.access.of(context);
         let is_mode_set =
             self.membership.metadata.image().cluster_configs().contains_key(SEMEL_ACL_MODE.name());
-        let check = |one: &Resource| {
+        let check = |one: &mut Resource| {
             match one.r#type() {
                 ResourceType::User => rights.require_always(Right::Alter, CLUSTER),
                 // Whoever turns enforcement off has every right.
@@ -137,9 +137,10 @@ impl Admin {
                 ResourceType::Broker => rights.require_always(Right::AlterConfigs, CLUSTER),
                 kind => rights.require(Right::AlterConfigs, guarded(kind, &one.name)),
             }?;
-            self.check_changes(one.r#type(), &one.changes)
+            self.check_changes(one.r#type(), &one.changes)?;
+            self.own_dead_letters(context, &rights, one)
         };
-        let mut results: Vec<_> = resources.iter().map(check).collect();
+        let mut results: Vec<_> = resources.iter_mut().map(check).collect();
         let mut checked = results.iter();
         resources.retain(|_| checked.next().is_some_and(Result::is_ok));
         if resources.is_empty() {

@@ -3,6 +3,7 @@
 mod acls;
 pub(crate) mod cluster;
 pub(crate) mod configs;
+mod dead_letters;
 pub(crate) mod replicas;
 pub(crate) mod topics;
 mod trash;

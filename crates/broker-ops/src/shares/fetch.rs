@@ -96,7 +96,8 @@ impl Shares {
                 let why = "the group's share.renew.acknowledge.enable is false";
                 return Err(Failure::new(ErrorCode::InvalidRecordState, why));
             }
-            let version = if said.is_empty() { 0 } else { queue.acknowledge(&member.id, now, said)? };
+            let version =
+                if said.is_empty() { 0 } else { queue.acknowledge(&member.id, now, &settings, said)? };
             Ok((queue, version))
         };
         let acknowledged = acknowledged.iter().map(|(of, said)| (*of, acknowledge(*of, said))).collect();

@@ -1,4 +1,5 @@
 //! The task of one queue: loads its progress, stores it whenever it changes, and takes records back when their locks run out.
+//! Beside that it writes the queue's dead letters.
 //!
 //! One write is under way at a time and carries all that happened meanwhile. Whatever goes wrong ends the queue; the next member
 //! who asks begins another, from what the coordinator has.
@@ -21,7 +22,7 @@ use tokio::sync::watch;
 use super::{Shared, Shares, limits};
 use crate::context::RequestContext;
 
-/// A queue that nobody has asked for so long, and of which nobody has records, is put away.
+/// A queue that nobody has asked for so long, of which nobody has records and no letter is owed, is put away.
 const IDLE: Duration = Duration::from_secs(60);
 /// A queue that is asked for and does not change is stored this often all the same: so it learns that its group was reset.
 const CONFIRM: Duration = Duration::from_secs(10);
@@ -31,7 +32,8 @@ const ATTEMPTS: usize = 10;
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn keep(shares: Weak<Shares>, shared: Arc<Shared>, stored: watch::Sender<u64>) {
-    if let Err(failure) = run(&shares, &shared, &stored).await {
+    let result = run(&shares, &shared, &stored).await;
+    if let Err(failure) = &result {
         let (group, partition) = (&*shared.group, shared.partition.name());
         if shared.lock().queue.take().is_some() {
             tracing::info!(group, partition, %failure, "share partition state is discarded");
@@ -46,30 +48,58 @@ pub(super) async fn keep(shares: Weak<Shares>, shared: Arc<Shared>, stored: watc
         if queues.get(&key).is_some_and(|known| Arc::ptr_eq(known, &shared)) {
             queues.remove(&key);
         }
+        drop(queues);
+        if result.is_err() {
+            shares.dead_letters.interrupted(&shared.group);
+        }
     }
     shared.waiters.changed();
 }
 
 /// The partitions are not held while there is nothing to do: a broker that stops must let go of its directories.
-async fn run(shares: &Weak<Shares>, shared: &Shared, stored: &watch::Sender<u64>) -> Result<(), Failure> {
-    let here =
-        || shares.upgrade().ok_or_else(|| Failure::new(ErrorCode::NotLeaderOrFollower, "the broker stops"));
-    let (state_epoch, queue) = load(&*here()?, shared).await?;
-    let mut writes = Writes::after(state_epoch);
+fn upgrade(shares: &Weak<Shares>) -> Result<Arc<Shares>, Failure> {
+    shares.upgrade().ok_or_else(|| Failure::new(ErrorCode::NotLeaderOrFollower, "the broker stops"))
+}
+
+async fn run(
+    shares: &Weak<Shares>,
+    shared: &Arc<Shared>,
+    stored: &watch::Sender<u64>,
+) -> Result<(), Failure> {
+    let (state_epoch, queue) = load(&*upgrade(shares)?, shared).await?;
     shared.lock().queue = Some(queue);
     shared.waiters.changed();
-    let mut confirm_at = here()?.clock.monotonic() + CONFIRM;
+    let dead_letters = upgrade(shares)?.dead_letters.clone();
+    tokio::select! {
+        result = store_changes(shares, shared, Writes::after(state_epoch), stored) => result,
+        result = dead_letters.serve(shared) => result,
+    }
+}
+
+async fn store_changes(
+    shares: &Weak<Shares>,
+    shared: &Shared,
+    mut writes: Writes,
+    stored: &watch::Sender<u64>,
+) -> Result<(), Failure> {
+    let mut confirm_at = upgrade(shares)?.clock.monotonic() + CONFIRM;
     loop {
-        let shares = here()?;
+        let shares = upgrade(shares)?;
         let now = shares.clock.monotonic();
         let (unstored, next) = {
             let mut state = shared.lock();
+            if state.queue.as_ref().is_some_and(|queue| queue.archiving() > 0) {
+                state.last_used = now;
+            }
             let last_used = state.last_used;
             let Some(queue) = &mut state.queue else { return Ok(()) };
             if confirm_at <= last_used {
                 queue.doubt();
             }
-            if queue.expire(now) {
+            if queue.next_expiry().is_some_and(|expiry| expiry <= now) {
+                // The group may have been given a dead-letter topic since the records were handed out.
+                queue.set_limits(limits(&shares.settings(&shared.group)));
+                queue.expire(now);
                 shared.waiters.changed();
             }
             let (unstored, next) = (writes.begin(queue), queue.next_expiry().unwrap_or(last_used + IDLE));

@@ -1,8 +1,9 @@
 //! The partitions that this broker leads, as queues of share groups (KIP-932).
 //!
 //! What goes to whom is [`semel_share`]'s decision. Here each [`Queue`] is put behind a lock, given the log's batches, and kept
-//! by a task of its own ([`keeper`]) that has its progress stored at the group's coordinator.
+//! by a task of its own ([`keeper`]) that has its progress stored at the group's coordinator, and its [`dead_letters`] written.
 
+pub(crate) mod dead_letters;
 pub(crate) mod fetch;
 mod keeper;
 
@@ -15,11 +16,14 @@ use semel_broker_replicas::{
 };
 use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
-use semel_metadata::config::{ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, resolve_group};
+use semel_metadata::config::{
+    ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, dead_letters::are_enabled, resolve_group,
+};
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Sessions, Wanted};
 use tokio::sync::{Notify, watch};
 
+use self::dead_letters::DeadLetters;
 use crate::{coordinators::Coordinators, quotas::Quotas};
 
 /// Reads of one partition for one request. A read may find nothing but markers and aborted records.
@@ -39,6 +43,7 @@ pub struct Shares {
     quotas: Arc<Quotas>,
     access: Arc<crate::access::Access>,
     clock: Arc<dyn Clock>,
+    dead_letters: Arc<DeadLetters>,
     sessions: Mutex<Sessions>,
     /// Tells those that wait for a session that one has ended.
     room: Notify,
@@ -82,6 +87,7 @@ impl Shares {
         quotas: Arc<Quotas>,
         access: Arc<crate::access::Access>,
         clock: Arc<dyn Clock>,
+        dead_letters: DeadLetters,
     ) -> Self {
         let sessions =
             Mutex::new(Sessions::new(membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS)));
@@ -92,6 +98,7 @@ impl Shares {
             quotas,
             access,
             clock,
+            dead_letters: Arc::new(dead_letters),
             sessions,
             room: Notify::new(),
             queues: Mutex::default(),
@@ -134,8 +141,13 @@ impl Shares {
         let of_group = queues.range(first..).take_while(|((group, _), _)| *group == member.group);
         let of_group: Vec<_> = of_group.map(|(_, shared)| shared.clone()).collect();
         drop(queues);
+        let limits = limits(&self.settings(&member.group));
+        let release = |queue: &mut Queue| {
+            queue.set_limits(limits);
+            queue.release_all(&member.id)
+        };
         for shared in of_group {
-            if shared.lock().queue.as_mut().is_some_and(|queue| queue.release_all(&member.id)) {
+            if shared.lock().queue.as_mut().is_some_and(release) {
                 shared.changed();
             }
         }
@@ -144,7 +156,9 @@ impl Shares {
     /// A group's settings as they are now.
     fn settings(&self, group: &str) -> ShareSettings {
         let Membership { id, metadata, settings, .. } = &*self.membership;
-        ShareSettings::of(&resolve_group(&metadata.image(), *id, settings.statics(), group))
+        let image = metadata.image();
+        let own = ShareSettings::of(&resolve_group(&image, *id, settings.statics(), group));
+        ShareSettings { has_dead_letters: own.has_dead_letters && are_enabled(&image), ..own }
     }
 
     /// Ends the sessions of a connection.
@@ -156,7 +170,12 @@ impl Shares {
 
 pub(crate) fn limits(settings: &ShareSettings) -> Limits {
     let lock = Duration::from_millis(settings.lock.0.unsigned_abs());
-    Limits { lock, deliveries: settings.deliveries, window: settings.window }
+    Limits {
+        lock,
+        deliveries: settings.deliveries,
+        window: settings.window,
+        has_dead_letters: settings.has_dead_letters,
+    }
 }
 
 impl Shared {
@@ -279,6 +298,7 @@ impl Shared {
         &self,
         member: &str,
         now: Duration,
+        settings: &ShareSettings,
         said: &[Acknowledgement],
     ) -> Result<u64, Failure> {
         let mut state = self.lock();
@@ -289,6 +309,7 @@ impl Shared {
                 "the records were taken from an earlier leader",
             ));
         };
+        queue.set_limits(limits(settings));
         let (taken, version) = (queue.acknowledge(member, now, said), queue.version());
         drop(state);
         self.changed();

@@ -120,7 +120,7 @@ fn row(found: &Found, is_back: bool) -> [String; 6] {
 }
 
 fn describe(found: &Found, is_back: bool) -> Value {
-    let Found { place, died, letter } = found;
+    let Found { place, died, letter, .. } = found;
     let headers = letter.record.headers.iter().map(|header| {
         let key = String::from_utf8_lossy(&header.key);
         json!({"key": key, "value": json::value(header.value.as_deref())})

@@ -51,6 +51,7 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
     if global.output == Output::Json {
         return io.json(&json!({
             "dry_run": args.dry_run, "put_back": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain,
+            "without_copy": tally.without_copy,
         }));
     }
     if args.dry_run && tally.count() > 0 {
@@ -72,6 +73,9 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
             "every group that reads these topics gets the records again, not only {}; --to TOPIC puts them elsewhere\n",
             escaped(&groups.join(", "))
         ));
+    }
+    if tally.without_copy > 0 {
+        io.tell(&format!("left out: {} without a copy of the record\n", many(tally.without_copy, "letter")));
     }
     if tally.uncertain > 0 {
         io.tell(&format!(

@@ -182,7 +182,8 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
               "topics": {
                 "orders": 1
               },
-              "uncertain": 0
+              "uncertain": 0,
+              "without_copy": 0
             }
             $ semel dlq list dead --each
             LETTER  FROM            GROUP    DIED                      STATE     CAUSE

@@ -201,7 +201,7 @@ fn failure(error: ReplayError, replayed: i64) -> Failure {
     failure
 }
 
-fn row(Found { place, died, letter }: &Found, is_replayed: bool) -> Value {
+fn row(Found { place, died, letter, .. }: &Found, is_replayed: bool) -> Value {
     let data = |bytes: Option<&[u8]>| bytes.map(|bytes| Data::new(bytes, PREVIEW_BYTES));
     json!({
         "id": place.to_string(), "died": died.map(Timestamp::get), "replayed": is_replayed, "topic": short(&letter.topic),

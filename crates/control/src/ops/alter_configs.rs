@@ -5,7 +5,9 @@ use std::sync::Arc;
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        ConfigDef, Kind, Support, broker_def, broker_setting, quota, split_list,
+        ConfigDef, Kind, Support, broker_def, broker_setting, dead_letters,
+        group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+        group_setting, quota, split_list,
         topic::SEMEL_IDEMPOTENCY_KEYS,
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
@@ -169,6 +171,15 @@ pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -
             version::IDEMPOTENCY_KEYS
         )));
     }
+    if name == ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name()
+        && !value.is_empty()
+        && !dead_letters::are_enabled(image)
+    {
+        return Err(Error::InvalidConfig(format!(
+            "{name} needs share.version {level}: finish the cluster's upgrade, then run semel cluster features --set share.version={level}",
+            level = dead_letters::SHARE_LEVEL
+        )));
+    }
     Ok(())
 }
 
@@ -215,11 +226,9 @@ fn definition(resource: &ConfigResource, name: &str) -> Option<&'static ConfigDe
     match resource {
         ConfigResource::Topic(_) => topic_def(name),
         ConfigResource::Broker(_) | ConfigResource::Cluster => broker_def(name),
+        ConfigResource::Group(_) => group_setting(name).map(|setting| &setting.def),
         // They have no lists.
-        ConfigResource::Group(_)
-        | ConfigResource::User(_)
-        | ConfigResource::Quota(_)
-        | ConfigResource::AddressQuota(_) => None,
+        ConfigResource::User(_) | ConfigResource::Quota(_) | ConfigResource::AddressQuota(_) => None,
     }
 }
 

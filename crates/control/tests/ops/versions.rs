@@ -12,7 +12,7 @@ use semel_control::{
 };
 use semel_metadata::{
     NodeId, NodeVersion, Record,
-    feature::METADATA_VERSION,
+    feature::{METADATA_VERSION, SHARE_VERSION},
     version::{FIRST, IDEMPOTENCY_KEYS, LATEST},
 };
 use semel_model::{BrokerId, ControllerEpoch, MetadataIndex};
@@ -24,8 +24,11 @@ use crate::{
 };
 
 fn set_level(bench: &mut Bench, level: i16) -> String {
-    let features =
-        vec![FeatureUpdate { name: METADATA_VERSION.to_owned(), level: level.into(), allow_downgrade: true }];
+    set_feature(bench, METADATA_VERSION, level)
+}
+
+fn set_feature(bench: &mut Bench, name: &str, level: i16) -> String {
+    let features = vec![FeatureUpdate { name: name.to_owned(), level: level.into(), allow_downgrade: true }];
     match bench.ask(Request::UpdateFeatures(UpdateFeatures { features, validate_only: false })) {
         Ok(Reply::UpdatedFeatures(updated)) => {
             updated.results[0].1.as_ref().map_or_else(say, |()| "ok".to_owned())
@@ -91,5 +94,25 @@ fn idempotency_keys_wait_for_their_level() {
         ] {
             assert!(answer.contains(expected), "at level {level}: {answer}");
         }
+    }
+}
+
+#[test]
+fn dead_letters_wait_for_their_feature_and_that_for_its_level() {
+    let mut bench = Bench::with_brokers(1);
+    assert_eq!(set_feature(&mut bench, SHARE_VERSION, 1), "ok");
+    for (level, raised, named) in [(FIRST, "raise that first", "needs share.version 2"), (LATEST, "ok", "ok")]
+    {
+        bench.control.apply(&Entry {
+            index: MetadataIndex(bench.index),
+            controller_epoch: ControllerEpoch(1),
+            record: Some(Record::FeatureLevel { name: METADATA_VERSION.into(), level }),
+        });
+        let topic = [("errors.deadletterqueue.topic.name", ConfigOperation::Set("dlq.t".to_owned()))];
+        let answers = [
+            set_feature(&mut bench, SHARE_VERSION, 2),
+            bench.alter(ResourceRef::Group("g".to_owned()), false, &topic),
+        ];
+        assert!(answers[0].contains(raised) && answers[1].contains(named), "at level {level}: {answers:?}");
     }
 }

@@ -8,7 +8,7 @@ use semel_group::{
     streams::{
         self, Task, Tasks, by_subtopology,
         describe::{ASSIGNOR, Described, DescribedMember},
-        heartbeat::{Endpoint, Heartbeat},
+        heartbeat::{Endpoint, Heartbeat, Status},
         tasks_of,
     },
 };
@@ -21,9 +21,6 @@ use semel_model::Millis;
 use super::{Asked, group, instance, millis, operations, text, why_not};
 use crate::front::{Front, Shards};
 
-/// Kafka's defaults. They are for warm-up tasks, of which none are assigned; clients want numbers all the same.
-const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
-const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 /// Of `topology_description_status`: descriptions (KIP-1331) are not asked of members.
 const NOT_STORED: i8 = 1;
 
@@ -64,14 +61,17 @@ pub(super) async fn heartbeat<S: Shards>(
     match front.ask(asked.shard, Request::Streams(streams::Request::Heartbeat(Box::new(beat)))).await {
         Ok(Reply::Streams(streams::Reply::Heartbeat(beaten))) => {
             let told = |subtopology_id, partitions| heartbeat::TaskIds { subtopology_id, partitions };
-            let statuses = beaten.statuses.into_iter();
+            let statuses = beaten
+                .statuses
+                .into_iter()
+                .filter(|(status, _)| *status != Status::MissingClientTags || asked.version >= 1);
             let statuses = statuses.map(|(status, why)| heartbeat::Status {
                 status_code: status as i8,
                 status_detail: why.into(),
             });
             (response.member_id, response.member_epoch) = (request.member_id.clone(), beaten.epoch);
-            response.acceptable_recovery_lag = ACCEPTABLE_RECOVERY_LAG;
-            response.task_offset_interval_ms = TASK_OFFSET_INTERVAL_MS;
+            response.acceptable_recovery_lag = beaten.acceptable_recovery_lag;
+            response.task_offset_interval_ms = millis(beaten.task_offset_interval);
             response.heartbeat_interval_ms = millis(beaten.interval);
             response.status = Some(statuses.collect());
             if let Some(tasks) = beaten.tasks {

@@ -133,14 +133,15 @@ impl Turn<'_> {
     /// Works out who is to have what, if anything has changed since the last time.
     ///
     /// Large groups put it off a little, so that a thousand members who join at once cost a few assignments and not a
-    /// thousand; until then a newcomer has nothing.
+    /// thousand; until then a newcomer has nothing. `consumer.assignment.interval.ms` does that for a group of any size.
     pub(super) fn assign(&mut self) {
         let group = &self.group;
         if group.epoch.epoch <= group.target_epoch.epoch {
             return;
         }
         let since = self.ctx.now.since(group.target_epoch.at);
-        if (Millis(0)..group.assignment_spacing()).contains(&since) {
+        let config = self.config.members.of(self.image.group_configs(&self.id));
+        if (Millis(0)..group.assignment_spacing().max(config.assignment_interval)).contains(&since) {
             return;
         }
         let seen = group.seen.clone();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_model::{Millis, TopicId};
-use semel_rsm::{Outcome, TimerOp};
+use semel_rsm::{Ctx, Outcome, TimerOp};
 
 use super::{Change, Current, Member, Reply, ShareGroup, records};
 use crate::{
@@ -36,7 +36,7 @@ pub struct Heartbeat {
 }
 
 impl Group {
-    pub(super) fn share_heartbeat(&self, request: Heartbeat) -> Result<Outcome<Self>, Error> {
+    pub(super) fn share_heartbeat(&self, ctx: &Ctx, request: Heartbeat) -> Result<Outcome<Self>, Error> {
         request.check()?;
         let (group_id, id, new) = (&request.group_id, &request.member_id, ShareGroup::default());
         let group = match request.epoch {
@@ -62,7 +62,11 @@ impl Group {
 
         let member = request.member(earlier.map(|earlier| &**earlier));
         let topics = member.topics.iter().filter_map(|name| self.image.topic_by_name(name));
-        let topics: Vec<_> = topics.map(|topic| (topic.id, topic.partition_count())).collect();
+        let topics: Vec<_> = if config.defers_assignment(group.assigned_at.get(id).copied(), ctx.now) {
+            before.topics.clone()
+        } else {
+            topics.map(|topic| (topic.id, topic.partition_count())).collect()
+        };
         let (mut changes, mut epoch) = (Vec::new(), before.epoch);
         if earlier.is_none_or(|earlier| **earlier != member) {
             changes.push(Change::Member(id.clone(), Some(Arc::new(member))));
@@ -76,6 +80,9 @@ impl Group {
             let current = Current { epoch, previous_epoch: request.epoch, topics: topics.clone() };
             changes
                 .extend([Change::Epoch(Some(epoch)), Change::Current(id.clone(), Some(Arc::new(current)))]);
+            changes.extend(
+                (config.assignment_interval > Millis(0)).then(|| Change::Assigned(id.clone(), ctx.now)),
+            );
         }
         let is_news = epoch != request.epoch || request.topics.is_some();
         let interval = self.interval_among(group.members.len(), &config);

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use semel_metadata::Configs;
-use semel_model::{TopicId, TopicPartition};
+use semel_model::{Timestamp, TopicId, TopicPartition};
 use semel_rsm::{Ctx, Outcome, TimerOp};
 
 pub(crate) use self::stored::{decode, encode};
@@ -62,6 +62,8 @@ pub enum Change {
     Current(MemberId, Option<Arc<Current>>),
     /// How far the group is in a partition.
     Progress(TopicPartition, Option<Arc<progress::Kept>>),
+    /// Soft: when a member was last assigned, while the group has an assignment interval.
+    Assigned(MemberId, Timestamp),
 }
 
 /// A share group's members. Clones share everything.
@@ -71,6 +73,8 @@ pub struct ShareGroup {
     epoch: i32,
     pub(crate) members: OrdMap<MemberId, Arc<Member>>,
     currents: OrdMap<MemberId, Arc<Current>>,
+    /// In memory only.
+    assigned_at: OrdMap<MemberId, Timestamp>,
 }
 
 /// A member as it described itself.
@@ -100,7 +104,7 @@ pub struct Current {
 impl Group {
     pub(crate) fn share(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
         match request {
-            Request::Heartbeat(request) => self.share_heartbeat(request),
+            Request::Heartbeat(request) => self.share_heartbeat(ctx, request),
             Request::Describe(group_id) => self.share_describe(&group_id),
             Request::Progress(group_id, request) => self.progress(ctx, &group_id, request),
         }
@@ -134,7 +138,11 @@ impl Group {
             Change::Epoch(None) => return drop(self.groups.remove(group_id)),
             Change::Epoch(Some(epoch)) => group.epoch = *epoch,
             Change::Member(id, member) => set(&mut group.members, id, member.as_ref()),
-            Change::Current(id, current) => set(&mut group.currents, id, current.as_ref()),
+            Change::Current(id, current) => {
+                set(&mut group.currents, id, current.as_ref());
+                group.assigned_at.remove(id);
+            }
+            Change::Assigned(id, at) => drop(group.assigned_at.insert(id.clone(), *at)),
         }
         self.groups.insert(group_id.clone(), GroupState::Share(Arc::new(group)));
     }

@@ -43,6 +43,7 @@ pub(crate) fn encode(group_id: &GroupId, change: &Change) -> Entry {
         ),
         Change::Member(id, member) => (part_key(MEMBER, group_id, id), member.as_deref().map(member_value)),
         Change::Current(id, now) => (part_key(CURRENT, group_id, id), now.as_deref().map(current_value)),
+        Change::Assigned(..) => return Entry::Soft,
         Change::Progress(of, kept) => {
             let key =
                 ShareProgressKey { group: text(group_id), topic_id: of.topic, partition: of.partition.0 };

@@ -1,6 +1,9 @@
 //! Who is to have which tasks: as even as can be, and with as little state to be restored as that allows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Task, Tasks};
 
@@ -8,6 +11,7 @@ use super::{Task, Tasks};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Candidate<'a> {
     pub(super) process_id: &'a str,
+    pub(super) tags: &'a BTreeMap<Arc<str>, Arc<str>>,
     /// What it was to have until now.
     pub(super) had: &'a Tasks,
 }
@@ -15,12 +19,18 @@ pub(super) struct Candidate<'a> {
 /// Each member's tasks, in the members' order. `tasks` says of each whether it has state.
 ///
 /// Every task is active at one member, and members differ by one active task at the most. A task with state is a standby in
-/// `standbys` other processes, or in all others if there are fewer. Assigning again on top of the answer changes nothing.
-pub(super) fn assign(members: &[Candidate<'_>], tasks: &BTreeMap<Task, bool>, standbys: usize) -> Vec<Tasks> {
+/// `standbys` other processes, or in all others if there are fewer; each is put where the most of `rack_tags` have a value that
+/// the task's other copies lack. With one such tag at most, assigning again on top of the answer changes nothing.
+pub(super) fn assign(
+    members: &[Candidate<'_>],
+    tasks: &BTreeMap<Task, bool>,
+    standbys: usize,
+    rack_tags: &[&str],
+) -> Vec<Tasks> {
     let mut parts = vec![Tasks::default(); members.len()];
     if !members.is_empty() {
         assign_active(members, tasks, &mut parts);
-        assign_standby(members, tasks, standbys, &mut parts);
+        assign_standby(members, tasks, standbys, rack_tags, &mut parts);
     }
     parts
 }
@@ -60,21 +70,42 @@ fn assign_standby(
     members: &[Candidate<'_>],
     tasks: &BTreeMap<Task, bool>,
     standbys: usize,
+    rack_tags: &[&str],
     parts: &mut [Tasks],
 ) {
     for task in tasks.iter().filter(|(_, has_state)| **has_state && standbys > 0).map(|(task, _)| task) {
         let running = members.iter().zip(&*parts).filter(|(_, part)| part.active.contains(task));
-        let mut taken: BTreeSet<&str> = running.map(|(member, _)| member.process_id).collect();
+        let mut holders: Vec<_> = running.map(|(member, _)| member).collect();
         for _ in 0..standbys {
-            let others = members.iter().enumerate().filter(|(_, member)| !taken.contains(member.process_id));
+            let others = members
+                .iter()
+                .enumerate()
+                .filter(|(_, member)| holders.iter().all(|holder| holder.process_id != member.process_id));
             let best = others.min_by_key(|(at, member)| {
                 let load = parts[*at].active.len() + parts[*at].standby.len();
-                (!member.had.standby.contains(task), !member.had.active.contains(task), load)
+                (
+                    member.shared_tags(&holders, rack_tags),
+                    !member.had.standby.contains(task),
+                    !member.had.active.contains(task),
+                    load,
+                )
             });
             let Some((at, member)) = best else { break };
             parts[at].standby.insert(task.clone());
-            taken.insert(member.process_id);
+            holders.push(member);
         }
+    }
+}
+
+impl Candidate<'_> {
+    /// In how many of the tags it may be where one of `others` is. A member without a tag may be anywhere.
+    fn shared_tags(&self, others: &[&Self], tags: &[&str]) -> usize {
+        let is_shared = |tag: &str| {
+            self.tags
+                .get(tag)
+                .is_none_or(|value| others.iter().any(|other| other.tags.get(tag) == Some(value)))
+        };
+        tags.iter().filter(|tag| is_shared(tag)).count()
     }
 }
 
@@ -91,11 +122,36 @@ mod tests {
         tasks: &BTreeMap<Task, bool>,
         standbys: usize,
     ) -> Vec<Tasks> {
-        let members = processes.iter().zip(had).map(|(process_id, had)| Candidate { process_id, had });
-        assign(&members.collect::<Vec<_>>(), tasks, standbys)
+        let tags = &BTreeMap::new();
+        let members = processes.iter().zip(had).map(|(process_id, had)| Candidate { process_id, tags, had });
+        assign(&members.collect::<Vec<_>>(), tasks, standbys, &[])
     }
 
     proptest! {
+        #[test]
+        fn the_copies_of_a_task_are_in_as_many_zones_as_can_be(
+            zones in prop::collection::vec("[a-c]", 2..8),
+            count in 1..9_i32,
+            standbys in 1..4_usize,
+        ) {
+            let tasks: BTreeMap<Task, bool> = tasks_of("0", 0..count).map(|task| (task, true)).collect();
+            let processes: Vec<_> = (0..zones.len()).map(|at| at.to_string()).collect();
+            let tags: Vec<_> = zones.iter().map(|zone| BTreeMap::from([("zone".into(), zone.as_str().into())])).collect();
+            let by_zone = |had: &[Tasks]| {
+                let members = processes.iter().zip(&tags).zip(had);
+                let members = members.map(|((process_id, tags), had)| Candidate { process_id, tags, had });
+                assign(&members.collect::<Vec<_>>(), &tasks, standbys, &["zone"])
+            };
+            // Standbys that were placed without the tag move.
+            let after = by_zone(&again(&processes, &vec![Tasks::default(); 8], &tasks, standbys));
+            prop_assert_eq!(&by_zone(&after), &after);
+            for task in tasks.keys() {
+                let holders = zones.iter().zip(&after).filter(|(_, part)| part.has(task, true) || part.has(task, false));
+                let used: BTreeSet<_> = holders.map(|(zone, _)| zone).collect();
+                prop_assert_eq!(used.len(), zones.iter().collect::<BTreeSet<_>>().len().min(1 + standbys));
+            }
+        }
+
         #[test]
         fn tasks_are_spread_evenly_and_stay_where_they_can(
             subtopologies in prop::collection::vec((1..9_i32, any::<bool>()), 1..4),

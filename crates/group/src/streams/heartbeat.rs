@@ -65,6 +65,10 @@ pub struct Beaten {
     pub endpoints_epoch: i32,
     /// Who has which state; `None`: no news.
     pub endpoints: Option<Vec<Endpoint>>,
+    /// `streams.acceptable.recovery.lag`, in records.
+    pub acceptable_recovery_lag: i64,
+    /// `streams.task.offset.interval.ms`.
+    pub task_offset_interval: Millis,
 }
 
 /// What keeps a group from working, by Kafka's codes.
@@ -78,8 +82,10 @@ pub enum Status {
     MissingInternalTopics = 3,
     /// A member has asked that all stop.
     ShutdownApplication = 4,
-    /// The first members wait for more.
+    /// The first members wait for more, or the last assignment is too recent.
     AssignmentDelayed = 5,
+    /// The member lacks some of `streams.rack.aware.assignment.tags`. Only clients from version 1 on know this code.
+    MissingClientTags = 6,
 }
 
 /// A process that answers interactive queries.
@@ -113,7 +119,7 @@ impl Group {
         }
         if request.epoch < 0 {
             turn.leave(id, &before, request.epoch);
-            let beaten = Beaten { epoch: request.epoch, ..Beaten::default() };
+            let beaten = Beaten { epoch: request.epoch, ..self.streams_settings(group_id) };
             return Ok(turn.finish(GroupReply::Streams(Reply::Heartbeat(Box::new(beaten)))));
         }
         let reason = turn.describe_itself(request);
@@ -133,7 +139,8 @@ impl Group {
         turn.set_unacknowledged(id, is_unacknowledged);
 
         let group = &turn.group;
-        let statuses = group.statuses();
+        let mut statuses = group.statuses();
+        statuses.extend(turn.missing_tags(id));
         let has = |wanted| statuses.iter().any(|(status, _)| *status == wanted);
         let interval = self.interval_among(group.members.len(), &config);
         let interval = if has(Status::MissingSourceTopics) {
@@ -161,8 +168,19 @@ impl Group {
             tasks: is_news.then(|| after.assigned.clone()),
             endpoints_epoch,
             endpoints: (endpoints_epoch != request.endpoints_epoch).then(|| group.endpoints()),
+            ..self.streams_settings(group_id)
         };
         Ok(turn.finish(GroupReply::Streams(Reply::Heartbeat(Box::new(beaten)))))
+    }
+
+    /// A response with nothing but the settings that members act on.
+    fn streams_settings(&self, group_id: &GroupId) -> Beaten {
+        let (config, own) = (&self.config.streams, self.image.group_configs(group_id));
+        Beaten {
+            acceptable_recovery_lag: config.acceptable_recovery_lag_of(own),
+            task_offset_interval: config.task_offset_interval_of(own),
+            ..Beaten::default()
+        }
     }
 }
 
@@ -265,12 +283,29 @@ impl Turn<'_> {
         };
         let reason = match earlier {
             Some(earlier) if *earlier == member => return None,
+            Some(earlier)
+                if self.rack_tags().iter().any(|tag| earlier.tags.get(*tag) != member.tags.get(*tag)) =>
+            {
+                Some(format!("{id} has other tags"))
+            }
             Some(earlier) if earlier.process_id == member.process_id => None,
             Some(_) => Some(format!("{id} runs in another process")),
             None => Some(format!("{id} joined")),
         };
         self.push(Change::Member(id.clone(), Some(Arc::new(member))));
         reason
+    }
+
+    fn missing_tags(&self, id: &MemberId) -> Option<(Status, String)> {
+        let (member, mut tags) = (self.group.members.get(id)?, self.rack_tags());
+        tags.retain(|tag| !member.tags.contains_key(*tag));
+        let why = || {
+            format!(
+                "Standby tasks are spread by tags that this client lacks: set client.tag.{}.",
+                tags.join(", client.tag.")
+            )
+        };
+        (!tags.is_empty()).then(|| (Status::MissingClientTags, why()))
     }
 }
 

@@ -109,6 +109,8 @@ pub struct Soft {
     layout: Option<Arc<Layout>>,
     /// From and until when the first members wait for others. A wall clock that is set back ends that, and does not lengthen it.
     initial_delay: Option<(Timestamp, Timestamp)>,
+    /// When the last target was computed, while the group has an assignment interval.
+    assigned_at: Option<Timestamp>,
     /// Who has asked that the whole application stop.
     shutdown_by: Option<MemberId>,
     /// Members that got tasks without a new epoch, and have not reported them yet.

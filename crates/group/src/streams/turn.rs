@@ -15,7 +15,7 @@ use super::{
 use crate::{
     config::own_number,
     consumer::GroupEpoch,
-    ids::{GroupId, MemberId},
+    ids::{GroupId, MemberId, fingerprint},
     machine::{Group, Reply, Timer},
 };
 
@@ -126,7 +126,13 @@ impl<'a> Turn<'a> {
 
     /// Of all that an assignment depends on besides the members.
     fn hash(&self) -> Option<i64> {
-        Some(self.group.soft.layout.as_ref()?.hash().wrapping_add(self.standbys() as i64))
+        let hash = self.group.soft.layout.as_ref()?.hash().wrapping_add(self.standbys() as i64);
+        let tags = self.rack_tags().into_iter().map(|tag| fingerprint(tag.bytes()));
+        Some(tags.fold(hash, i64::wrapping_add))
+    }
+
+    pub(super) fn rack_tags(&self) -> Vec<&'a str> {
+        self.shard.config.streams.rack_tags_of(self.shard.image.group_configs(self.id))
     }
 
     fn standbys(&self) -> usize {
@@ -138,7 +144,9 @@ impl<'a> Turn<'a> {
     pub(super) fn assign(&mut self) {
         let group = self.group.clone();
         let (Some(topology), Some(layout)) = (&group.topology, &group.soft.layout) else { return };
+        let config = self.shard.config.streams.members.of(self.shard.image.group_configs(self.id));
         if group.epoch.epoch <= group.target_epoch
+            || config.defers_assignment(group.soft.assigned_at, self.ctx.now)
             || group.soft.initial_delay.is_some_and(|(from, until)| (from..until).contains(&self.ctx.now))
         {
             return;
@@ -146,16 +154,21 @@ impl<'a> Turn<'a> {
         let nothing = Arc::<Tasks>::default();
         let members = group.members.iter().map(|(id, member)| Candidate {
             process_id: &member.process_id,
+            tags: &member.tags,
             had: group.targets.get(id).unwrap_or(&nothing),
         });
         let members: Vec<_> = members.collect();
-        let targets = assign(&members, &layout.tasks(topology), self.standbys());
+        let targets = assign(&members, &layout.tasks(topology), self.standbys(), &self.rack_tags());
         for ((id, member), target) in group.members.keys().zip(members).zip(targets) {
             if *member.had != target {
                 self.push(Change::Target(id.clone(), Some(Arc::new(target))));
             }
         }
         self.push(Change::TargetEpoch(Some(group.epoch.epoch)));
+        if config.assignment_interval > Millis(0) {
+            let now = self.ctx.now;
+            self.note(|soft| soft.assigned_at = Some(now));
+        }
     }
 
     /// Brings a member one step closer to its target, and watches it if it is to give something up.

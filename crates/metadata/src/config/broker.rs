@@ -54,15 +54,24 @@ settings! {
     DEFAULT_REPLICATION_FACTOR: i32 = plain("default.replication.factor", "1").within(1, 32_767).decided_by(Controller);
     /// Whether topics may be deleted.
     DELETE_TOPIC_ENABLE: bool = plain("delete.topic.enable", "true");
+    /// Whether a share group's dead-letter topic is created when its first letter is due.
+    ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: bool = plain("errors.deadletterqueue.auto.create.topics.enable", "false").live();
+    /// What the names of share groups' dead-letter topics must begin with; empty allows any name.
+    ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: String = plain("errors.deadletterqueue.topic.name.prefix", "dlq.").live();
     /// The most bytes in one fetch response.
     FETCH_MAX_BYTES: i32 = bytes("fetch.max.bytes", "57671680").at_least(1024);
     /// Bytes a second that throttled replicas on this broker take from their leaders.
     FOLLOWER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("follower.replication.throttled.rate", NO_LIMIT).at_least(0).live();
+    /// The shortest time between two assignments of a group of the consumer protocol. Kafka's default is 1000.
+    GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i32 =
+        millis("group.consumer.assignment.interval.ms", "0").at_least(0).live().decided_by(GroupCoordinator);
     /// The assignors of the consumer protocol, the preferred one first.
     GROUP_CONSUMER_ASSIGNORS: Vec<String> = plain("group.consumer.assignors", "uniform,range").decided_by(GroupCoordinator);
     /// How often members of the consumer protocol are told to send heartbeats.
     GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS: i32 =
         millis("group.consumer.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
+    /// The largest consumer.assignment.interval.ms that a group may set.
+    GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.consumer.max.assignment.interval.ms", "15000").at_least(0);
     /// The longest heartbeat interval that may be configured for the consumer protocol.
     GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.max.heartbeat.interval.ms", "15000").at_least(1);
     /// The longest session timeout that may be configured for the consumer protocol.
@@ -74,6 +83,8 @@ settings! {
         .one_of(&["bidirectional", "upgrade", "downgrade", "disabled"])
         .lenient()
         .decided_by(GroupCoordinator);
+    /// The smallest consumer.assignment.interval.ms that a group may set.
+    GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.consumer.min.assignment.interval.ms", "0").at_least(0);
     /// The shortest heartbeat interval that may be configured for the consumer protocol.
     GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.min.heartbeat.interval.ms", "5000").at_least(1);
     /// The shortest session timeout that may be configured for the consumer protocol.
@@ -95,11 +106,16 @@ settings! {
     GROUP_MAX_SIZE: i32 = plain("group.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
     /// The shortest session timeout of classic members.
     GROUP_MIN_SESSION_TIMEOUT_MS: i32 = millis("group.min.session.timeout.ms", "6000").at_least(0).decided_by(GroupCoordinator);
+    /// The shortest time between two assignments of a share group's member. Kafka's default is 1000.
+    GROUP_SHARE_ASSIGNMENT_INTERVAL_MS: i32 =
+        millis("group.share.assignment.interval.ms", "0").at_least(0).live().decided_by(GroupCoordinator);
     /// How often a share group is handed a record before it is given up.
     GROUP_SHARE_DELIVERY_COUNT_LIMIT: i32 = plain("group.share.delivery.count.limit", "5").within(2, 10);
     /// How often members of share groups are told to send heartbeats.
     GROUP_SHARE_HEARTBEAT_INTERVAL_MS: i32 =
         millis("group.share.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
+    /// The largest share.assignment.interval.ms that a group may set.
+    GROUP_SHARE_MAX_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.share.max.assignment.interval.ms", "15000").at_least(0);
     /// The largest share.delivery.count.limit that a group may set.
     GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT: Option<i64> = plain("group.share.max.delivery.count.limit", UNSET).at_least(1);
     /// The largest share.heartbeat.interval.ms that a group may set.
@@ -114,6 +130,8 @@ settings! {
     GROUP_SHARE_MAX_SHARE_SESSIONS: i32 = plain("group.share.max.share.sessions", "2000").at_least(1).of_node();
     /// The most members a share group has.
     GROUP_SHARE_MAX_SIZE: i32 = plain("group.share.max.size", "200").at_least(1).decided_by(GroupCoordinator);
+    /// The smallest share.assignment.interval.ms that a group may set.
+    GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.share.min.assignment.interval.ms", "0").at_least(0);
     /// The smallest share.delivery.count.limit that a group may set.
     GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT: Option<i64> = plain("group.share.min.delivery.count.limit", UNSET).at_least(1);
     /// The smallest share.heartbeat.interval.ms that a group may set.
@@ -130,12 +148,20 @@ settings! {
     GROUP_SHARE_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.record.lock.duration.ms", "30000").within(1000, 3_600_000);
     /// After how long of silence a member of a share group is gone.
     GROUP_SHARE_SESSION_TIMEOUT_MS: i32 = millis("group.share.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
+    /// The lag, in records, up to which members of streams groups are told that a task's state counts as caught up.
+    GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 =
+        plain("group.streams.acceptable.recovery.lag", "10000").at_least(0).decided_by(GroupCoordinator);
+    /// The shortest time between two assignments of a streams group. Kafka's default is 1000.
+    GROUP_STREAMS_ASSIGNMENT_INTERVAL_MS: i32 =
+        millis("group.streams.assignment.interval.ms", "0").at_least(0).live().decided_by(GroupCoordinator);
     /// How often members of streams groups are told to send heartbeats.
     GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i32 =
         millis("group.streams.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
     /// How long the first member of a streams group waits for more.
     GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS: i32 =
         millis("group.streams.initial.rebalance.delay.ms", "3000").at_least(0).decided_by(GroupCoordinator);
+    /// The largest streams.assignment.interval.ms that a group may set.
+    GROUP_STREAMS_MAX_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.streams.max.assignment.interval.ms", "15000").at_least(0);
     /// The largest streams.heartbeat.interval.ms that a group may set.
     GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.streams.max.heartbeat.interval.ms", UNSET).at_least(1);
     /// The largest streams.session.timeout.ms that a group may set.
@@ -144,15 +170,25 @@ settings! {
     GROUP_STREAMS_MAX_SIZE: i32 = plain("group.streams.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
     /// The largest streams.num.standby.replicas that a group may set.
     GROUP_STREAMS_MAX_STANDBY_REPLICAS: Option<i64> = plain("group.streams.max.standby.replicas", UNSET).at_least(0);
+    /// The smallest streams.assignment.interval.ms that a group may set.
+    GROUP_STREAMS_MIN_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.streams.min.assignment.interval.ms", "0").at_least(0);
     /// The smallest streams.heartbeat.interval.ms that a group may set.
     GROUP_STREAMS_MIN_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.streams.min.heartbeat.interval.ms", UNSET).at_least(1);
     /// The smallest streams.session.timeout.ms that a group may set.
     GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Option<i64> = millis("group.streams.min.session.timeout.ms", UNSET).at_least(1);
+    /// The smallest streams.task.offset.interval.ms that a group may set.
+    GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS: i32 = millis("group.streams.min.task.offset.interval.ms", "15000").at_least(1);
     /// How many further copies of each task's state a streams group keeps.
     GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = plain("group.streams.num.standby.replicas", "0").at_least(0).decided_by(GroupCoordinator);
+    /// The client tags, such as a zone, in whose values the copies of a streams group's task are to differ.
+    GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> =
+        plain("group.streams.rack.aware.assignment.tags", UNSET).decided_by(GroupCoordinator);
     /// After how long of silence a member of a streams group is gone.
     GROUP_STREAMS_SESSION_TIMEOUT_MS: i32 =
         millis("group.streams.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
+    /// How often members of streams groups are told to report the offsets of their tasks.
+    GROUP_STREAMS_TASK_OFFSET_INTERVAL_MS: i32 =
+        millis("group.streams.task.offset.interval.ms", "60000").at_least(1).decided_by(GroupCoordinator);
     /// How often leadership is given back to preferred replicas.
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 =
         seconds("leader.imbalance.check.interval.seconds", "300").at_least(1).decided_by(Controller);

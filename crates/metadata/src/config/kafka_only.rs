@@ -135,35 +135,27 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Unsupported,
-        doc: "Not supported by Semel: share groups have no dead-letter topics.",
+        doc: "Not supported by Semel: it runs no Java classes, and has Kafka's built-in assignors and dead letters.",
         names: "\
-            errors.deadletterqueue.auto.create.topics.enable=false errors.deadletterqueue.topic.name.prefix=dlq. \
-            group.share.dlq.manager.class.name=org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager",
+            group.share.assignors=simple group.share.dlq.manager.class.name=org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager \
+            group.streams.assignors=sticky group.streams.topology.description.plugin.class",
     },
     Family {
         support: Support::NoEffect,
-        doc: "Has no effect in Semel: a group is assigned as soon as it changes.",
-        names: "\
-            group.consumer.assignment.interval.ms group.consumer.assignor.offload.enable group.consumer.max.assignment.interval.ms \
-            group.consumer.min.assignment.interval.ms group.consumer.regex.refresh.interval.ms group.share.assignment.interval.ms \
-            group.share.assignor.offload.enable group.share.max.assignment.interval.ms group.share.min.assignment.interval.ms \
-            group.streams.assignment.interval.ms group.streams.assignor.offload.enable group.streams.max.assignment.interval.ms \
-            group.streams.min.assignment.interval.ms",
+        doc: "Has no effect in Semel: patterns are matched again whenever topics change.",
+        names: "group.consumer.regex.refresh.interval.ms",
     },
     Family {
         support: Support::Unsupported,
-        doc: "Not supported by Semel: share and streams groups have one assignor each, without warm-up replicas or rack tags.",
-        names: "\
-            group.share.assignors=simple group.streams.acceptable.recovery.lag=10000 group.streams.assignors=sticky \
-            group.streams.max.warmup.replicas=20 group.streams.min.task.offset.interval.ms=15000 group.streams.num.warmup.replicas=2 \
-            group.streams.rack.aware.assignment.tags group.streams.task.offset.interval.ms=60000 \
-            group.streams.topology.description.plugin.class",
+        doc: "Not supported by Semel: it assigns no warm-up tasks, and neither does Kafka 4.4.",
+        names: "group.streams.max.warmup.replicas=20 group.streams.num.warmup.replicas=2",
     },
     Family {
         support: Support::NoEffect,
         doc: "Has no effect in Semel: it sizes its threads, queues and buffers itself.",
         names: "\
             background.threads delete.records.purgatory.purge.interval.requests fetch.purgatory.purge.interval.requests \
+            group.consumer.assignor.offload.enable group.share.assignor.offload.enable group.streams.assignor.offload.enable \
             group.coordinator.background.threads group.coordinator.cached.buffer.max.bytes group.coordinator.threads \
             log.cleaner.io.buffer.load.factor log.cleaner.io.buffer.size log.cleaner.threads \
             num.io.threads num.network.threads num.recovery.threads.per.data.dir num.replica.alter.log.dirs.threads \

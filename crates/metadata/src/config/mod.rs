@@ -4,6 +4,7 @@
 //! [`validate`] checks a change at run time and [`review`] a node's file; [`resolve`] finds the value in force, and where it came from.
 
 pub mod broker;
+pub mod dead_letters;
 pub mod files;
 pub mod group;
 mod kafka_only;
@@ -148,12 +149,14 @@ pub enum InvalidConfig {
         expected: String,
     },
     /// Semel has only the default of this setting.
-    #[error("configuration {name} is not supported: only its default {default:?} is accepted")]
+    #[error("configuration {name} is not supported: only its default {default:?} is accepted ({why})")]
     NotSupported {
         /// Of the setting.
         name: &'static str,
         /// The only value.
         default: &'static str,
+        /// The reason, from the setting's documentation.
+        why: &'static str,
     },
     /// The setting belongs in the broker's file.
     #[error("cannot update configuration {name} dynamically: {}", instead_of_fixed(name))]
@@ -272,7 +275,7 @@ impl ConfigDef {
     pub fn validate(&self, value: &str) -> Result<(), InvalidConfig> {
         let value = value.trim();
         if self.change == Change::DefaultOnly && value != self.default {
-            return Err(InvalidConfig::NotSupported { name: self.name, default: self.default });
+            return Err(self.not_supported());
         }
         match self.kind {
             Kind::Boolean => {
@@ -325,6 +328,11 @@ impl ConfigDef {
             }
             _ => Ok(()),
         }
+    }
+
+    fn not_supported(&self) -> InvalidConfig {
+        let why = self.doc.split_once(": ").map_or(self.doc, |(_, why)| why).trim_end_matches('.');
+        InvalidConfig::NotSupported { name: self.name, default: self.default, why }
     }
 
     fn wrong_type(&self, value: &str, expected: &'static str) -> InvalidConfig {

@@ -19,6 +19,8 @@ pub struct ShareSettings {
     pub lock: Millis,
     /// `share.renew.acknowledge.enable`.
     pub renews: bool,
+    /// Whether `errors.deadletterqueue.topic.name` is set.
+    pub has_dead_letters: bool,
 }
 
 impl ShareSettings {
@@ -33,6 +35,7 @@ impl ShareSettings {
             window: settings.value(group::SHARE_PARTITION_MAX_RECORD_LOCKS).into(),
             lock: settings.millis(group::SHARE_RECORD_LOCK_DURATION_MS),
             renews: settings.value(group::SHARE_RENEW_ACKNOWLEDGE_ENABLE),
+            has_dead_letters: !settings.value(group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME).is_empty(),
         }
     }
 }

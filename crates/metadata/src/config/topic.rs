@@ -33,8 +33,8 @@ settings! {
     /// How long tombstones stay in a compacted topic after they were cleaned.
     DELETE_RETENTION_MS: i64 =
         millis("delete.retention.ms", "86400000").at_least(0).live().or_broker(&[("log.cleaner.delete.retention.ms", 1)]);
-    /// Not supported by Semel: share groups have no dead-letter topics.
-    ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool = plain("errors.deadletterqueue.group.enable", "false").live().unsupported();
+    /// Whether share groups may write their dead letters to the topic.
+    ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool = plain("errors.deadletterqueue.group.enable", "false").live();
     /// How long a removed segment's file stays on disk.
     FILE_DELETE_DELAY_MS: i64 =
         millis("file.delete.delay.ms", "60000").at_least(0).live().or_broker(&[("log.segment.delete.delay.ms", 1)]);

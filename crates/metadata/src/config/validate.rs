@@ -1,9 +1,14 @@
 //! Checks of settings that change while nodes run. The `canonical_` functions also return the value as it is to be stored.
 
+use std::collections::BTreeSet;
+
 use super::{
-    Bound, Change, Effective, InvalidConfig, Role, Setting, ShareReset, broker, broker_setting, group,
-    group_setting, topic_def, topic_setting,
+    Bound, Change, Effective, InvalidConfig, Role, Setting, ShareReset, broker, broker_setting, dead_letters,
+    group, group_setting, split_list, topic_def, topic_setting,
 };
+
+/// The most entries of `streams.rack.aware.assignment.tags`: each costs time for every task and member.
+const RACK_TAGS_MAX: usize = 32;
 
 /// Checks one entry of a topic's configuration.
 pub fn canonical_topic(name: &str, value: &str) -> Result<String, InvalidConfig> {
@@ -18,7 +23,7 @@ pub fn canonical_broker(name: &str, value: &str, cluster_wide: bool) -> Result<S
         Change::ReadOnly => Err(InvalidConfig::ReadOnly { name }),
         Change::PerBroker if cluster_wide => Err(InvalidConfig::PerBrokerOnly { name }),
         // Everybody can read what is stored.
-        _ if name.ends_with(".password") => Err(InvalidConfig::NotSupported { name, default: def.default }),
+        _ if name.ends_with(".password") => Err(def.not_supported()),
         _ if *role != Role::Broker && !cluster_wide => {
             Err(InvalidConfig::ClusterWideOnly { name, role: *role })
         }
@@ -38,15 +43,34 @@ pub fn canonical_group(name: &str, value: &str, broker: Option<&Effective>) -> R
         };
         setting = setting.within(limit("min").unwrap_or(least).max(least), max.unwrap_or(most).min(most));
     }
-    if name != group::SHARE_AUTO_OFFSET_RESET.name() {
-        return setting.canonical(value);
-    }
-    let (word, duration) = value.trim().split_at(value.trim().find(':').unwrap_or(value.trim().len()));
+    let canonical = setting.canonical(value)?;
+    let checked = if name == group::SHARE_AUTO_OFFSET_RESET.name() {
+        share_reset(&canonical)
+    } else if name == group::STREAMS_RACK_AWARE_ASSIGNMENT_TAGS.name() {
+        check_rack_tags(&canonical).map(|()| canonical)
+    } else if name == group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name() && !canonical.is_empty() {
+        dead_letters::check_name(&canonical, broker).map(|()| canonical)
+    } else {
+        Ok(canonical)
+    };
+    checked.map_err(|expected| setting.def.out_of_bounds(value, expected))
+}
+
+fn share_reset(value: &str) -> Result<String, String> {
+    let (word, duration) = value.split_at(value.find(':').unwrap_or(value.len()));
     let reset = word.to_ascii_lowercase() + duration;
     let expected = "must be earliest, latest or by_duration:PnDTnHnMnS";
-    ShareReset::parse(&reset)
-        .map(|_| reset)
-        .ok_or_else(|| setting.def.out_of_bounds(value, expected.to_owned()))
+    ShareReset::parse(&reset).map(|_| reset).ok_or_else(|| expected.to_owned())
+}
+
+fn check_rack_tags(value: &str) -> Result<(), String> {
+    match split_list(value).count() {
+        count if count > RACK_TAGS_MAX => Err(format!("must name at most {RACK_TAGS_MAX} tags")),
+        count if count > split_list(value).collect::<BTreeSet<_>>().len() => {
+            Err("must not name a tag twice".to_owned())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// [`canonical_topic`], for its error.
@@ -117,6 +141,30 @@ mod tests {
             ("retention.ms", "5000", false),
         ] {
             assert_eq!(validate_group(name, value, Some(&broker)).is_ok(), is_taken, "{name}={value}");
+        }
+    }
+
+    #[test]
+    fn a_refused_setting_of_a_group_says_why() {
+        let broker = resolve_broker(&ClusterImage::new(), semel_model::BrokerId(1), &Default::default());
+        let many_tags = (0..=RACK_TAGS_MAX).map(|tag| tag.to_string()).collect::<Vec<_>>().join(",");
+        for (name, value, why) in [
+            ("errors.deadletterqueue.topic.name", "", None),
+            ("errors.deadletterqueue.topic.name", "dlq.jobs", None),
+            ("errors.deadletterqueue.topic.name", "jobs", Some("must begin with \"dlq.\"")),
+            ("errors.deadletterqueue.topic.name", "__jobs", Some("must not begin with __")),
+            ("errors.deadletterqueue.topic.name", "dlq.a b", Some("must be a topic's name")),
+            ("streams.rack.aware.assignment.tags", "zone, rack", None),
+            ("streams.rack.aware.assignment.tags", "zone, zone", Some("twice")),
+            ("streams.rack.aware.assignment.tags", &many_tags, Some("at most 32")),
+            ("streams.assignor.name", "balanced", Some("sticky")),
+            ("streams.num.warmup.replicas", "3", Some("assigns no warm-up tasks")),
+            ("share.assignor.offload.enable", "true", Some("within the heartbeat")),
+            ("share.assignment.interval.ms", "15001", Some("from 0 to 15000")),
+        ] {
+            let found = validate_group(name, value, Some(&broker)).err().map(|error| error.to_string());
+            assert_eq!(found.is_some(), why.is_some(), "{name}={value}: {found:?}");
+            assert!(found.iter().zip(why).all(|(found, why)| found.contains(why)), "{found:?}");
         }
     }
 

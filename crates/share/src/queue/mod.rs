@@ -4,11 +4,14 @@
 //!   done ─────────▶│ taken │ done │ available │ taken │◀───────── never handed out
 //!                start                               end
 //!
-//!   available ── acquire ──▶ taken ── accept, reject ──▶ done
-//!       ▲                      │                          ▲
-//!       └─ release, time-out ──┴── the last delivery ─────┘
+//!   available ── acquire ──▶ taken ── accept ──────────────────────────────────────▶ done
+//!       ▲                      │                                                      ▲
+//!       └─ release, time-out ──┴── reject, the last delivery ──▶ archiving ── letter ─┘
 //! ```
+//!
+//! Without a dead-letter topic a record skips archiving.
 
+mod archiving;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +19,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use semel_model::Offset;
 
+pub use self::archiving::{Cause, Due};
 use crate::progress::{Progress, Run};
 
 /// A group's settings.
@@ -27,6 +31,8 @@ pub struct Limits {
     pub deliveries: i16,
     /// `share.partition.max.record.locks`: offsets from the first open record on that may be handed out. 1 or more.
     pub window: i64,
+    /// Whether records that are given up wait for their dead letters.
+    pub has_dead_letters: bool,
 }
 
 /// A record batch in the log.
@@ -78,8 +84,10 @@ pub struct Acknowledgement {
 /// What became of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It was accepted, or rejected for good, or there is none at that offset.
+    /// It was accepted, or there is none at that offset.
     Done,
+    /// Nobody is to try again.
+    Reject,
     /// Somebody is to try again.
     Release,
     /// The member needs more time (KIP-1222).
@@ -101,6 +109,8 @@ pub enum Refused {
 enum Fate {
     Available { deliveries: i16 },
     Taken { member: Arc<str>, until: Duration, deliveries: i16 },
+    // Its letter is due when the queue's version `since` is stored.
+    Archiving { cause: Cause, since: u64, deliveries: i16 },
     Done,
 }
 
@@ -145,8 +155,7 @@ impl Queue {
             Self { start, spans: VecDeque::new(), limits, version: 0, stored: 0, trusted_from: 0 };
         for run in runs {
             queue.extend(run.first, Fate::Available { deliveries: 0 });
-            let fate = if run.is_done { Fate::Done } else { Fate::Available { deliveries: run.deliveries } };
-            queue.extend(run.last.next(), fate);
+            queue.extend(run.last.next(), limits.loaded(run));
         }
         queue.tidy();
         queue
@@ -210,7 +219,7 @@ impl Queue {
     pub fn next_expiry(&self) -> Option<Duration> {
         let until = |span: &Span| match span.fate {
             Fate::Taken { until, .. } => Some(until),
-            Fate::Available { .. } | Fate::Done => None,
+            Fate::Available { .. } | Fate::Archiving { .. } | Fate::Done => None,
         };
         self.spans.iter().filter_map(until).min()
     }
@@ -296,13 +305,14 @@ impl Queue {
                 }
             }
         }
-        let limits = self.limits;
+        let (limits, version) = (self.limits, self.version + 1);
         for one in said {
             for span in self.cut(one.first, one.last.next()) {
                 let Fate::Taken { until, deliveries, .. } = &mut span.fate else { continue };
                 match one.verdict {
                     Verdict::Done => span.fate = Fate::Done,
-                    Verdict::Release => span.fate = limits.after(*deliveries),
+                    Verdict::Reject => span.fate = limits.given_up(Cause::Rejected, *deliveries, version),
+                    Verdict::Release => span.fate = limits.after(*deliveries, version),
                     Verdict::Renew => *until = now + limits.lock,
                 }
             }
@@ -360,7 +370,7 @@ impl Queue {
             if let Fate::Taken { member, until, deliveries } = &span.fate
                 && is_over(member, *until)
             {
-                span.fate = self.limits.after(*deliveries);
+                span.fate = self.limits.after(*deliveries, self.version + 1);
                 any = true;
             }
         }
@@ -445,14 +455,15 @@ impl Queue {
     fn progress(&self) -> Progress {
         let mut runs = Vec::<Run>::new();
         for (first, span) in self.ranges() {
-            let (is_done, deliveries) = match span.fate {
-                Fate::Available { deliveries } | Fate::Taken { deliveries, .. } => (false, deliveries),
-                Fate::Done => (true, 0),
+            let (is_done, is_archiving, deliveries) = match span.fate {
+                Fate::Available { deliveries } | Fate::Taken { deliveries, .. } => (false, false, deliveries),
+                Fate::Archiving { deliveries, .. } => (false, true, deliveries),
+                Fate::Done => (true, false, 0),
             };
-            let last = span.end.plus(-1);
+            let next = Run { first, last: span.end.plus(-1), is_done, is_archiving, deliveries };
             match runs.last_mut() {
-                Some(run) if (run.is_done, run.deliveries) == (is_done, deliveries) => run.last = last,
-                Some(_) | None => runs.push(Run { first, last, is_done, deliveries }),
+                Some(run) if (Run { first, last: next.last, ..*run }) == next => run.last = next.last,
+                Some(_) | None => runs.push(next),
             }
         }
         Progress { start: Some(self.start), runs }
@@ -482,8 +493,12 @@ impl Limits {
         batch.last.next().since(batch.first).min(self.window).unbounded_shr(halvings.into()).max(1)
     }
 
-    /// Of a record that has come back from its `deliveries`th member.
-    const fn after(self, deliveries: i16) -> Fate {
-        if deliveries >= self.deliveries { Fate::Done } else { Fate::Available { deliveries } }
+    /// Of a record that has come back from its `deliveries`th member, in this version of its queue.
+    const fn after(self, deliveries: i16, version: u64) -> Fate {
+        if deliveries >= self.deliveries {
+            self.given_up(Cause::DeliveryLimit, deliveries, version)
+        } else {
+            Fate::Available { deliveries }
+        }
     }
 }

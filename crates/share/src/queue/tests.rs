@@ -1,11 +1,15 @@
-use std::{collections::BTreeMap, fmt::Write as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
 use super::*;
 
-const LIMITS: Limits = Limits { lock: Duration::from_secs(30), deliveries: 3, window: 20 };
+const LIMITS: Limits =
+    Limits { lock: Duration::from_secs(30), deliveries: 3, window: 20, has_dead_letters: false };
 
 /// A queue with its log, its clock and what its coordinator has.
 struct World {
@@ -50,7 +54,13 @@ impl World {
     }
 
     fn fail_over(&mut self) {
-        self.queue = Queue::new(LIMITS, self.kept.start.unwrap(), &self.kept.runs);
+        // Through the fields in which it is stored.
+        let runs = self
+            .kept
+            .runs
+            .iter()
+            .map(|run| Run::of(run.first.0, run.last.0, run.delivery_state(), run.deliveries));
+        self.queue = Queue::new(self.queue.limits(), self.kept.start.unwrap(), &runs.collect::<Vec<_>>());
     }
 
     fn line(&mut self, words: &[&str]) -> Option<String> {
@@ -65,13 +75,27 @@ impl World {
             }
             ["delete", before] => self.log_start = range(before).0,
             ["wait", seconds] => self.now += Duration::from_secs(seconds.parse().unwrap()),
+            ["dead", "letters"] => self.queue.set_limits(Limits { has_dead_letters: true, ..LIMITS }),
+            ["letters", "before", end] => {
+                let due = self.queue.due();
+                self.queue.archive(&due, range(end).0);
+                let due = due
+                    .iter()
+                    .map(|one| format!("{}-{} ×{} {:?}", one.first, one.last, one.deliveries, one.cause));
+                return Some(format!("[{}]", due.collect::<Vec<_>>().join(", ")));
+            }
             ["doubt"] => self.queue.doubt(),
             ["fail", "over"] => self.fail_over(),
             ["store"] => {
                 self.store();
                 let runs = self.kept.runs.iter().map(|run| {
                     let fate = if run.is_done { "done".to_owned() } else { format!("×{}", run.deliveries) };
-                    format!(" {}-{} {fate}", run.first, run.last)
+                    format!(
+                        " {}-{} {fate}{}",
+                        run.first,
+                        run.last,
+                        if run.is_archiving { " archiving" } else { "" }
+                    )
                 });
                 return Some(format!("from {}{}", self.kept.start_offset(), runs.collect::<String>()));
             }
@@ -86,6 +110,7 @@ impl World {
                     let (first, last) = range(pair[1]);
                     let verdict = match pair[0] {
                         "accepts" => Verdict::Done,
+                        "rejects" => Verdict::Reject,
                         "releases" => Verdict::Release,
                         "renews" => Verdict::Renew,
                         other => panic!("{other}"),
@@ -212,6 +237,94 @@ fn a_new_leader_hands_out_again_what_was_not_stored_as_done() {
         a accepts 6-9 → InvalidRecordState(Offset(6))
         b takes 10 → [2-3 ×2, 6-9 ×2]
     "#]]);
+}
+
+#[test]
+fn without_a_dead_letter_topic_a_rejected_record_is_done() {
+    check(&expect![[r#"
+        records 0-2
+        a takes 9 → [0-2 ×1]
+        a rejects 0-1
+        store → from 2 2-2 ×1
+        letters before 9 → []
+    "#]]);
+}
+
+#[test]
+fn a_letter_is_due_once_that_is_stored_and_until_its_end_is() {
+    check(&expect![[r#"
+        dead letters
+        records 0-3
+        a takes 9 → [0-3 ×1]
+        a rejects 0-1 releases 2 accepts 3
+        letters before 9 → []
+        a takes 9 → [2-2 ×2]
+        a goes
+        a takes 9 → [2-2 ×3]
+        wait 30
+        a takes 9 → []
+        store → from 0 0-1 ×1 archiving 2-2 ×3 archiving 3-3 done
+        letters before 9 → [0-1 ×1 Rejected, 2-2 ×3 DeliveryLimit]
+        fail over
+        a takes 9 → []
+        letters before 1 → [0-1 ×1 Rejected, 2-2 ×3 DeliveryLimit]
+        store → from 1 1-1 ×1 archiving 2-2 ×3 archiving 3-3 done
+        letters before 9 → [1-1 ×1 Rejected, 2-2 ×3 DeliveryLimit]
+        store → from 4
+    "#]]);
+}
+
+#[test]
+fn a_record_without_its_letter_holds_the_window_and_outlasts_retention() {
+    check(&expect![[r#"
+        dead letters
+        records 0-99
+        a takes 1 → [0-19 ×1]
+        a rejects 0 accepts 1-19
+        a accepts 0 → InvalidRecordState(Offset(0))
+        delete 50
+        a takes 1 → []
+        store → from 0 0-0 ×1 archiving 1-49 done
+        letters before 1 → [0-0 ×1 Rejected]
+        a takes 1 → [50-69 ×1]
+    "#]]);
+}
+
+proptest! {
+    #[test]
+    fn every_record_is_accepted_or_gets_a_letter_and_none_comes_back_after_its_letter(
+        steps in prop::collection::vec((0..7_u8, 1..12_i64, any::<u32>()), 0..150),
+    ) {
+        const END: i64 = 60;
+        let mut world = World::new();
+        world.line(&["dead", "letters"]);
+        world.log.extend((0..END).step_by(6).map(|at| Batch { first: Offset(at), last: Offset(at + 5), is_for_members: true }));
+        let (mut accepted, mut lettered) = (BTreeSet::new(), BTreeSet::new());
+        // At the end everything is accepted, stored and written, until nothing is left.
+        let ending = [(3, 0, 0), (0, 9, 0), (4, 0, 0), (5, END, 0)].into_iter().cycle().take(4 * END as usize + 4);
+        for (kind, count, bits) in steps.into_iter().chain(ending) {
+            match kind {
+                0..=2 => for at in world.fetch("a", count, true).iter().flat_map(|one| one.first.0..=one.last.0) {
+                    prop_assert!(!lettered.contains(&at), "{} came back", at);
+                    let verdicts = [Verdict::Done, Verdict::Reject, Verdict::Release, Verdict::Renew];
+                    let verdict = verdicts[bits.rotate_left(at as u32) as usize % 4];
+                    let said = [Acknowledgement { first: Offset(at), last: Offset(at), verdict }];
+                    prop_assert_eq!(world.queue.acknowledge("a", world.now, &said), Ok(()));
+                    accepted.extend((verdict == Verdict::Done).then_some(at));
+                },
+                3 => world.now += LIMITS.lock,
+                4 => world.store(),
+                5 => {
+                    let (due, end) = (world.queue.due(), world.queue.start.plus(count));
+                    lettered.extend(due.iter().flat_map(|one| one.first.0..=one.last.0).filter(|at| *at < end.0));
+                    world.queue.archive(&due, end);
+                }
+                _ => world.fail_over(),
+            }
+            prop_assert!((0..world.queue.start.0).all(|at| accepted.contains(&at) || lettered.contains(&at)));
+        }
+        prop_assert_eq!(world.queue.start, Offset(END));
+    }
 }
 
 /// What is known of a record from outside.

@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// No record is given up, so each must be accepted in the end.
-const LIMITS: Limits = Limits { lock: Duration::from_secs(2), deliveries: 10_000, window: 2000 };
+const LIMITS: Limits =
+    Limits { lock: Duration::from_secs(2), deliveries: 10_000, window: 2000, has_dead_letters: false };
 const WANTED: Wanted = Wanted { records: 200, is_exact: false, run: 200, has_others: false };
 
 /// One partition under one leadership. Whatever goes wrong ends it, and the next member who asks begins another.

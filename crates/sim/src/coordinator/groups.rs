@@ -37,6 +37,7 @@ pub(super) fn config(world: &World) -> Config {
         members: semel_group::Membership { kind: "streams", ..consumer.members },
         standby_replicas: world.settings.standby_replicas,
         initial_delay: initial_rebalance_delay,
+        ..Config::default().streams
     };
     Config {
         consumer,

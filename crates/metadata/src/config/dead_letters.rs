@@ -1,0 +1,85 @@
+//! The settings of share groups' dead-letter topics (KIP-1191).
+
+use std::{fmt, net::IpAddr};
+
+use semel_acl::USER;
+use semel_model::TopicName;
+
+use super::{Effective, broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX, group};
+use crate::{ClusterImage, feature::SHARE_VERSION, version};
+
+/// The level of `share.version` that brings dead letters, as in Kafka.
+pub const SHARE_LEVEL: i16 = 2;
+/// The level of `metadata.version` that it needs. An earlier build would take a record that waits for its letter as done.
+pub const METADATA_LEVEL: i16 = version::IDEMPOTENCY_KEYS;
+
+/// Whether the cluster's features allow dead letters.
+#[must_use]
+pub fn are_enabled(image: &ClusterImage) -> bool {
+    image.feature(SHARE_VERSION) >= SHARE_LEVEL && image.metadata_version() >= METADATA_LEVEL
+}
+
+/// The name of a group's dead-letter topic, which need not exist.
+#[must_use]
+pub fn topic_of<'a>(image: &'a ClusterImage, group: &str) -> Option<&'a str> {
+    let name = image.group_configs(group).get(group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.name())?;
+    (!name.is_empty() && are_enabled(image)).then_some(name)
+}
+
+/// Checks the name of a dead-letter topic; with a broker's settings, also its prefix. Errors: what the name must be.
+pub fn check_name(name: &str, broker: Option<&Effective>) -> Result<(), String> {
+    TopicName::new(name).map_err(|why| format!("must be a topic's name: {why}"))?;
+    if name.starts_with("__") {
+        return Err("must not begin with __".to_owned());
+    }
+    let key = ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX;
+    match broker.map(|settings| settings.value(key)) {
+        Some(prefix) if !name.starts_with(&prefix) => {
+            Err(format!("must begin with {prefix:?} ({})", key.name()))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The value of `semel.deadletterqueue.owner`: `User:NAME@ADDRESS`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner<'a> {
+    /// The user who changed the settings last.
+    pub user: &'a str,
+    /// The address that they came from, as ACLs may name one.
+    pub host: Option<IpAddr>,
+}
+
+impl<'a> Owner<'a> {
+    /// `None` for any other text.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let (user, host) = text.strip_prefix(USER)?.rsplit_once('@')?;
+        Some(Self { user, host: host.parse().ok() })
+    }
+}
+
+impl fmt::Display for Owner<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{USER}{}@", self.user)?;
+        self.host.map_or(Ok(()), |host| write!(f, "{host}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::validate::canonical_group;
+
+    #[test]
+    fn an_owner_is_stored_as_it_is_whatever_its_name() {
+        for user in ["ann", "ann@example.com", " admin ", "CN=app,O=a@10.0.0.1", ""] {
+            for host in [None, "10.0.0.2".parse().ok(), "::1".parse().ok()] {
+                let owner = Owner { user, host };
+                let name = group::SEMEL_DEADLETTERQUEUE_OWNER.name();
+                let stored = canonical_group(name, &owner.to_string(), None).unwrap();
+                assert_eq!(Owner::parse(&stored), Some(owner));
+            }
+        }
+    }
+}
