@@ -214,7 +214,8 @@ fn stalled_member(
         .flag("from", next);
     let show = show.literal("--count 1 --isolation committed").finish();
     if group.inspection.r#type == "share" {
-        let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang.";
+        let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang. \
+                      If the group has a dead-letter topic, the record may instead wait for its letter: the leader's log says why.";
         return Some(finding.remedy(remedy, [show]));
     }
     if longest.committed.is_none() {
