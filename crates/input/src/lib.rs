@@ -5,9 +5,11 @@
 mod address;
 mod properties;
 mod quantity;
+mod re2;
 mod text;
 
 pub use address::{AddressError, address};
 pub use properties::{PropertiesError, Property, properties};
 pub use quantity::{QuantityError, duration, integer, size};
+pub use re2::re2_as_regex;
 pub use text::{EncodingError, decode, escaped, list, nearest};

@@ -33,7 +33,8 @@ fn resolve(
         RegexBuilder::new(pattern).size_limit(COMPILED_MAX).dfa_size_limit(COMPILED_MAX).build()
     };
     // On its own first: a bracket too many must not close ours.
-    let compiled = compile(expression).and_then(|_| compile(&format!(r"\A(?:{expression})\z")));
+    let pattern = semel_input::re2_as_regex(expression);
+    let compiled = compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
     // The last line says what is wrong, the others draw where.
     let compiled = compiled.map_err(|error| {
         invalid(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
@@ -141,6 +142,40 @@ mod tests {
     use semel_model::{MetadataIndex, TopicId, TopicName};
 
     use super::*;
+
+    /// Kafka reads expressions with RE2/J.
+    #[test]
+    fn expressions_mean_what_they_do_in_re2() {
+        let mut image = ClusterImage::new();
+        for (id, name) in (1..).zip(["a", "b", "a.b", "a-1", "axb"]) {
+            let name = TopicName::new(name).unwrap();
+            image.apply(MetadataIndex(1), &Record::TopicCreated { name, id: TopicId::from_bytes([id; 16]) });
+        }
+        for (expression, expected) in [
+            (r"\Qa.b\E", Some("a.b")),
+            (r"a\Q.b", Some("a.b")),
+            (r"\141\x{2e}\x62", Some("a.b")),
+            (r"a[\w-.]b", Some("a.b axb")),
+            (r"a\W\d\b", Some("a-1")),
+            (r"a\Bxb", Some("axb")),
+            ("[a&&b]", Some("a b")),
+            ("[[a]", Some("a")),
+            ("[]a]", Some("a")),
+            ("[^a-]", Some("b")),
+            ("[[:alpha:]]{1,3}", Some("a axb b")),
+            (r"\p{^Greek}", Some("a b")),
+            ("a{,2}|{|b", Some("b")),
+            (r"\<a", Some("")),
+            ("[a--b]", None),
+            ("[a", None),
+            (r"(a)\1", None),
+            ("a)(b", None),
+            ("a\\", None),
+        ] {
+            let matched = resolve(expression, &image, None).ok().map(|names| names.join(" "));
+            assert_eq!(matched.as_deref(), expected, "{expression}");
+        }
+    }
 
     #[test]
     fn an_expression_matches_only_what_its_member_may_describe() {

@@ -34,9 +34,8 @@ pub(super) async fn answer<S: Shards>(
         // Nothing is in a state that there is not.
         return Ok(ListTransactionsResponse { unknown_state_filters, ..Default::default() });
     }
-    // The pattern has to fit all of an id, as in Kafka.
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| Regex::new(&format!("^(?:{})$", &*pattern))).transpose() else {
+    let Ok(pattern) = pattern.map(|pattern| whole_ids(&pattern)).transpose() else {
         return Ok(refused(ErrorCode::InvalidRegularExpression));
     };
     let list = List {
@@ -65,4 +64,11 @@ pub(super) async fn answer<S: Shards>(
         }
     }
     Ok(ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() })
+}
+
+/// The pattern has to fit all of an id, as in Kafka.
+fn whole_ids(pattern: &str) -> Result<Regex, regex::Error> {
+    let pattern = semel_input::re2_as_regex(pattern);
+    // On its own first: a bracket too many must not close ours.
+    Regex::new(&pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
 }
