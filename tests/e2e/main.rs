@@ -52,6 +52,7 @@ mod manual;
 mod messaging;
 mod nodes;
 mod oidc;
+mod oracle;
 mod orders;
 mod power;
 mod protocol;

@@ -68,7 +68,7 @@ pub(crate) fn describe_configs(
             };
             match entries {
                 Err(failure) => {
-                    result.error_code = failure.code;
+                    result.error_code = crate::errors::code_for_name(failure.code, &resource.resource_name);
                     result.error_message = Some(KString::from(failure.message));
                 }
                 Ok(entries) => {

@@ -165,7 +165,7 @@ fn by_id(call: &Call, image: &ClusterImage, id: TopicId) -> MetadataResponseTopi
         None => MetadataResponseTopic {
             error_code: ErrorCode::UnknownTopicId,
             // Before version 12 a name can't be null.
-            name: Some(KString::default()),
+            name: (call.version < 12).then(KString::default),
             topic_id: id,
             ..Default::default()
         },
@@ -251,12 +251,26 @@ pub(crate) fn describe_cluster(
     }
 }
 
+/// Whether a cursor can have come from an answer to this request.
+fn fits(cursor: &Cursor, request: &DescribeTopicPartitionsRequest) -> bool {
+    let is_named = request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+    cursor.partition_index >= 0 && (is_named || request.topics.is_empty())
+}
+
 /// KIP-966: topics in the order of their names, cut after a number of partitions, to be continued from a cursor.
 pub(crate) fn describe_topic_partitions(
     cluster: &Cluster,
     call: &Call,
     request: &DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    if request.cursor.as_ref().is_some_and(|cursor| !fits(cursor, request)) {
+        let topics = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
+            error_code: ErrorCode::InvalidRequest,
+            name: Some(topic.name.clone()),
+            ..Default::default()
+        });
+        return DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() };
+    }
     let image = cluster.image(&call.context);
     let (from_topic, from_partition) = match &request.cursor {
         Some(cursor) => (cursor.topic_name.as_str(), cursor.partition_index),
@@ -307,7 +321,7 @@ pub(crate) fn describe_topic_partitions(
             });
             continue;
         };
-        let first = if name == from_topic { from_partition.max(0) } else { 0 };
+        let first = if name == from_topic { from_partition } else { 0 };
         let mut described = Vec::new();
         for (id, partition) in topic.iter().skip(usize::try_from(first).unwrap_or(0)) {
             if room == 0 {

@@ -29,7 +29,7 @@ use crate::{call::Call, range::Range};
 
 /// Kafka's -1 is "the client told none".
 pub(crate) fn told(leader_epoch: i32) -> Option<LeaderEpoch> {
-    (leader_epoch >= 0).then_some(LeaderEpoch(leader_epoch))
+    (leader_epoch != -1).then_some(LeaderEpoch(leader_epoch))
 }
 
 pub(crate) fn isolation(level: i8) -> Isolation {

@@ -13,7 +13,7 @@ use semel_kafka_wire::{
 };
 use semel_model::ProducerEpoch;
 
-use crate::call::Call;
+use crate::{call::Call, errors::code_for_name};
 
 /// Gives an idempotent producer its id. With its old id it keeps it under the next epoch, until those are used up:
 /// the partitions themselves fence older epochs (KIP-360).
@@ -53,7 +53,7 @@ pub(crate) fn describe_producers(
                             answer.active_producers = producers.into_iter().map(state).collect()
                         }
                         Err(failure) => {
-                            answer.error_code = failure.code;
+                            answer.error_code = code_for_name(failure.code, &topic.name);
                             answer.error_message = Some(KString::from(failure.message));
                         }
                     }

@@ -236,9 +236,11 @@ pub(crate) async fn delete_topics(
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     use internal::delete_topics_request::{Topic, topic::By};
+    // One with both a name and an id might be two topics, and the wrong one must not go.
+    let (clear, unclear): (Vec<_>, Vec<_>) =
+        request.topics.iter().partition(|topic| topic.name.is_some() == (topic.topic_id == TopicId::ZERO));
     let topics: Vec<Topic> = if call.version >= 6 {
-        request
-            .topics
+        clear
             .iter()
             .map(|topic| Topic {
                 by: Some(match &topic.name {
@@ -251,7 +253,7 @@ pub(crate) async fn delete_topics(
         request.topic_names.iter().map(|name| Topic { by: Some(By::Name(name.to_string())) }).collect()
     };
     let by_id = |bytes: &[u8]| <[u8; 16]>::try_from(bytes).map_or(TopicId::ZERO, TopicId::from_bytes);
-    let responses = match admin
+    let mut responses: Vec<_> = match admin
         .delete_topics(&paced(admin, call, 5).await, topics.clone(), within(request.timeout_ms))
         .await
     {
@@ -285,6 +287,12 @@ pub(crate) async fn delete_topics(
             })
             .collect(),
     };
+    responses.extend(unclear.into_iter().map(|topic| DeletableTopicResult {
+        name: topic.name.clone(),
+        topic_id: topic.topic_id,
+        error_code: ErrorCode::InvalidRequest,
+        error_message: Some(KString::from_static("name the topic either by its name or by its id")),
+    }));
     DeleteTopicsResponse { responses, throttle_time_ms: throttle_time_ms(admin, call) }
 }
 

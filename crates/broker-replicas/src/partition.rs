@@ -331,7 +331,9 @@ impl Partition {
     pub fn earliest(&self, leader_epoch: Option<LeaderEpoch>) -> Result<(Offset, LeaderEpoch), Failure> {
         self.as_leader(leader_epoch, |replica, log| {
             let start = replica.log_start_offset();
-            Ok((start, log.epoch_at(start)))
+            // No batch is there yet: the first will be this leader's.
+            let is_empty = start == replica.log_end_offset();
+            Ok((start, if is_empty { replica.leader_epoch() } else { log.epoch_at(start) }))
         })
     }
 

@@ -42,6 +42,13 @@ pub(crate) fn answer(
         }
         software = Some(ClientSoftware { name: name.as_str().into(), version: number.as_str().into() });
     }
+    // The two name a node together.
+    if request.cluster_id.is_some() != (request.node_id != -1) {
+        return (
+            ApiVersionsResponse { error_code: ErrorCode::InvalidRequest, ..Default::default() },
+            software,
+        );
+    }
     if is_for_another(request, node) {
         let response =
             ApiVersionsResponse { error_code: ErrorCode::RebootstrapRequired, ..Default::default() };
@@ -170,6 +177,8 @@ mod tests {
         };
         assert_eq!(check(Some("c1"), 3), ErrorCode::None);
         assert_eq!(check(None, -1), ErrorCode::None);
+        assert_eq!(check(Some("c1"), -1), ErrorCode::InvalidRequest);
+        assert_eq!(check(None, 3), ErrorCode::InvalidRequest);
         assert_eq!(check(Some("c2"), 3), ErrorCode::RebootstrapRequired);
         assert_eq!(check(Some("c1"), 4), ErrorCode::RebootstrapRequired);
     }

@@ -305,6 +305,9 @@ impl Transactions {
         id: &TransactionalId,
         producer: Producer,
     ) -> Result<&Arc<Transaction>, Error> {
+        if id.as_str().is_empty() {
+            return Err(Error::InvalidRequest("the transactional id is empty"));
+        }
         let unknown =
             || Error::InvalidProducerIdMapping { transactional_id: id.clone(), producer_id: producer.id.0 };
         let transaction = self.by_id.get(id).ok_or_else(unknown)?;

@@ -174,6 +174,9 @@ pub(crate) fn require_level_for(image: &ClusterImage, name: &str, value: &str) -
 
 fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource, Error> {
     match resource {
+        ResourceRef::Topic(name) if name.is_empty() => {
+            Err(Error::InvalidRequest("the topic's name is empty".to_owned()))
+        }
         ResourceRef::Topic(name) => {
             let name = TopicName::new(name)?;
             if changes.image().topic_by_name(name.as_str()).is_none() {

@@ -51,16 +51,18 @@ impl Control {
     /// They can be restored for `window`.
     pub(crate) fn delete_topics(&self, ctx: &Ctx, request: &DeleteTopics, window: Millis) -> Outcome<Self> {
         let mut changes = Changes::on(self, ctx);
-        let mut deleted = BTreeSet::new();
+        let find = |topic: &TopicRef| match topic {
+            TopicRef::Name(name) => self.image.topic_by_name(name),
+            TopicRef::Id(id) => self.image.topic(*id),
+        };
+        // A topic for which the answer has an error must still be there.
+        let mut named = BTreeSet::new();
+        let ids = request.topics.iter().filter_map(find).map(|topic| topic.id);
+        let twice: BTreeSet<_> = ids.filter(|id| !named.insert(*id)).collect();
         let mut results = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            // Looked up before any was deleted, so that naming one twice is told as that.
-            let found = match topic {
-                TopicRef::Name(name) => self.image.topic_by_name(name),
-                TopicRef::Id(id) => self.image.topic(*id),
-            };
-            results.push(match (found, topic) {
-                (Some(found), _) if !deleted.insert(found.id) => DeletedTopic {
+            results.push(match (find(topic), topic) {
+                (Some(found), _) if twice.contains(&found.id) => DeletedTopic {
                     name: Some(found.name.to_string()),
                     id: found.id,
                     error: Some(Error::InvalidRequest(format!(

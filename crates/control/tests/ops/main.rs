@@ -306,7 +306,8 @@ fn topics_go_by_name_and_by_id() {
     let topics = vec![
         TopicRef::Name("a".into()),
         TopicRef::Id(b),
-        TopicRef::Name("b".into()),
+        TopicRef::Name("c".into()),
+        TopicRef::Name("c".into()),
         TopicRef::Name("x".into()),
         TopicRef::Id(TopicId::from_bytes([9; 16])),
     ];
@@ -323,7 +324,8 @@ fn topics_go_by_name_and_by_id() {
         &expect![[r#"
             ok
             ok
-            InvalidRequest: topic 'b' is in the request twice
+            InvalidRequest: topic 'c' is in the request twice
+            InvalidRequest: topic 'c' is in the request twice
             UnknownTopicOrPartition: there is no topic 'x'
             UnknownTopicId: there is no topic with id CQkJCQkJCQkJCQkJCQkJCQ"#]],
     );

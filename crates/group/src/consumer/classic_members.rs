@@ -63,8 +63,9 @@ impl Group {
         let mut turn = self.consumer_turn(ctx, &request.group_id, (**group).clone());
         turn.admit_classic(&request, &id)?;
         let owned = migrate::known(&subscription.owned_partitions, &self.image);
+        let earlier_instance_id = turn.group().members.get(&id).and_then(|member| member.instance_id.clone());
         let member = Member {
-            instance_id: request.instance_id.clone(),
+            instance_id: request.instance_id.clone().or(earlier_instance_id),
             rack_id: subscription.rack_id.as_deref().map(Arc::from),
             client_id: request.client_id.clone(),
             client_host: request.client_host.clone(),

@@ -97,6 +97,8 @@ impl Group {
                 None
             }
             None if committer.epoch < 0 => None,
+            // Offsets alone make an empty classic group.
+            None if self.offsets.has_any(&request.group_id) => return Err(Error::UnknownMemberId),
             Some(GroupState::Share(_)) | None => {
                 return Err(Error::GroupIdNotFound(request.group_id.to_string()));
             }
@@ -129,11 +131,13 @@ impl Group {
         offsets: Vec<NewOffset>,
     ) -> (Vec<Result<(), Error>>, impl Iterator<Item = Kept>) {
         let max = self.config.offset_metadata_max;
-        let fits = |new: &NewOffset| new.metadata.len() <= max;
+        // Kafka counts the units of a Java string.
+        let fits =
+            move |new: &NewOffset| new.metadata.len() <= max || new.metadata.encode_utf16().count() <= max;
         let results =
             offsets.iter().map(|new| if fits(new) { Ok(()) } else { Err(Error::OffsetMetadataTooLarge) });
         let results = results.collect();
-        let accepted = offsets.into_iter().filter(move |new| new.metadata.len() <= max);
+        let accepted = offsets.into_iter().filter(fits);
         let kept = accepted.map(move |new| {
             // The record that holds an expiry has no place for the other two.
             let (topic_id, leader_epoch) = match expire_timestamp {

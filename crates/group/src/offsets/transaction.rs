@@ -150,6 +150,7 @@ impl Group {
             }
             Some(GroupState::Streams(group)) => group.check_commit(committer, &request.offsets),
             None if committer.epoch < 0 => Ok(()),
+            None if self.offsets.has_any(&request.group_id) => Err(Error::UnknownMemberId),
             None => Err(Error::IllegalGeneration),
         };
         // Producers have no word for a stale member epoch.

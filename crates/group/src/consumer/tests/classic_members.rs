@@ -109,7 +109,7 @@ impl Classic {
                 Request::Join(JoinGroup {
                     group_id,
                     member_id: self.id.clone(),
-                    instance_id: None,
+                    instance_id: rest.first().map(|id| (*id).into()),
                     client_id: who.into(),
                     client_host: "/127.0.0.1".into(),
                     session_timeout: Millis(10_000),
@@ -286,6 +286,26 @@ fn a_group_changes_its_protocol_with_its_first_and_last_member_of_the_new_one() 
               works on [0, 1]
             b sync
               works on [2, 3]
+        "#]],
+    );
+}
+
+#[test]
+fn a_static_member_that_joins_again_without_its_instance_id_keeps_it() {
+    check(
+        "N
+         eager join i1
+         eager join
+         eager join i1",
+        &expect![[r#"
+            N
+              Ok(2) [t-0 t-1 t-2 t-3]
+            eager join i1
+              generation 3
+            eager join
+              generation 3
+            eager join i1
+              generation 3
         "#]],
     );
 }
