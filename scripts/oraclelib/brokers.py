@@ -1,0 +1,40 @@
+"""The two brokers: fresh, on loopback, with the same settings."""
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from suitelib import brokers
+
+from .replay import Pair
+
+SETTINGS = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+    "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1", "log.retention.check.interval.ms=200",
+    "group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0", "group.consumer.assignors=range,uniform",
+]
+# Kafka then does at once what it would put off, so that a request's effect does not depend on when the next one comes.
+KAFKA_SETTINGS = [
+    "log.initial.task.delay.ms=0", "share.coordinator.state.topic.num.partitions=1", "controller.quorum.append.linger.ms=0",
+    "group.coordinator.append.linger.ms=0", "share.coordinator.append.linger.ms=0",
+    *(f"group.{kind}.{setting}" for kind in ("consumer", "share", "streams")
+      for setting in ("assignment.interval.ms=0", "assignor.offload.enable=false")),
+]
+# As in Kafka, a record that was acknowledged with acks=1 is then visible at once, and not only after its sync.
+SEMEL_SETTINGS = ["semel.durability=os"]
+
+
+@contextmanager
+def started(work: Path) -> Iterator[Pair]:
+    """Their data and logs are in `work`."""
+    kafka, semel = brokers.Kafka(work, SETTINGS + KAFKA_SETTINGS, None, 0), brokers.Semel(work, SETTINGS + SEMEL_SETTINGS, None, 0)
+    # The second compiler would only cost time.
+    kafka.extra_environment = {"KAFKA_HEAP": "1g", "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+    try:
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda broker: broker.start(fresh=True), (kafka, semel)))
+        yield Pair(kafka.bootstrap, semel.bootstrap)
+    finally:
+        for broker in (kafka, semel):
+            if broker.process:
+                broker.kill()
