@@ -44,6 +44,8 @@ class Suite:
     environment: dict = dataclasses.field(default_factory=dict)
 
     name = ""
+    # Not a client's own tests, but a tool that is run through kills (ecosystem.py).
+    is_trial = False
     # Tests that have a result and need no other; only suites whose tests can be run one by one look at it.
     known = frozenset()
 

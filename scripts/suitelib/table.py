@@ -56,12 +56,16 @@ def row(*cells):
 
 def write(suites):
     """The tables anew, in the order of `suites`."""
-    rows, differ, both = [], [], []
+    rows, differ, both, trials = [], [], [], []
     for suite in suites:
         for nodes in (1, 3):
             results = read(path(suite, nodes))
             semel, kafka = results.get("semel"), results.get("kafka", {"tests": {}, "whole": False})
             if not semel:
+                continue
+            if suite.is_trial:
+                trials += [row(suite.about, results["suite-version"], nodes, semel["date"], said, outcome_of(kafka["tests"].get(test, "not run")))
+                           for test, said in semel["tests"].items()]
                 continue
             rows.append(row(suite.about, results["suite-version"], "as each asks" if suite.own_brokers else nodes, semel["date"],
                             *(counts(run["tests"]) + ("" if run["whole"] else " (a part)") if run["tests"] else "not run"
@@ -79,7 +83,9 @@ def write(suites):
         "| suite | version | brokers | run on | Semel: passed / failed / skipped | Apache Kafka 4.4.0 |",
         "| --- | --- | --- | --- | --- | --- |", *rows, "",
         "## Tests that differ", *head, *differ, "",
-        "## Tests that fail on both", *head, *both, "", END])
+        "## Tests that fail on both", *head, *both, "",
+        "## Tools through kills", "",
+        "| tool | version | brokers | run on | Semel | Apache Kafka 4.4.0 |", "| --- | --- | --- | --- | --- | --- |", *trials, "", END])
     readme = FOLDER / "README.md"
     old = readme.read_text()
     readme.write_text(old[:old.index(BEGIN)] + text + old[old.index(END) + len(END):])
