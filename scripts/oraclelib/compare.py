@@ -111,7 +111,7 @@ def within(step: Step, kafka: Any, semel: Any, path: str, at: tuple[str, ...]) -
     if isinstance(kafka, dict) and isinstance(semel, dict):
         errors = [next((side[name] for name in ERRORS if name in side), "NONE") for side in (kafka, semel)]
         if errors[0] != errors[1]:
-            yield Difference(step, f"{path}.ErrorCode".lstrip("."), at, *errors)
+            yield Difference(step, f"{path}.ErrorCode".lstrip("."), at, errors[0], errors[1])
         elif errors[0] == "NONE":  # Beside an error the other fields mean nothing.
             for name in {**kafka, **semel}:
                 yield from within(step, kafka.get(name, ABSENT), semel.get(name, ABSENT), f"{path}.{name}".lstrip("."), at)
