@@ -92,9 +92,9 @@ fn a_batch_far_over_the_rate_is_paid_in_full_unless_the_quota_is_lifted() -> Res
     let mut node = Dev::start()?;
     Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
     let (mut writer, mut admin) = (Client::open(node.kafka())?, Client::open(node.kafka())?);
-    ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", Some(RATE / 300.0))? == E::None);
+    ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", Some(RATE / 250.0))? == E::None);
     let told = write(&mut writer)?;
-    ensure!((295_000..305_000).contains(&told), "{told} ms");
+    ensure!((245_000..255_000).contains(&told), "{told} ms");
     ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", None)? == E::None);
     ensure!(write(&mut writer)? == 0);
     node.stop()

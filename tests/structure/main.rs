@@ -48,7 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("coordinator-runtime", &["rsm", "shard", "kafka-wire", "metadata", "proto", "env", "service"]),
     ("kafka-gateway", &["kafka-wire", "service", "sasl", "tls"]),
     ("client", &["client-core", "proto", "env", "sasl", "tls"]),
-    ("sql", &["client", "client-core", "env"]),
+    ("sql", &["client", "client-core", "env", "tls"]),
     // The broker's layers
     ("broker-membership", &["metadata", "log", "service", "proto"]),
     ("broker-authn", &["broker-membership", "env", "metadata", "sasl", "service"]),

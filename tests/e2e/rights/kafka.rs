@@ -83,7 +83,16 @@ fn chosen(case: &Case, served: &RangeInclusive<i16>, is_granted: bool) -> Result
 
 fn send(client: &mut Client, fixture: &Fixture, case: &Case, key: ApiKey, version: i16) -> Result<String> {
     let mut requests = requests(fixture, case, key, version)?;
-    let request = requests.pop().context("a request")?;
+    let mut request = requests.pop().context("a request")?;
+    if case.value("of") == Some("loggers") {
+        let no_topics = m::MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+        let broker = client.ask(1, no_topics)?.brokers[0].node_id.to_string();
+        match &mut request {
+            Request::DescribeConfigs(request) => request.resources[0].resource_name = broker.into(),
+            Request::IncrementalAlterConfigs(request) => request.resources[0].resource_name = broker.into(),
+            _ => {}
+        }
+    }
     for earlier in &requests {
         settled(client, version, earlier)?;
     }

@@ -30,7 +30,9 @@ pub(super) fn requests(fixture: &Fixture, case: &Case, key: ApiKey, version: i16
     about_share_groups(&mut request, case, topic_id);
     about_the_cluster(&mut request, case)?;
     about_acls(&mut request, case)?;
-    let session = (key == ApiKey::ShareAcknowledge).then(|| share_fetch(case, topic_id).into());
+    // It must acquire the record, for which the share partition may have to load first.
+    let acquire = || m::ShareFetchRequest { max_wait_ms: 1000, ..share_fetch(case, topic_id) }.into();
+    let session = (key == ApiKey::ShareAcknowledge).then(acquire);
     Ok(session.into_iter().chain([request]).collect())
 }
 
@@ -166,7 +168,7 @@ fn about_the_cluster(request: &mut Request, case: &Case) -> Result<()> {
         None => (2, case.topic(), "retention.bytes"),
         Some("brokers") => (4, "", "log.retention.bytes"),
         Some("group") => (32, case.group(), "share.record.lock.duration.ms"),
-        Some("loggers") => (8, "0", "root"),
+        Some("loggers") => (8, "", "root"),
         Some("client-metrics") => (16, "producers", "interval.ms"),
         Some(other) => bail!("{other} has no configuration"),
     };
