@@ -11,5 +11,5 @@ mod text;
 pub use address::{AddressError, address};
 pub use properties::{PropertiesError, Property, properties};
 pub use quantity::{QuantityError, duration, integer, size};
-pub use re2::re2_as_regex;
+pub use re2::whole_re2;
 pub use text::{EncodingError, decode, escaped, list, nearest};

@@ -2,12 +2,27 @@
 
 use std::fmt::Write as _;
 
+use regex::{Regex, RegexBuilder};
+
+/// A matcher of the texts that `expression` matches as a whole. Compiled, it takes at most `bytes_max`, and so does its cache.
+///
+/// Errors: what is wrong with the expression, in one line.
+pub fn whole_re2(expression: &str, bytes_max: usize) -> Result<Regex, String> {
+    let compile =
+        |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
+    let pattern = re2_as_regex(expression);
+    // On its own first: `a)|(b` would be whole between the brackets, and escape the anchors.
+    compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z"))).map_err(|error| {
+        // The last line says what is wrong, the others draw where.
+        error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
+    })
+}
+
 /// The expression in the syntax of the `regex` crate, with the meaning that it has in RE2.
 ///
 /// The two differ in `\Q…\E`, octal escapes, braces that are no repetition, `\<`, the operators and nested brackets in a class, and in
 /// that `\d`, `\w`, `\s` and `\b` know only ASCII in RE2. What RE2 refuses is passed on, for the compiler to judge.
-#[must_use]
-pub fn re2_as_regex(expression: &str) -> String {
+fn re2_as_regex(expression: &str) -> String {
     let mut translation = Translation { rest: expression, out: String::with_capacity(expression.len()) };
     while let Some(next) = translation.next() {
         match next {

@@ -5,7 +5,6 @@ use std::{
     sync::Arc,
 };
 
-use regex::RegexBuilder;
 use semel_metadata::{ClusterImage, access::Viewer};
 use semel_model::{Millis, Timestamp};
 
@@ -29,16 +28,7 @@ fn resolve(
     if expression.len() > LENGTH_MAX {
         return Err(invalid(format!("longer than {LENGTH_MAX} bytes")));
     }
-    let compile = |pattern: &str| {
-        RegexBuilder::new(pattern).size_limit(COMPILED_MAX).dfa_size_limit(COMPILED_MAX).build()
-    };
-    // On its own first: a bracket too many must not close ours.
-    let pattern = semel_input::re2_as_regex(expression);
-    let compiled = compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z")));
-    // The last line says what is wrong, the others draw where.
-    let compiled = compiled.map_err(|error| {
-        invalid(error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
-    })?;
+    let compiled = semel_input::whole_re2(expression, COMPILED_MAX).map_err(invalid)?;
     let mut names: Vec<Arc<str>> = image
         .topics()
         .map(|topic| topic.name.as_str())

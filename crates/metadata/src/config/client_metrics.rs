@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 
 use super::{
     ConfigDef, InvalidConfig, find,
@@ -115,21 +115,18 @@ impl RequestedMetrics {
 
 /// Of a selector that is named twice the last counts, as in Kafka.
 fn selectors(list: &str) -> Result<BTreeMap<&'static str, Regex>, String> {
-    let compile = |pattern: &str| {
-        RegexBuilder::new(pattern).size_limit(REGEX_BYTES_MAX).dfa_size_limit(REGEX_BYTES_MAX).build()
-    };
     let selector = |entry: &str| {
         let pair = entry.split_once('=').map(|(name, pattern)| (name.trim(), pattern.trim()));
         let (name, pattern) =
             pair.filter(|(_, pattern)| !pattern.is_empty()).ok_or("each entry must be SELECTOR=REGEX")?;
         let known = SELECTORS.into_iter().find(|known| *known == name);
         let name = known.ok_or_else(|| format!("a selector must be one of {}", SELECTORS.join(", ")))?;
-        // By itself first: `a)|(b` would be whole between the brackets, and escape the anchors.
-        let regex = compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$"))).map_err(|error| {
-            let error = error.to_string();
-            let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("the regular expression of {name} is not valid: {cause}")
-        })?;
+        // Kafka reads these as Java does, which agrees with RE2 but for the intersection of classes.
+        if pattern.contains("&&") {
+            return Err(format!("the regular expression of {name} has &&, which is not supported"));
+        }
+        let regex = semel_input::whole_re2(pattern, REGEX_BYTES_MAX)
+            .map_err(|why| format!("the regular expression of {name} is not valid: {why}"))?;
         Ok((name, regex))
     };
     split_list(list).map(selector).collect()
@@ -173,6 +170,19 @@ mod tests {
     }
 
     #[test]
+    fn classes_are_of_ascii_and_quotes_are_text() {
+        for (pattern, id, matches) in [
+            (r"[\w-]{22}", "4L6g3nShT-eMCtK--X86sw", true),
+            (r"app-\w{8}", "app-abcdefgé", false),
+            (r"\Qa.b\E", "a.b", true),
+            (r"\Qa.b\E", "a-b", false),
+        ] {
+            let one = subscription(&[("match", &format!("client_id={pattern}"))]);
+            assert_eq!(one.matches(&[("client_id", id.to_owned())].into()), matches, "{pattern} {id}");
+        }
+    }
+
+    #[test]
     fn a_refusal_says_why() {
         for (name, value, why) in [
             ("metric", "a", "did you mean metrics?"),
@@ -183,6 +193,7 @@ mod tests {
             ("match", "user=a", "one of client_instance_id"),
             ("match", "client_id=a)|(b", "unopened group"),
             ("match", "client_id=(?!a).*", "look-around"),
+            ("match", "client_id=[a-z&&[^b]]", "has &&"),
             ("match", "client_id=(.{999}){999}", "size limit"),
         ] {
             let refusal = canonical(name, value).unwrap_err().to_string();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use regex::Regex;
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -13,6 +12,9 @@ use semel_txn::{List, Reply, Request, State};
 
 use super::{Asked, unexpected};
 use crate::front::{Front, Shards};
+
+/// What the compiled pattern of ids may take, in bytes.
+const COMPILED_MAX: usize = 10 << 20;
 
 pub(super) async fn answer<S: Shards>(
     front: &Front<S>,
@@ -35,7 +37,8 @@ pub(super) async fn answer<S: Shards>(
         return Ok(ListTransactionsResponse { unknown_state_filters, ..Default::default() });
     }
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| whole_ids(&pattern)).transpose() else {
+    let Ok(pattern) = pattern.map(|pattern| semel_input::whole_re2(&pattern, COMPILED_MAX)).transpose()
+    else {
         return Ok(refused(ErrorCode::InvalidRegularExpression));
     };
     let list = List {
@@ -64,11 +67,4 @@ pub(super) async fn answer<S: Shards>(
         }
     }
     Ok(ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() })
-}
-
-/// The pattern has to fit all of an id, as in Kafka.
-fn whole_ids(pattern: &str) -> Result<Regex, regex::Error> {
-    let pattern = semel_input::re2_as_regex(pattern);
-    // On its own first: a bracket too many must not close ours.
-    Regex::new(&pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
 }
