@@ -71,6 +71,7 @@ impl Plan {
             Some(path) => settings::take_defaults(path, &mut plan)?,
             None => settings::keep_records(source.is_kafkas(), &mut plan),
         }
+        settings::check_dead_letters(&mut plan);
         plan.go_past_the_logs(source);
         plan.look_at_directories(source)?;
         Ok(plan)

@@ -6,9 +6,11 @@ use anyhow::{Context as _, Result};
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
     config::{
-        Source, StaticConfigs, Support, TOPIC_CONFIGS, broker_setting, client_metrics,
+        Source, StaticConfigs, Support, TOPIC_CONFIGS,
+        broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE,
+        broker_setting, client_metrics, dead_letters,
         quota::{self, Address, Entity, Who},
-        resolve_topic, validate_broker, validate_group, validate_topic,
+        resolve_broker, resolve_topic, validate_broker, validate_group, validate_topic,
     },
 };
 use semel_model::{BrokerId, TopicName};
@@ -37,6 +39,12 @@ pub(crate) fn carry_over(metadata: &Metadata, plan: &mut Plan) {
     // By the setting's name. Values are not told: some are passwords.
     let mut refused: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for ((kind, whose), entries) in &metadata.configs {
+        let is_refused = |(key, value): (&String, &String)| resource(*kind, whose, key, value).is_none();
+        // Without its `match` a subscription would be for every client.
+        if *kind == CLIENT_METRICS && entries.iter().any(is_refused) {
+            refused.entry("a subscription to clients' metrics").or_default().push(whose.clone());
+            continue;
+        }
         for (key, value) in entries {
             match resource(*kind, whose, key, value) {
                 Some(resource) => set(plan, resource, key, value),
@@ -116,6 +124,27 @@ fn resource(kind: i8, whose: &str, key: &str, value: &str) -> Option<ConfigResou
         }
         GROUP => validate_group(key, value, None).ok().map(|()| ConfigResource::Group(whose.into())),
         _ => None,
+    }
+}
+
+/// Names the groups whose dead letters Kafka dropped, for which their records would wait here.
+pub(crate) fn check_dead_letters(plan: &mut Plan) {
+    let (image, statics) = (plan.image(), StaticConfigs::new());
+    let broker = resolve_broker(&image, BrokerId::NONE, &statics);
+    let takes_letters = |name: &str| match image.topic_by_name(name) {
+        Some(topic) => {
+            dead_letters::check_topic(&resolve_topic(&image, BrokerId::NONE, &statics, &topic.configs))
+                .is_ok()
+        }
+        None => broker.value(ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE),
+    };
+    let is_unfit = |name| dead_letters::check_name(name, Some(&broker)).is_err() || !takes_letters(name);
+    let groups =
+        image.configured_groups().filter(|group| dead_letters::topic_of(&image, group).is_some_and(is_unfit));
+    if let Some(groups) = some_of(groups) {
+        plan.notes.push(format!(
+            "a record that is given up waits until its dead-letter topic takes letters, and that of these groups does not: {groups}"
+        ));
     }
 }
 
@@ -216,6 +245,34 @@ mod tests {
         set(&mut plan, ConfigResource::Cluster, "min.insync.replicas", "2");
         take_defaults(file.path(), &mut plan).map_err(|error| error.root_cause().to_string())?;
         Ok(plan.image().cluster_configs().iter().map(|(name, value)| format!("{name}={value} ")).collect())
+    }
+
+    fn carried_over(kind: i8, entries: &[(&str, &str)]) -> Plan {
+        let entries = entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let metadata =
+            Metadata { configs: [((kind, "one".to_owned()), entries)].into(), ..Metadata::default() };
+        let mut plan = Plan { image: Some(ClusterImage::new()), ..Plan::default() };
+        for feature in semel_metadata::feature::FEATURES {
+            plan.push(&Record::FeatureLevel { name: feature.name.into(), level: *feature.levels.end() });
+        }
+        carry_over(&metadata, &mut plan);
+        check_dead_letters(&mut plan);
+        plan
+    }
+
+    #[test]
+    fn a_subscription_is_taken_whole_or_not_at_all() {
+        let with = |pattern| carried_over(CLIENT_METRICS, &[("metrics", "*"), ("match", pattern)]);
+        assert!(with("client_id=a").notes.is_empty());
+        let refused = with("client_id=(?!a).*");
+        assert!(refused.notes[0].contains("a subscription"), "{:?}", refused.notes);
+        assert_eq!(refused.image(), carried_over(CLIENT_METRICS, &[]).image());
+    }
+
+    #[test]
+    fn a_dead_letter_topic_that_takes_no_letters_is_told() {
+        let plan = carried_over(GROUP, &[("errors.deadletterqueue.topic.name", "dlq.missing")]);
+        assert!(plan.notes[0].ends_with("these groups does not: one"), "{:?}", plan.notes);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::{
     BatchError, BatchHeader, Compression, DecodeLimits,
     codec::{compress, decompress},
     header::LOG_OVERHEAD,
-    walk::{Cursor, RecordViews},
+    walk::{Cursor, RecordView, RecordViews},
 };
 
 /// Where the part that the CRC covers begins.
@@ -219,6 +219,19 @@ pub struct Record {
 pub struct Records {
     plain: Bytes,
     cursor: Cursor,
+}
+
+impl Records {
+    /// The next record as it lies in its batch, which takes no memory for its headers.
+    #[must_use]
+    pub fn peek_view(&self) -> Option<Result<RecordView<'_>, BatchError>> {
+        { self.cursor }.next(&self.plain)
+    }
+
+    /// Passes over the next record.
+    pub fn skip_one(&mut self) {
+        self.cursor.next(&self.plain);
+    }
 }
 
 impl Iterator for Records {

@@ -1,7 +1,7 @@
 //! Zigzag variable-length integers, as in Protocol Buffers.
 
 /// Takes a 32-bit number off the front; `None` if the bytes end or it has more than 32 bits.
-#[inline]
+#[inline(always)]
 pub(crate) fn take_i32(from: &mut &[u8]) -> Option<i32> {
     let (&first, rest) = from.split_first()?;
     if first < 0x80 {

@@ -93,6 +93,8 @@ impl<'a> Iterator for RecordViews<'a> {
 }
 
 /// Where a walk stands; apart from the bytes, so that an owner of the bytes can walk too.
+///
+/// Its steps are always inlined: the compiler leaves them as calls, which copy each view through memory.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor {
     at: usize,
@@ -122,7 +124,7 @@ impl Cursor {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn next<'a>(&mut self, plain: &'a [u8]) -> Option<Result<RecordView<'a>, BatchError>> {
         if self.done {
             return None;
@@ -153,7 +155,7 @@ impl Cursor {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn take<'a>(&self, rest: &'a [u8]) -> Result<RecordView<'a>, &'static str> {
         let mut behind = rest;
         let length = varint::take_i32(&mut behind).ok_or("its length is cut off")?;
@@ -179,7 +181,7 @@ impl Cursor {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn take_headers(mut body: &[u8]) -> Result<HeaderViews<'_>, &'static str> {
     let count = varint::take_i32(&mut body).ok_or("its header count is cut off")?;
     let count = usize::try_from(count).map_err(|_| "its header count is negative")?;
@@ -201,7 +203,7 @@ fn take_header<'a>(body: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), 
 }
 
 /// Takes a length and so many bytes off the front; the inner `None` is null (-1), the outer one malformed.
-#[inline]
+#[inline(always)]
 fn take_nullable<'a>(from: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = varint::take_i32(from)?;
     if length == -1 {

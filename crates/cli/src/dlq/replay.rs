@@ -75,7 +75,7 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
         ));
     }
     if tally.without_copy > 0 {
-        io.tell(&format!("left out: {} without a copy of the record\n", many(tally.without_copy, "letter")));
+        io.tell(&format!("left out: {} without a copy of the record (a group's errors.deadletterqueue.copy.record.enable)\n", many(tally.without_copy, "letter")));
     }
     if tally.uncertain > 0 {
         io.tell(&format!(

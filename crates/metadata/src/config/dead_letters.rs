@@ -5,7 +5,12 @@ use std::{fmt, net::IpAddr};
 use semel_acl::USER;
 use semel_model::TopicName;
 
-use super::{Effective, broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX, group};
+use super::{
+    Effective,
+    broker::ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX,
+    group,
+    topic::{CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE},
+};
 use crate::{ClusterImage, feature::SHARE_VERSION, version};
 
 /// The level of `share.version` that brings dead letters, as in Kafka.
@@ -39,6 +44,18 @@ pub fn check_name(name: &str, broker: Option<&Effective>) -> Result<(), String> 
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Checks the settings of a dead-letter topic. Errors: why it takes no letters.
+pub fn check_topic(settings: &Effective) -> Result<(), String> {
+    if !settings.value(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) {
+        return Err(format!("lacks {}=true", ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name()));
+    }
+    // Compaction refuses letters without a key, and removes those whose key comes again.
+    if settings.value(CLEANUP_POLICY).iter().any(|policy| policy == "compact") {
+        return Err("is compacted, and would lose letters".to_owned());
+    }
+    Ok(())
 }
 
 /// The value of `semel.deadletterqueue.owner`: `User:NAME@ADDRESS`.

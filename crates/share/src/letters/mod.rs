@@ -35,6 +35,8 @@ pub struct Source<'a> {
 pub struct LetterFormat {
     /// `errors.deadletterqueue.copy.record.enable`: whether they have their record's key, value and headers.
     pub copies: bool,
+    /// The size of a record that is still copied, in bytes.
+    pub copy_bytes_max: usize,
     /// Whether they get an idempotency key, by which their topic drops one that is written again.
     pub has_keys: bool,
     /// The size of a batch, in bytes. Its first letter may exceed it.
@@ -64,8 +66,8 @@ pub struct LetterBatch {
 }
 
 impl LetterBatch {
-    /// The first letters of `due`, as far as `log` reaches and a batch has room. A record that is no longer in the log, or can't be
-    /// decoded, gets a letter without a copy.
+    /// The first letters of `due`, as far as `log` reaches and a batch has room. A record that is no longer in the log, is too
+    /// large or can't be decoded gets a letter without a copy.
     ///
     /// Errors: [`BatchError::TooLarge`] past 2 GiB.
     pub fn of(
@@ -75,7 +77,7 @@ impl LetterBatch {
         log: LogRange,
         now: Timestamp,
     ) -> Result<Self, BatchError> {
-        let mut originals = Originals::new(log.batches, format.copies);
+        let mut originals = Originals::new(log.batches, format.copies.then_some(format.copy_bytes_max));
         let (mut builder, mut letters) =
             (BatchBuilder::new(), Self { batch: None, count: 0, copied: 0, end: log.end });
         let offsets = due.iter().flat_map(|one| (one.first.0..=one.last.0).map(move |at| (Offset(at), one)));

@@ -1,6 +1,9 @@
 //! The records that letters are about, looked up in their batches.
 
-use std::iter::{Flatten, Peekable};
+use std::{
+    cmp::Ordering,
+    iter::{Flatten, Peekable},
+};
 
 use bytes::Bytes;
 use semel_model::Offset;
@@ -11,21 +14,22 @@ pub(super) enum Original {
     Record(Record),
     /// A transaction's marker, which members are handed like a record.
     Marker,
-    /// No copy is wanted, or the record is gone or can't be decoded.
+    /// No copy is wanted, or the record is gone, too large or can't be decoded.
     Unread,
 }
 
 /// Holds one decompressed batch at a time, and decompresses only those that are asked about.
 pub(super) struct Originals {
     batches: Peekable<Flatten<Batches>>,
-    decodes: bool,
-    /// The rest of the first of `batches`, once it was decoded.
-    records: Option<Peekable<Flatten<Flatten<std::option::IntoIter<Records>>>>>,
+    /// Of a record that is copied; `None` if none is.
+    copy_bytes_max: Option<usize>,
+    /// The rest of the first of `batches`, once it was [decoded](decode).
+    records: Option<Option<Records>>,
 }
 
 impl Originals {
-    pub(super) fn new(batches: Bytes, decodes: bool) -> Self {
-        Self { batches: Batches::new(batches).flatten().peekable(), decodes, records: None }
+    pub(super) fn new(batches: Bytes, copy_bytes_max: Option<usize>) -> Self {
+        Self { batches: Batches::new(batches).flatten().peekable(), copy_bytes_max, records: None }
     }
 
     /// Offsets must be asked for in rising order.
@@ -33,19 +37,29 @@ impl Originals {
         while self.batches.next_if(|batch| batch.header.last_offset() < offset).is_some() {
             self.records = None;
         }
-        match self.batches.peek().filter(|batch| batch.header.base_offset <= offset) {
-            Some(batch) if batch.header.attributes.is_control() => Original::Marker,
-            Some(batch) if self.decodes => {
-                let records = self
-                    .records
-                    .get_or_insert_with(|| decode(batch).into_iter().flatten().flatten().peekable());
+        let batch = self.batches.peek().filter(|batch| batch.header.base_offset <= offset);
+        match (batch, self.copy_bytes_max) {
+            (Some(batch), _) if batch.header.attributes.is_control() => Original::Marker,
+            (Some(batch), Some(bytes_max)) => {
+                let records = self.records.get_or_insert_with(|| decode(batch)).as_mut();
                 let delta = offset.since(batch.header.base_offset);
-                while records.next_if(|record| i64::from(record.offset_delta) < delta).is_some() {}
                 records
-                    .next_if(|record| i64::from(record.offset_delta) == delta)
+                    .and_then(|records| take(records, delta, bytes_max))
                     .map_or(Original::Unread, Original::Record)
             }
-            Some(_) | None => Original::Unread,
+            _ => Original::Unread,
+        }
+    }
+}
+
+/// Owns no other record, and none that is too large: an owned header takes 32 times the bytes of an empty one.
+fn take(records: &mut Records, offset_delta: i64, bytes_max: usize) -> Option<Record> {
+    loop {
+        let view = records.peek_view()?.ok()?;
+        match i64::from(view.offset_delta).cmp(&offset_delta) {
+            Ordering::Less => records.skip_one(),
+            Ordering::Equal if view.raw.len() <= bytes_max => return records.next()?.ok(),
+            Ordering::Equal | Ordering::Greater => return None,
         }
     }
 }

@@ -11,7 +11,8 @@ const SOURCE: Source<'_> = Source {
     topic: "t",
     partition: TopicPartition { topic: TopicId::ZERO, partition: PartitionIndex(3) },
 };
-const COPIES: LetterFormat = LetterFormat { copies: true, has_keys: false, batch_bytes_max: 1 << 20 };
+const COPIES: LetterFormat =
+    LetterFormat { copies: true, copy_bytes_max: 1 << 20, has_keys: false, batch_bytes_max: 1 << 20 };
 const NOW: Timestamp = Timestamp(77);
 
 /// Each record's value is its offset.
@@ -103,6 +104,15 @@ fn records_that_are_gone_or_damaged_get_letters_without_copies_and_markers_none(
     assert_eq!((letters.count, letters.copied, letters.end), (6, 3, Offset(10)));
     let (letters, _) = write(COPIES, &[rejected(6, 6)], &[marker], 7);
     assert_eq!((letters.batch, letters.end), (None, Offset(7)));
+}
+
+#[test]
+fn a_record_that_is_too_large_is_not_copied() {
+    let log = [batch(0..2, Codec::Zstd, &["trace"; 100]), batch(2..3, Codec::Zstd, &[])];
+    let (letters, records) =
+        write(LetterFormat { copy_bytes_max: 100, ..COPIES }, &[rejected(1, 2)], &log, 3);
+    assert_eq!(records.iter().map(|one| text(one.value.as_ref())).collect::<Vec<_>>(), ["null", "2"]);
+    assert_eq!((letters.count, letters.copied), (2, 1));
 }
 
 #[test]

@@ -11,11 +11,11 @@ use semel_metadata::{
     config::{
         Effective,
         broker::ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE as AUTO_CREATE,
-        dead_letters::{Owner, check_name, topic_of},
+        dead_letters::{Owner, check_name, check_topic, topic_of},
         group::{ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE, SEMEL_DEADLETTERQUEUE_OWNER},
         resolve_group, resolve_topic,
         topic::{
-            ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
+            CLEANUP_POLICY, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE, MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE,
             SEMEL_IDEMPOTENCY_KEYS,
         },
     },
@@ -27,12 +27,15 @@ use semel_proto::{
 };
 use semel_service::grpc::{Channel, ChannelConfig, channel};
 use semel_share::LetterFormat;
+use tokio::sync::Semaphore;
 
 use super::{DeadLetters, Shared};
 use crate::context::RequestContext;
 
 /// Of a batch with several letters.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Batches on their way to one leader, so that one that hangs leaves room for the others.
+const IN_FLIGHT_PER_LEADER_MAX: usize = 8;
 /// For the creation of a topic, and for the replication of a batch.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// What the leader gets beyond that, to say why it took so long.
@@ -42,9 +45,14 @@ const GRACE: Duration = Duration::from_secs(1);
 pub(super) struct Destination {
     topic: TopicName,
     partition: PartitionIndex,
-    /// The gRPC address of its leader.
-    leader: Arc<str>,
+    pub(super) leader: Arc<Leader>,
     pub(super) format: LetterFormat,
+}
+
+/// A broker that leads partitions of dead-letter topics.
+pub(super) struct Leader {
+    channel: Channel,
+    pub(super) in_flight: Semaphore,
 }
 
 impl DeadLetters {
@@ -83,11 +91,9 @@ impl DeadLetters {
     ) -> Result<Destination, Failure> {
         let settings =
             resolve_topic(image, self.membership.id, self.membership.settings.statics(), &topic.configs);
-        if !settings.value(ERRORS_DEADLETTERQUEUE_GROUP_ENABLE) {
-            let why =
-                format!("the topic {} lacks {}=true", topic.name, ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name());
-            return Err(Failure::new(ErrorCode::InvalidConfig, why));
-        }
+        check_topic(&settings).map_err(|why| {
+            Failure::new(ErrorCode::InvalidConfig, format!("the topic {} {why}", topic.name))
+        })?;
         let partition = PartitionIndex(source.0 % topic.partition_count().max(1));
         let leader = topic.partition(partition).and_then(|state| image.broker(state.leader?));
         let no_leader = || {
@@ -95,13 +101,14 @@ impl DeadLetters {
         };
         let format = LetterFormat {
             copies,
+            copy_bytes_max: settings.size(MAX_MESSAGE_BYTES),
             has_keys: settings.value(SEMEL_IDEMPOTENCY_KEYS),
             batch_bytes_max: settings.size(MAX_MESSAGE_BYTES).min(BATCH_BYTES_MAX),
         };
         Ok(Destination {
             topic: topic.name.clone(),
             partition,
-            leader: leader.ok_or_else(no_leader)?.grpc_address.clone(),
+            leader: self.leader(&leader.ok_or_else(no_leader)?.grpc_address)?,
             format,
         })
     }
@@ -116,6 +123,7 @@ impl DeadLetters {
         let configs = [
             (ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.name(), "true"),
             (MESSAGE_TIMESTAMP_TYPE.name(), "CreateTime"),
+            (CLEANUP_POLICY.name(), "delete"),
         ];
         let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let topics = vec![v1::NewTopic { name: name.to_owned(), configs, ..Default::default() }];
@@ -140,7 +148,7 @@ impl DeadLetters {
             timeout_ms: i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX),
             ..Default::default()
         };
-        let mut leader = LogServiceClient::new(self.channel(&to.leader)?);
+        let mut leader = LogServiceClient::new(to.leader.channel.clone());
         let error = match tokio::time::timeout(TIMEOUT + GRACE, leader.produce(request)).await {
             Ok(Ok(response)) => return Ok(response.get_ref().duplicates.len() as u64),
             Ok(Err(status)) => v1::Error::from_status(&status),
@@ -150,16 +158,17 @@ impl DeadLetters {
         Err(v1::Error { message, ..error }.into())
     }
 
-    fn channel(&self, address: &Arc<str>) -> Result<Channel, Failure> {
-        let mut channels = self.channels.lock();
-        if let Some(known) = channels.get(address) {
+    fn leader(&self, address: &Arc<str>) -> Result<Arc<Leader>, Failure> {
+        let mut leaders = self.leaders.lock();
+        if let Some(known) = leaders.get(address) {
             return Ok(known.clone());
         }
         let image = self.membership.metadata.image();
-        channels.retain(|known, _| image.brokers().any(|broker| broker.grpc_address == *known));
-        let new = channel(address, &ChannelConfig::default())
+        leaders.retain(|known, _| image.brokers().any(|broker| broker.grpc_address == *known));
+        let channel = channel(address, &ChannelConfig::default())
             .map_err(|error| Failure::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-        channels.insert(address.clone(), new.clone());
+        let new = Arc::new(Leader { channel, in_flight: Semaphore::new(IN_FLIGHT_PER_LEADER_MAX) });
+        leaders.insert(address.clone(), new.clone());
         Ok(new)
     }
 }

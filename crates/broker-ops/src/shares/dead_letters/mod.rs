@@ -17,11 +17,14 @@ use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::dead_letters::topic_of;
 use semel_model::{Backoff, Offset, Timestamp};
-use semel_service::{grpc::Channel, metrics::Registry};
+use semel_service::metrics::Registry;
 use semel_share::{Due, LetterBatch, LetterFormat, LogRange, Source};
 use tokio::sync::{Notify, Semaphore};
 
-use self::metrics::{GroupMetrics, Metrics};
+use self::{
+    destination::Leader,
+    metrics::{GroupMetrics, Metrics},
+};
 use super::Shared;
 use crate::{access::Access, admin::Admin};
 
@@ -42,8 +45,8 @@ pub(crate) struct DeadLetters {
     metrics: Metrics,
     in_flight: Semaphore,
     builds: Arc<Semaphore>,
-    /// To leaders of dead-letter topics, by address.
-    channels: Mutex<BTreeMap<Arc<str>, Channel>>,
+    /// By their gRPC addresses.
+    leaders: Mutex<BTreeMap<Arc<str>, Arc<Leader>>>,
     /// Tells that a queue has ended which may have owed letters.
     interruptions: Notify,
 }
@@ -64,7 +67,7 @@ impl DeadLetters {
             metrics: Metrics::new(registry),
             in_flight: Semaphore::new(IN_FLIGHT_MAX),
             builds: Arc::new(Semaphore::new(BUILDS_MAX)),
-            channels: Mutex::default(),
+            leaders: Mutex::default(),
             interruptions: Notify::new(),
         }
     }
@@ -123,7 +126,7 @@ impl DeadLetters {
                 }
                 Err(failure) => {
                     metrics.failures.inc();
-                    if logged.replace(failure.code) != Some(failure.code) {
+                    if logged.replace(failure.message.clone()).is_none_or(|last| last != failure.message) {
                         tracing::warn!(group, partition, waiting, %failure, "cannot write dead letters; their records wait");
                     }
                     failures = failures.saturating_add(1);
@@ -144,7 +147,7 @@ impl DeadLetters {
         metrics: &GroupMetrics,
     ) -> Result<Offset, Failure> {
         let Some(to) = self.destination(shared).await? else { return Ok(Offset(i64::MAX)) };
-        let _in_flight = self.in_flight.acquire().await;
+        let _permits = (to.leader.in_flight.acquire().await, self.in_flight.acquire().await);
         let mut format = to.format;
         loop {
             let letters = self.build(shared, format, due).await?;
