@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use semel_client::Offset;
 use semel_sql::{
     Evidence, Finding, OutboxConfig, OutboxRelay, Verified,
-    sqlx::{AnyPool, PgPool, any},
+    sqlx::{AnyPool, PgPool, any, postgres::PgDatabaseError},
     verify_with_timeout,
 };
 use serde_json::{Value, json};
@@ -87,13 +87,24 @@ impl Database {
         // Without the URL, which may have a password in it.
         opened.map_err(|error| {
             let what = format!("cannot open the database: {error}");
-            let next = if ["ssl", "TLS", "certificate", "encryption"].iter().any(|word| what.contains(word)) {
-                "sslmode, sslrootcert, sslcert and sslkey set up TLS, like --database 'postgres://user@host/database?sslmode=require'"
-            } else {
-                "is it running? name it like --database postgres://user@host/database, or sqlite://file"
-            };
-            Failure::Other { what, next: Some(next.into()) }
+            Failure::Other { next: hint(&error, &what).map(Into::into), what }
         })
+    }
+}
+
+/// None if the server has answered: it says why itself.
+fn hint(error: &semel_sql::Error, what: &str) -> Option<&'static str> {
+    use semel_sql::{Error::Database, sqlx::Error};
+    match error {
+        // A failed handshake is an I/O error to sqlx, and only its text tells.
+        _ if ["ssl", "TLS", "certificate", "encryption"].iter().any(|word| what.contains(word)) => Some(
+            "sslmode, sslrootcert, sslcert and sslkey set up TLS, like --database 'postgres://user@host/database?sslmode=require'",
+        ),
+        Database(Error::Database(said)) if said.try_downcast_ref::<PgDatabaseError>().is_some() => None,
+        Database(Error::Configuration(_)) => {
+            Some("name it like --database postgres://user@host/database, or sqlite://file")
+        }
+        _ => Some("is it running? name it like --database postgres://user@host/database, or sqlite://file"),
     }
 }
 

@@ -5,12 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_client::{DeadLetters, GroupProtocol, Record, Strategy};
+use semel_client::{DeadLetters, GroupProtocol, Record, Reset, Strategy};
 use semel_sql::sqlx::{self, AnyPool, PgConnection, PgPool, postgres::PgPoolOptions};
 use semel_sql::{Error, ExactlyOnceSink, OutboxConfig, OutboxRelay, SinkConfig};
 use semel_tests::node::binary;
 use semel_tests::postgres::{Lost, Postgres, Proxy};
-use semel_tests::{clock, tools};
+use semel_tests::{clock, tools, wait};
 use tokio::task::JoinHandle;
 
 use super::{LIMIT, Stage, number};
@@ -208,6 +208,42 @@ fn long_postgresql_promotes_a_standby_that_lacks_the_sinks_commits() -> Result<(
     stage.semel(&VERIFY)?.ok().map(drop)
 }
 
+#[test]
+fn long_postgresql_promotes_a_standby_that_lacks_where_a_sink_began() -> Result<()> {
+    let (mut stage, proxy, _) = behind_proxy()?;
+    stage.write(0..10)?;
+    let standby = stage.server()?.standby()?;
+    standby.promote()?;
+    let _sink = stage.spawn_sink_from(Reset::Latest, stage.one_connection()?, insert);
+    stage.has_applied(0..0)?;
+    stage.write(10..20)?;
+    stage.has_applied(10..20)?;
+    proxy.silence_at(&[NEXT], Lost::Request, standby.port());
+    proxy.wait_for_silence()?;
+    stage.move_to(standby)?;
+    stage.has_applied(10..20)
+}
+
+/// The old server stays up, and its outbox empty.
+#[test]
+fn long_postgresql_switches_over_under_an_idle_relay() -> Result<()> {
+    let (mut stage, proxy, _) = behind_proxy()?;
+    let relay = OutboxRelay::open(&stage.client, stage.one_connection()?, OutboxConfig::new("outbox"));
+    let mut relay = stage.runtime.block_on(relay)?;
+    let standby = stage.server()?.standby()?;
+    standby.promote()?;
+    stage.sql("ALTER SYSTEM SET default_transaction_read_only = on")?;
+    stage.sql("SELECT pg_reload_conf()::int::bigint")?;
+    proxy.silence_at(&[NEXT], Lost::Nothing, standby.port());
+    stage.pool = stage.runtime.block_on(AnyPool::connect(&standby.url()))?;
+    stage.enqueue(0..3)?;
+    wait::until("the rows of the new primary", LIMIT, || {
+        Ok((stage.runtime.block_on(relay.drain())? == 3).then_some(()))
+    })?;
+    assert_eq!(stage.numbers("out")?, [0, 1, 2]);
+    Ok(())
+}
+
 /// There the batch seems empty. Were it taken for sent, its rows would be deleted on the primary.
 #[test]
 fn long_postgresql_shows_the_relay_a_standby_that_lacks_its_seal() -> Result<()> {
@@ -267,7 +303,17 @@ impl Stage {
         pool: PgPool,
         handler: for<'a> fn(&'a [Record], &'a mut PgConnection) -> Handling<'a>,
     ) -> JoinHandle<Result<(), Error>> {
+        self.spawn_sink_from(Reset::Earliest, pool, handler)
+    }
+
+    fn spawn_sink_from(
+        &self,
+        reset: Reset,
+        pool: PgPool,
+        handler: for<'a> fn(&'a [Record], &'a mut PgConnection) -> Handling<'a>,
+    ) -> JoinHandle<Result<(), Error>> {
         let mut config = SinkConfig { idle_timeout: TIMEOUT, ..SinkConfig::new("sink", ["in"]) };
+        config.consumer.reset = reset;
         config.consumer.instance_id = Some("the one".into());
         config.consumer.protocol = GroupProtocol::classic(&[Strategy::Range]);
         config.dead_letters = Some(DeadLetters { attempts: 1, ..DeadLetters::to("dead") });

@@ -9,7 +9,7 @@ use sqlx::Connection;
 
 use crate::{
     Database, Error,
-    database::{Value, as_bytes, required},
+    database::{Dialect, Value, as_bytes, required},
     session::{Session, TimedPool},
 };
 
@@ -126,8 +126,15 @@ pub(super) async fn christen<DB: Database>(
 ///
 /// A batch is named at random and not counted: after a restore a number would come again, and new rows pass for sent.
 pub(super) async fn seal<DB: Database>(pool: &TimedPool<DB>, rows_max: u32) -> sqlx::Result<Option<String>> {
-    // An idle relay writes nothing.
-    if pool.query("SELECT id FROM semel_outbox LIMIT 1", &[]).await?.is_empty() {
+    // An idle relay writes nothing, but on a server that was made read-only: that fails, and it looks for the new primary.
+    let session = pool.acquire().await?;
+    let probe = match session.dialect() {
+        Dialect::Postgres => {
+            "SELECT 1 WHERE current_setting('transaction_read_only') = 'on' OR EXISTS (SELECT FROM semel_outbox)"
+        }
+        Dialect::Sqlite => "SELECT id FROM semel_outbox LIMIT 1",
+    };
+    if session.autocommit(probe, &[]).await?.is_empty() {
         return Ok(None);
     }
     let new = RealEntropy.uuid().to_string();

@@ -12,7 +12,8 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::Url;
 
 /// Parameters that ask for what is not done here, their variables, and the values that ask for nothing.
-const UNSUPPORTED: [(&str, &str, &[&str]); 9] = [
+const UNSUPPORTED: [(&str, &str, &[&str]); 10] = [
+    ("requiressl", "PGREQUIRESSL", &["0"]),
     ("sslcrl", "PGSSLCRL", &[]),
     ("sslcrldir", "PGSSLCRLDIR", &[]),
     ("sslpassword", "", &[]),
@@ -23,6 +24,10 @@ const UNSUPPORTED: [(&str, &str, &[&str]); 9] = [
     ("channel_binding", "PGCHANNELBINDING", &["disable", "prefer"]),
     ("gssencmode", "PGGSSENCMODE", &["disable", "prefer"]),
 ];
+
+/// The other parameters about TLS that libpq or sqlx know.
+const KNOWN: &str = "ssl sslmode sslrootcert sslcert sslkey sslcompression sslsni sslnegotiation sslkeylogfile ssl_max_protocol_version \
+                     ssl-mode ssl-root-cert ssl-ca ssl-cert ssl-key";
 
 /// How a connection is encrypted.
 #[derive(Clone, Debug)]
@@ -41,6 +46,7 @@ pub(super) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>
 impl TlsOptions {
     /// Errors: `Configuration`, naming the parameter.
     pub(super) fn read(url: &Url, variable: impl Fn(&str) -> Option<String>) -> sqlx::Result<Self> {
+        check_names(url)?;
         let in_url = |names: &[&str]| {
             let values = url.query_pairs().filter(|(name, _)| names.contains(&&**name));
             values.last().map(|(_, value)| value.into_owned())
@@ -65,6 +71,9 @@ impl TlsOptions {
         let jdbc = in_url(&["ssl"]).filter(|value| value == "true").map(|_| "require".to_owned());
         let mode = in_url(&["sslmode", "ssl-mode"]).or(jdbc).or_else(|| given(&[], "PGSSLMODE"));
         let mode = mode.map(|mode| parse_mode(&mode)).transpose()?;
+        if mode.is_none() && given(&["service"], "PGSERVICE").is_some() {
+            return Err(invalid("a service file is not read, and may ask for TLS: give sslmode"));
+        }
         let (mode, root) = match given(&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT") {
             Some(root) if root == "system" => match mode {
                 None | Some(PgSslMode::VerifyFull) => (PgSslMode::VerifyFull, None),
@@ -79,8 +88,17 @@ impl TlsOptions {
         };
         let certificate = file(given(&["sslcert", "ssl-cert"], "PGSSLCERT"), "postgresql.crt");
         let key = file(given(&["sslkey", "ssl-key"], "PGSSLKEY"), "postgresql.key");
+        if root.is_some() && !matches!(mode, PgSslMode::Disable) && file(None, "root.crl").is_some() {
+            return Err(invalid(
+                "~/.postgresql/root.crl is not supported: revoked certificates would be accepted",
+            ));
+        }
         let client = match (certificate, key) {
             _ if matches!(mode, PgSslMode::Disable) => None,
+            // sqlx takes the PEM text too. Errors about a file show its name.
+            (_, Some(key)) if key.to_string_lossy().contains("-----BEGIN") => {
+                return Err(invalid("sslkey must name a file"));
+            }
             (Some(_), None) => return Err(invalid("sslcert needs sslkey")),
             (certificate, key) => certificate.zip(key),
         };
@@ -107,6 +125,19 @@ impl TlsOptions {
         } else {
             options.ssl_client_cert(certificate).ssl_client_key(key)
         })
+    }
+}
+
+/// sqlx ignores what it does not know, and a misspelt `sslrootcert` would turn a check off. Other tools' parameters, such as
+/// `schema`, stay allowed.
+fn check_names(url: &Url) -> sqlx::Result<()> {
+    let is_known =
+        |name: &str| KNOWN.split(' ').chain(UNSUPPORTED.map(|(name, ..)| name)).any(|known| known == name);
+    let is_about_tls =
+        |name: &str| ["ssl", "tls"].iter().any(|start| name.to_ascii_lowercase().starts_with(start));
+    match url.query_pairs().find(|(name, _)| is_about_tls(name) && !is_known(name)) {
+        Some((name, _)) => Err(invalid(format!("there is no parameter {name:.40}"))),
+        None => Ok(()),
     }
 }
 
@@ -153,6 +184,13 @@ mod tests {
             ("sslmode=require&sslrootcert=system", "", "needs sslmode=verify-full"),
             ("sslmode=verify-ca", "", "needs sslrootcert"),
             ("sslcert=own", "", "needs sslkey"),
+            ("sslcert=own", "PGSSLKEY=-----BEGIN PRIVATE KEY-----", "sslkey must name a file"),
+            ("sslmode=require&sslrootcrt=ca", "", "there is no parameter sslrootcrt"),
+            ("SSLMode=require", "", "there is no parameter SSLMode"),
+            ("schema=public&sslsni=1", "", "Prefer None"),
+            ("service=shop", "", "give sslmode"),
+            ("sslmode=require", "PGSERVICE=shop", "Require None"),
+            ("", "PGREQUIRESSL=1", "PGREQUIRESSL is supported only as 0"),
             ("sslcrl=revoked", "", "sslcrl is not supported"),
             ("", "PGSSLCRL=revoked", "PGSSLCRL is not supported"),
             ("sslpassword=secret", "", "sslpassword is not supported"),

@@ -86,6 +86,8 @@ pub struct ExactlyOnceSink<DB: Database> {
     config: SinkConfig,
     consumer: Consumer,
     claims: Claims,
+    /// Where each partition began, by its topic's id too, for a database that loses the position itself.
+    firsts: BTreeMap<(TopicPartition, String), Offset>,
     trials: Trials,
     /// The consumer has handed out records of it that are not applied.
     unfinished: Option<TopicPartition>,
@@ -168,6 +170,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
             config,
             consumer,
             claims,
+            firsts: BTreeMap::new(),
             trials,
             unfinished: None,
             opened,
@@ -264,10 +267,15 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         let (cluster, topic) = (&self.cluster, &*partition.topic);
         let topic_id = cluster.admin().describe_topic(topic).await?.topic_id;
         let stable = cluster.offsets(topic, partition.partition, Isolation::ReadCommitted).await?;
-        let first = if self.config.consumer.reset == Reset::Latest { stable.end } else { stable.start };
+        let key = (partition.clone(), topic_id.clone());
+        let first = match self.config.consumer.reset {
+            Reset::Latest => self.firsts.get(&key).map_or(stable.end, |first| stable.start.max(*first)),
+            _ => stable.start,
+        };
         let mut work = self.pool.begin(self.config.idle_timeout).await?;
         let claim = Rows { sink: &self.name, partition }.claim::<DB>(&mut work, &topic_id, first).await?;
         let claim = claim.ok_or_else(|| Error::TopicReplaced { topic: topic.to_owned() })?;
+        self.firsts.insert(key, claim.first);
         tracing::trace!(step = "claiming");
         work.commit().await?;
         // Asked again, as the last owner may have gone on until a moment ago.

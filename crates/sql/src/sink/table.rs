@@ -63,6 +63,7 @@ pub(crate) struct Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
     pub(super) epoch: i64,
+    pub(super) first: Offset,
     pub(super) next: Offset,
 }
 
@@ -102,10 +103,14 @@ impl<'a> Rows<'a> {
         let sql = "INSERT INTO semel_sink_positions AS old (sink, topic, partition_index, topic_id, epoch, first_offset, next_offset) \
                    VALUES ($1, $2, $3, $4, 0, $5, $5) \
                    ON CONFLICT (sink, topic, partition_index) DO UPDATE SET epoch = old.epoch + 1 WHERE old.topic_id = $4 \
-                   RETURNING epoch, next_offset";
+                   RETURNING epoch, first_offset, next_offset";
         let values = self.with([topic_id.into(), first.get().into()]);
         let Some(row) = work.rows(sql, &values).await?.pop() else { return Ok(None) };
-        let claim = Claim { epoch: required(DB::number(&row, 0))?, next: offset::<DB>(&row, 1)? };
+        let claim = Claim {
+            epoch: required(DB::number(&row, 0))?,
+            first: offset::<DB>(&row, 1)?,
+            next: offset::<DB>(&row, 2)?,
+        };
         if claim.epoch == 0 {
             // Whoever deletes a position begins anew, and so do the epochs.
             work.rows(&format!("DELETE FROM semel_sink_journal {WHERE}"), &self.with([])).await?;
