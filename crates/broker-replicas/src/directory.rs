@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use semel_env::RealDisk;
+use semel_env::{RealDisk, Space};
 use semel_log::{LogDir, Reach, StorageError};
 use semel_model::causes::one_line;
 use semel_store::Checkpoints;
@@ -32,6 +32,8 @@ pub struct Directory {
     slow: AtomicBool,
     /// As last logged.
     stalled: AtomicBool,
+    /// As last measured, for those that must not wait for its disk; `None` if that did not say.
+    pub(crate) space: Mutex<Option<Space>>,
     /// How long its disk takes.
     pub health: Arc<DiskMonitor>,
     /// Wakes its own housekeeping thread.
@@ -47,6 +49,7 @@ impl Directory {
         found: Checkpoints,
     ) -> Self {
         Self {
+            space: Mutex::new(dir.space().ok()),
             dir,
             flusher,
             attention,

@@ -112,7 +112,7 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         count.set(i64::try_from(partitions.len()).unwrap_or(i64::MAX));
         for directory in replicas.directories() {
             // One that doesn't say has failed, and is counted below.
-            let Ok(space) = directory.dir.space() else { continue };
+            let Some(space) = *directory.space.lock() else { continue };
             let path = directory.dir.path().display().to_string();
             total.with_label_values(&[&path]).set(signed(space.total));
             usable.with_label_values(&[&path]).set(signed(space.free));

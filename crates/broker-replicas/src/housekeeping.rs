@@ -147,6 +147,8 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             return;
         }
         let (now, wall) = (partitions.clock.monotonic(), partitions.clock.now());
+        let space = directory.dir.space().ok();
+        *directory.space.lock() = space;
         for partition in directory.dir.journal().due().into_iter().flat_map(|id| partitions.by_id(id)) {
             directory.flusher.enqueue_in_background(&partition);
         }
