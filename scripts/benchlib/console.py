@@ -28,9 +28,9 @@ class Node(Semel):
 
     port = 0
 
-    def command(self) -> list[str]:
+    def console(self) -> list[str]:
         self.port = self.port or free_port()
-        return [*super().command(), "--console", f"127.0.0.1:{self.port}"]
+        return ["--console", f"127.0.0.1:{self.port}"]
 
     def get(self, path: str) -> Any:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)

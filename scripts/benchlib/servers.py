@@ -1,4 +1,5 @@
 """The two brokers as processes: start, ready, what they cost, stop. Only what was started here is ever signalled."""
+import functools
 import itertools
 import os
 import queue
@@ -140,13 +141,22 @@ class Server:
         raise SystemExit(f"{self.name} is gone: see {self.log}")
 
 
+@functools.cache
+def has_console(program: Path) -> bool:
+    return "--no-console" in subprocess.run([program, "dev", "--help"], capture_output=True, text=True, check=True).stdout
+
+
 class Semel(Server):
     name = "semel"
 
     def command(self):
         any_port = "127.0.0.1:0"
         return [str(self.program("semel")), "dev", "--data", str(self.data), "--kafka", any_port, "--grpc", any_port,
-                "--http", any_port, *(f"--set={setting}" for setting in self.settings)]
+                "--http", any_port, *(f"--set={setting}" for setting in self.settings), *self.console()]
+
+    def console(self) -> list[str]:
+        """None: Kafka has no console to compare, and nor may a baseline."""
+        return ["--no-console"] if has_console(self.program("semel")) else []
 
     def ready(self, line):
         if line.startswith("semel ready "):

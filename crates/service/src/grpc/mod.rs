@@ -7,6 +7,7 @@ mod delegation;
 pub mod forwarded;
 mod observe;
 mod probe;
+mod reflection;
 mod server;
 
 pub(crate) use authenticate::Handshake;

@@ -62,7 +62,8 @@ impl Default for ServerConfig {
 /// Why a gRPC server can't serve.
 #[derive(Debug, thiserror::Error)]
 pub enum GrpcError {
-    /// The descriptors compiled into this binary can't be offered for reflection.
+    /// The descriptors compiled into this binary can't be offered for reflection. A start does not find that out: a caller of
+    /// reflection is told.
     #[error("cannot build gRPC reflection")]
     Reflection(#[source] tonic_reflection::server::Error),
     /// The server failed as a whole.
@@ -131,24 +132,7 @@ impl Server {
             let (reporter, health_service) = tonic_health::server::health_reporter();
             routes.add_service(health_service.max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX));
             routes.add_service(ProcessProbeServiceServer::new(super::probe::ProcessProbe));
-            let reflection = || {
-                tonic_reflection::server::Builder::configure()
-                    .register_encoded_file_descriptor_set(semel_proto::DESCRIPTORS)
-                    .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-            };
-            routes.add_service(
-                reflection()
-                    .build_v1()
-                    .map_err(GrpcError::Reflection)?
-                    .max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX),
-            );
-            // Tools of before 2023 know only this one.
-            routes.add_service(
-                reflection()
-                    .build_v1alpha()
-                    .map_err(GrpcError::Reflection)?
-                    .max_decoding_message_size(PUBLIC_MESSAGE_BYTES_MAX),
-            );
+            super::reflection::add_to(&mut routes, PUBLIC_MESSAGE_BYTES_MAX);
 
             let server = tonic::transport::Server::builder()
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
