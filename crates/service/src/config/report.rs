@@ -95,9 +95,10 @@ fn without_secrets(name: &str, value: &str) -> String {
     const SECRET: [&str; 8] =
         ["passw", "secret", "jaas", "credential", "token", ".key", "user.info", "passphrase"];
     let is_secret = SECRET.iter().any(|word| name.contains(word)) && name != SEMEL_NODE_SECRET_FILE.name();
-    // A collector's address may lack the scheme by which a user name is found, and may have a token in its query.
+    // A collector's address may lack the scheme by which a user name is found, and may have a token in its path or query.
+    let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
     let hides_token = name == "telemetry.otlp-endpoint"
-        && (value.contains('?') || value.contains('@') && !value.contains("://"));
+        && (rest.trim_end_matches('/').contains(['/', '?']) || scheme.is_empty() && rest.contains('@'));
     if is_secret || hides_token || value.to_lowercase().contains("password") {
         return HIDDEN.to_owned();
     }

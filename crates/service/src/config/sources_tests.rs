@@ -278,6 +278,7 @@ fn passwords_are_never_printed() {
         properties("listener.name.a.plain.sasl.jaas.config=M required \\\n user_a=\"hunter2\";"),
         properties("semel.telemetry.otlp.endpoint=http://u:hunter2@h:1"),
         properties("semel.telemetry.otlp.endpoint=u:hunter2@h:1"),
+        properties("semel.telemetry.otlp.endpoint=https://h:1/otlp/hunter2"),
         properties("semel.telemetry.otlp.endpoint=https://h:1/?key=hunter2"),
         properties("ssl.key.password=hunter2\\u"),
         check("b.toml", "[settings]\nssl.key.password = hunter2", &[]),

@@ -62,22 +62,11 @@ pub fn relabel(
     let mut resources: BTreeMap<Bytes, BTreeMap<Bytes, Vec<Bytes>>> = BTreeMap::new();
     for entry in Envelope::decode(push)?.entries {
         let resource = Level::decode(entry)?;
-        for entry in resource.entries {
-            let scope = Level::decode(entry)?;
-            part::<InstrumentationScope>(&scope.owner)?;
-            let mut kept = Vec::new();
-            for metric in scope.entries {
-                let name = part::<Metric>(&metric)?.name;
-                kept.extend((!name.is_empty() && wanted(&name)).then_some(metric));
-            }
-            if !kept.is_empty() {
-                resources
-                    .entry(resource.owner.clone())
-                    .or_default()
-                    .entry(scope.owner)
-                    .or_default()
-                    .extend(kept);
-            }
+        let kept = wanted_scopes(resource.entries, &wanted)?;
+        // One look for each entry: a comparison may read the whole resource.
+        if !kept.is_empty() {
+            let scopes = resources.entry(resource.owner).or_default();
+            kept.into_iter().for_each(|scope| scopes.entry(scope.owner).or_default().extend(scope.entries));
         }
         if resources.len() > RESOURCES_MAX {
             return Err(PushError::TooLarge);
@@ -88,6 +77,22 @@ pub fn relabel(
         Ok(encoded(&Level { owner: encoded(&labelled(part(&resource)?, labels)), entries: scopes.collect() }))
     });
     Ok(Envelope { entries: entries.collect::<Result<_, PushError>>()? }.encode_to_vec())
+}
+
+/// The scopes that have a wanted metric, with only those.
+fn wanted_scopes(entries: Vec<Bytes>, wanted: impl Fn(&str) -> bool) -> Result<Vec<Level>, PushError> {
+    let mut scopes = Vec::new();
+    for entry in entries {
+        let Level { owner, entries } = Level::decode(entry)?;
+        part::<InstrumentationScope>(&owner)?;
+        let mut kept = Vec::new();
+        for metric in entries {
+            let name = part::<Metric>(&metric)?.name;
+            kept.extend((!name.is_empty() && wanted(&name)).then_some(metric));
+        }
+        scopes.extend((!kept.is_empty()).then_some(Level { owner, entries: kept }));
+    }
+    Ok(scopes)
 }
 
 fn part<M: Message + Default>(bytes: &[u8]) -> Result<M, PushError> {
