@@ -11,7 +11,7 @@ from . import batches
 from .codec import Malformed, Message, Reader, schema
 from .errors import NAMES
 from .session import HEARTBEATS, TASKS, Session
-from .steps import OWN, Step, structures
+from .steps import OWN, Step, structures, values
 
 ABSENT = "(absent)"
 ERRORS = ("ErrorCode", "PartitionErrorCode")
@@ -65,11 +65,22 @@ def visible(session: Session, step: Step, response: Message) -> Message:
         # A member that has left reads no more than this.
         response = {name: response.get(name) for name in ("ErrorCode", "MemberEpoch")}
     shown: Message = normal(session, "", response)
+    for part in structures(shown):
+        if part.get("AbortedTransactions"):
+            part["AbortedTransactions"] = aborted_among_records(part)
+        if part.get("IsInternal"):  # These outlast the sequences, and a broker that has stalled elects their leaders again.
+            part["Partitions"] = [{**partition, "LeaderEpoch": None} for partition in part["Partitions"]]
     if step.until or step.api.startswith(("ShareGroup", "StreamsGroup")):
         # Kafka raises these as its work in the background ends, so their values depend on when it was asked.
         for structure in structures(shown):
             structure.update({name: min(structure[name], 1) for name in EPOCHS if structure.get(name)})
     return shown
+
+
+def aborted_among_records(partition: Message) -> list[Message]:
+    """A broker may also name transactions that begin after the records that it returns."""
+    end = max((batch["BaseOffset"] + batch["LastOffsetDelta"] for batch in partition["Records"] or []), default=-1)
+    return [aborted for aborted in partition["AbortedTransactions"] if aborted["FirstOffset"] <= end]
 
 
 def normal(session: Session, name: str, value: Any) -> Any:
@@ -79,6 +90,8 @@ def normal(session: Session, name: str, value: Any) -> Any:
         case list() if name == "AcquiredRecords":  # Where a run of offsets is split is free.
             return [{"Offset": offset, "DeliveryCount": run["DeliveryCount"]}
                     for run in value for offset in range(run["FirstOffset"], run["LastOffset"] + 1)]
+        case list() if name == "Markers":  # One without partitions may be left out.
+            return [normal(session, "", marker) for marker in value if any(values(marker, "Partitions"))]
         case list():
             return [normal(session, name, element) for element in value]
         case bytes() if name == "Records":
@@ -90,6 +103,8 @@ def normal(session: Session, name: str, value: Any) -> Any:
                 return normal(session, name, {"Version": version, **schema(EMBEDDED[name]).decode(reader, version)})
         case uuid.UUID():
             return session.labels.get(value, "some id" if value.int else "no id")
+        case "" if name == "ProtocolName":  # Both stand for none.
+            return None
         case str():
             return session.labels.get(value) or RANDOM_SUFFIX.sub("-*", value.replace(session.prefix, OWN))
         case int() if name.endswith("ErrorCode"):
@@ -128,13 +143,16 @@ def keyed(elements: list[Message]) -> dict[str, Message]:
     found, seen = dict[str, Message](), Counter[str]()
     for element in sorted(regrouped(elements), key=lambda element: repr(ordered(element))):
         key = key_of(element)
-        if not OF_OTHER_REPLAY.search(key + str(element.get("Entity"))) and not (key and element in found.values()):
+        is_repeated = (key or "Entity" in element) and element in found.values()
+        if not OF_OTHER_REPLAY.search(key + str(element.get("Entity"))) and not is_repeated:
             seen[key] += 1
             found[key if seen[key] == 1 else f"{key} #{seen[key]}"] = element
     return found
 
 
 def key_of(element: Message) -> str:
+    if "Source" in element:  # A setting's synonyms may have one name.
+        return f"{element['Name']} from {element['Source']}"
     return next((str(element[name]) for name in KEYS if element.get(name) is not None), "")
 
 

@@ -15,6 +15,8 @@ NEVER_BENT = {"TimeoutMs", "timeoutMs", "MaxWaitMs", "MinBytes", "SessionTimeout
               "RetentionTimeMs", "ReplicaId", "BrokerId", "ResourceName", "ResourceType", "EntityName", "EntityType", "MemberId", "Records"}
 # The empty name is valid for these, and would be shared by all sequences.
 NEVER_EMPTIED = {"GroupId", "Groups", "GroupIds", "GroupsNames"}
+# Kafka counts a protocol that a member names twice as that of two members, and the group never agrees on one again.
+NEVER_REPEATED = {"Protocols"}
 
 
 class Draw:
@@ -114,7 +116,8 @@ def bent(field: Field, value: Any, version: int) -> list[Any]:
     """Values that the schema allows and few clients send."""
     null = [None] if version in field.nullable else []
     if field.array:
-        return [*null, [], *([[*value, value[0]]] if value and isinstance(value, list) else [])]
+        is_repeatable = value and isinstance(value, list) and field.name not in NEVER_REPEATED
+        return [*null, [], *([[*value, value[0]]] if is_repeatable else [])]
     if field.type == "string" and field.name not in NEVER_EMPTIED:
         return [*null, ""]
     if field.type in NUMBERS and field.type.startswith("int") and not isinstance(value, Ref):

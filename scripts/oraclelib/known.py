@@ -3,19 +3,58 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from .batches import Batch
+from .areas.resources import CLIENT_METRICS, GROUPS
+from .areas.settings import APPEND, SUBTRACT
 from .compare import ABSENT, Difference
+from .conditions import (
+    Condition,
+    adds_nothing,
+    after,
+    at,
+    both,
+    copartitions_missing_topic,
+    distinct,
+    edits_with_spaces,
+    either,
+    ended_without_write,
+    flawed,
+    follows_unwritten_batch,
+    forgets_what_it_names,
+    has,
+    has_batch,
+    has_earlier_generation,
+    has_empty_member_id,
+    has_left,
+    has_only_errors,
+    has_previous_epoch,
+    is_beside_unknown_magic,
+    is_full,
+    is_invalid,
+    is_refused_by_emptied_group,
+    is_same_value,
+    is_stored_already,
+    is_too_new,
+    joins_under_new_instance_id,
+    joins_unusually,
+    joins_without_topics,
+    lacks_member_id,
+    leaves_after_topic_changed,
+    names_no_topic,
+    repeats,
+    repeats_quota_entity,
+    revokes_again,
+    sets_no_share_offset,
+    sides,
+    turns_static,
+    updates,
+    was_only_offsets,
+)
 from .draw import TOPICS
-from .session import topic_of
 from .steps import OWN, Step, values
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/kafka.md"
 HEADING = "## Differences in single requests"
-
-# Of a difference and the steps so far, of which it is usually in the last.
-Condition = Callable[[Difference, list[Step]], bool]
 
 
 @dataclass(frozen=True)
@@ -35,104 +74,17 @@ class Rule:
         return bool(re.fullmatch(self.apis, found.step.api) and re.fullmatch(self.pattern, what)) and self.when(found, sent)
 
 
-def has(name: str, *any_of: Any, before: int = 99) -> Condition:
-    """The request has a field with one of these values, and a version below `before`."""
-    return lambda found, _: found.step.version < before and any(value in any_of for value in values(found.step.body, name))
-
-
-def has_batch(holds: Callable[[Batch], bool], before: int = 99) -> Condition:
-    return lambda found, _: found.step.version < before and any(map(holds, values(found.step.body, "Records")))
-
-
-def flawed(*flaws: str) -> Condition:
-    return has_batch(lambda batch: batch.flaw in flaws)
-
-
-def at(pattern: str) -> Condition:
-    """The difference is in the array element with such a key."""
-    return lambda found, _: any(re.fullmatch(pattern, key) for key in found.at)
-
-
-def after(api: str, holds: Callable[[Step], bool]) -> Condition:
-    return lambda _, sent: any(step.api == api and holds(step) for step in sent)
-
-
-def sides(kafka: Any, semel: Any) -> Condition:
-    return lambda found, _: (found.kafka, found.semel) == (kafka, semel)
-
-
-def both(one: Condition, other: Condition) -> Condition:
-    return lambda found, sent: one(found, sent) and other(found, sent)
-
-
-def repeats(found: Difference, _: list[Step]) -> bool:
-    """The request has an element twice in one array."""
-    arrays = values(found.step.body, "Topics", "TopicData", "PartitionData", "Partitions", "TopicNames", "Configs", "Resources", "Users",
-                    "Groups", "Transactions", "Entries", "Markers", "Members", "Protocols", "SourceTopics", "Subtopologies")
-    return any(isinstance(array, list) and len(array) > 1 and array[0] == array[-1] for array in arrays)
-
-
-def distinct(found: Difference, *names: str) -> bool:
-    named = values(found.step.body, *names)
-    return len(named) == len(set(named))
-
-
-def was_only_offsets(_: Difference, sent: list[Step]) -> bool:
-    """A refused join may have made the group, or a commit that had no valid offset, was aborted, or whose offsets were deleted."""
-    commits = any(step.api in ("OffsetCommit", "TxnOffsetCommit") for step in sent[:-1])
-    return commits or any(step.api == "JoinGroup" and step.failed for step in sent)
-
-
-def is_invalid(batch: Batch) -> bool:
-    return bool(batch.flaw) or any(record.key is None or abs(record.time or 0) > 3_600_000 for record in batch.records)
-
-
-def lacks_member_id(found: Difference, sent: list[Step]) -> bool:
-    has_joined = any(step.api == found.step.api and step.actor == found.step.actor and not step.failed for step in sent[:-1])
-    return found.step.version == 0 and (found.step.body["MemberId"] == "" or not has_joined)
-
-
-def ended_without_write(found: Difference, sent: list[Step]) -> bool:
-    """Kafka is ahead, and a transaction of the older protocol has had a partition to which it added no record."""
-    added: set[tuple[str, str, int]] = set()
-    for step in (step for step in sent if not step.failed):
-        if step.api == "AddPartitionsToTxn":
-            topics = (topic for topics in values(step.body, "Topics", "V3AndBelowTopics") for topic in topics)
-            added |= {(step.actor, topic["Name"], partition) for topic in topics for partition in topic["Partitions"]}
-        elif step.api == "Produce" and all(batch.transactional and batch.sequence == 0 for batch in values(step.body, "Records")):
-            added -= {(step.actor, topic_of(topic), data["Index"]) for topic in step.body["TopicData"] for data in topic["PartitionData"]}
-        elif step.api == "EndTxn" and step.version < 5 and any(actor == step.actor for actor, _, _ in added):
-            return found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel)
-    return False
-
-
-def joins_unusually(step: Step) -> bool:
-    takes_over = step.body.get("InstanceId") == "static-c1"
-    return bool(step.body.get("ServerAssignor") or step.body.get("SubscribedTopicNames") == [] or takes_over)
-
-
-def is_too_new(found: Difference, _: list[Step]) -> bool:
-    first_versions = {-3: 7, -4: 8, -5: 9, -6: 11}
-    return any(found.step.version < first_versions.get(time, 0) for time in values(found.step.body, "Timestamp"))
-
-
-def is_same_value(found: Difference, _: list[Step]) -> bool:
-    def read(text: str) -> object:
-        try:
-            return float(text)
-        except ValueError:
-            return [part.strip().lower() for part in text.split(",") if part.strip()]
-
-    return isinstance(found.kafka, str) and isinstance(found.semel, str) and read(found.kafka) == read(found.semel)
-
-
 SETS = "CreateTopics|AlterConfigs|IncrementalAlterConfigs"
 SHOWS = "CreateTopics|DescribeConfigs"
 SETTING = r"\w+\.Configs"
 COMMITS = "OffsetCommit|TxnOffsetCommit"
 ACL_CODES = ("ResourceType", "ResourceTypeFilter", "ResourcePatternType", "PatternTypeFilter", "Operation", "PermissionType")
+EPOCHS = r"(Groups\.)?(Members\.)?(Member|Group|Assignment)Epoch|GenerationId"
 ANY = r"[\w ]+"
-UNSUPPORTED_SETTINGS = r"(internal|remote|local|errors)\..*"
+ERROR = r"(?!NONE)\w+"
+UNSUPPORTED_SETTINGS = r"(internal|remote|local)\..*|\w+\.assignor\.offload\.enable"
+HIDDEN_SETTINGS = (r"semel\..*|internal\.segment\.bytes"
+                   r"|streams\.(acceptable\.recovery\.lag|num\.warmup\.replicas|task\.offset\.interval\.ms)")
 
 # By the first cell of their row in the manual.
 RULES: dict[str, list[Rule]] = {
@@ -145,21 +97,46 @@ RULES: dict[str, list[Rule]] = {
     "DescribeQuorum": [
         Rule("DescribeQuorum", r"Topics\.Partitions\.(LeaderId|LeaderEpoch|HighWatermark|CurrentVoters\.\w+|Observers)|Nodes\..*"),
     ],
+    "changes of the quorum": [
+        Rule("RemoveRaftVoter", "UNSUPPORTED_VERSION/VOTER_NOT_FOUND"),
+        Rule("UpdateFeatures", "NONE/INVALID_UPDATE_VERSION", updates("kraft.version", 0)),
+        Rule("UpdateFeatures", "INVALID_UPDATE_VERSION/NONE", updates("kraft.version", 1)),
+    ],
     "lists of topics": [Rule("Metadata|DescribeTopicPartitions|ListConfigResources", "Topics|ConfigResources", at("__share_group_state"))],
     "heartbeat intervals": [
         Rule(".*GroupHeartbeat", "HeartbeatIntervalMs", lambda found, _: bool(100 <= found.semel < found.kafka)),
     ],
     "lists of settings": [
-        Rule(SHOWS, SETTING, both(lambda found, _: found.kafka == ABSENT, at(r"semel\..*|internal\.segment\.bytes"))),
+        Rule(SHOWS, SETTING, both(lambda found, _: found.kafka == ABSENT, at(HIDDEN_SETTINGS))),
         Rule(SHOWS, SETTING + r"\.(ReadOnly|Synonyms)", at(UNSUPPORTED_SETTINGS)),
-        Rule(SHOWS, SETTING + r"\.(ConfigSource|Synonyms(\.Source|\.Value)?)", at(r"min\.insync\.replicas")),
+        Rule(SHOWS, SETTING + r"\.(ConfigSource|Synonyms(\.Value)?)", at(r"min\.insync\.replicas")),
         Rule("DescribeConfigs", SETTING + r"\.Synonyms", lambda found, _: found.kafka == ABSENT and found.semel["Source"] == 5),
     ],
     "values of settings": [
         Rule(SETS, "INVALID_CONFIG/NONE", has("Value", "2_000_000", "7d", "1GB", "ZSTD", "Compact", "logappendtime", "delete,", "0:0,"),
              diverges=True),
-        Rule(SETS, "NONE/INVALID_CONFIG", has("Value", "NaN"), diverges=True),
+        Rule(SETS, "NONE/INVALID_CONFIG", has("Value", "NaN", "0.5d"), diverges=True),
+        Rule(SETS, "NONE/INVALID_CONFIG", both(has("Name", "retention.bytes"), has("Value", "-2")), diverges=True),
         Rule(SHOWS, SETTING + r"(\.Synonyms)?\.Value", is_same_value),
+        Rule("DescribeConfigs", SETTING + r"(\.Synonyms)?\.Value", edits_with_spaces, diverges=True),
+        Rule(SETS, "INVALID_CONFIG/NONE", has("Value", "client_id=a=b", "Earliest", "READ_COMMITTED", "warn"), diverges=True),
+        Rule("IncrementalAlterConfigs", "INVALID_CONFIG/NONE", both(has("ConfigOperation", APPEND), lambda found, _: any(
+            value is not None and (not value or " " in value) for value in values(found.step.body, "Value"))), diverges=True),
+    ],
+    "groups' settings": [
+        Rule("DescribeConfigs", SETTING + r"\.Synonyms\.Value", both(sides("1000", "0"), at(r"\w+\.assignment\.interval\.ms"))),
+        Rule("DescribeConfigs", SETTING + r"\.ConfigSource", both(sides(4, 5), at(r"\w+\.assignor\.offload\.enable"))),
+        Rule("DescribeConfigs", SETTING + r"\.Value", both(sides("sticky", ""), at(r"streams\.assignor\.name"))),
+        Rule("DescribeConfigs", SETTING + r"\.Synonyms", both(
+            has("ResourceType", GROUPS), lambda found, _: found.semel == ABSENT and found.kafka["Source"] == 5)),
+    ],
+    "the name of a dead-letter topic": [
+        Rule("AlterConfigs|IncrementalAlterConfigs", "NONE/INVALID_CONFIG", both(
+            has("Name", "errors.deadletterqueue.topic.name"), has("Value", f"{OWN}a", "dlq.no name")), diverges=True),
+    ],
+    "appending to a subscription to clients' metrics, or subtracting from it": [
+        Rule("IncrementalAlterConfigs", "INVALID_CONFIG/NONE",
+             both(has("ResourceType", CLIENT_METRICS), has("ConfigOperation", APPEND, SUBTRACT)), diverges=True),
     ],
     "settings of tiered storage": [
         Rule(SETS, "NONE/INVALID_CONFIG", has("Name", "local.retention.ms", "remote.storage.enable"), diverges=True),
@@ -179,6 +156,9 @@ RULES: dict[str, list[Rule]] = {
         Rule("OffsetCommit", f"UNSUPPORTED_VERSION/{ANY}", lambda found, _: found.step.version < 9 and found.step.actor == "w1",
              diverges=True),
     ],
+    "an empty list of assignments in CreatePartitions": [
+        Rule("CreatePartitions", "INVALID_REPLICA_ASSIGNMENT/NONE", has("Assignments", []), diverges=True),
+    ],
     "requests that make Kafka throw": [
         Rule("(Create|Describe|Delete)Acls", "connection closed/(NONE|INVALID_REQUEST)", lambda found, _: any(
             number in (-1, 0, 100) for number in values(found.step.body, *ACL_CODES)), diverges=True),
@@ -187,26 +167,52 @@ RULES: dict[str, list[Rule]] = {
             for one in found.step.body["Creations"]), diverges=True),
         Rule("DescribeTopicPartitions", f"UNKNOWN_SERVER_ERROR/{ANY}|Topics|NextCursor", has("Name", "")),
         Rule("IncrementalAlterConfigs", "UNKNOWN_SERVER_ERROR/INVALID_REQUEST", has("ConfigOperation", -1, 100)),
-        Rule("Fetch", f"UNKNOWN_SERVER_ERROR/{ANY}", has("PartitionMaxBytes", -1), diverges=True),
+        Rule("Fetch", f"UNKNOWN_SERVER_ERROR/{ANY}", either(has("PartitionMaxBytes", -1), has("MaxBytes", -1)), diverges=True),
         Rule("Fetch|ListOffsets", f"(UNKNOWN_SERVER_ERROR|connection closed)/{ANY}", has("IsolationLevel", -1, 100), diverges=True),
-        Rule("JoinGroup", f"UNKNOWN_SERVER_ERROR/{ANY}", lambda found, _: found.step.body.get("GroupInstanceId") is not None,
-             diverges=True),
+        Rule("JoinGroup", f"(UNKNOWN_SERVER_ERROR|no response)/{ANY}", turns_static, diverges=True),
         Rule("Produce", "UNKNOWN_SERVER_ERROR/(UNSUPPORTED_COMPRESSION_TYPE|CORRUPT_MESSAGE)", flawed("unknown codec", "not compressed")),
         Rule("ShareFetch", f"UNKNOWN_SERVER_ERROR/{ANY}", has("ShareAcquireMode", -1, 100), diverges=True),
-        Rule("AlterShareGroupOffsets", "UNKNOWN_SERVER_ERROR/NONE", has("PartitionIndex", -1)),
+        Rule("AlterShareGroupOffsets", "UNKNOWN_SERVER_ERROR/NONE", has("PartitionIndex", -1), diverges=True),
+        Rule("WriteTxnMarkers", f"UNKNOWN_SERVER_ERROR/{ERROR}", lambda found, _: values(found.step.body, "ProducerEpoch")[0].delta < 0),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", repeats, diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", copartitions_missing_topic, diverges=True),
+        Rule("ShareFetch", "UNKNOWN_SERVER_ERROR/NONE", either(has("MaxBytes", -1), repeats), diverges=True),
+        Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", has("FirstOffset", -1), diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", has("Epoch", -1), diverges=True),
+        Rule("ShareFetch", "Responses", both(
+            has("MaxBytes", -1), lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[0])), diverges=True),
+    ],
+    "a topic without a name and an id in Metadata": [
+        Rule("Metadata", "Brokers|ControllerId|Topics|ClusterAuthorizedOperations|UNKNOWN_SERVER_ERROR/NONE", names_no_topic,
+             diverges=True),
+    ],
+    "an ACL filter with a code that does not exist": [
+        Rule("DescribeAcls", "NONE/INVALID_REQUEST",
+             lambda found, _: any(code in (-1, 100) for code in values(found.step.body, *ACL_CODES))),
+    ],
+    "requests that Kafka never answers": [
+        Rule("AddPartitionsToTxn", "no response/NONE", has("Transactions", [])),
+        Rule("WriteTxnMarkers", "no response/NONE", lambda found, _: any(
+            len(indexes) > 1 for indexes in values(found.step.body, "PartitionIndexes")) or repeats(found, _), diverges=True),
     ],
     "requests with two errors": [
         Rule("CreateTopics", "TOPIC_ALREADY_EXISTS/INVALID_(PARTITIONS|REPLICATION_FACTOR|REQUEST|CONFIG)"),
         Rule("JoinGroup", "INCONSISTENT_GROUP_PROTOCOL/UNKNOWN_MEMBER_ID", after("ConsumerGroupHeartbeat", bool)),
-        Rule("Produce", "INVALID_PRODUCER_(ID_MAPPING|EPOCH)/INVALID_REQUIRED_ACKS"),
+        Rule("Produce", "(INVALID_PRODUCER_(ID_MAPPING|EPOCH)|TRANSACTION_ABORTABLE|INVALID_TXN_STATE)/INVALID_REQUIRED_ACKS"),
         Rule("Produce", "(INVALID_PRODUCER_EPOCH|OUT_OF_ORDER_SEQUENCE_NUMBER)/INVALID_(RECORD|TIMESTAMP)", has_batch(is_invalid)),
         Rule("ConsumerGroupHeartbeat", "(UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND|FENCED_INSTANCE_ID)/INVALID_REQUEST", lacks_member_id),
+        Rule("DeleteTopics", "INVALID_REQUEST/UNKNOWN_TOPIC_(OR_PARTITION|ID)", repeats),
+        Rule("JoinGroup", "INCONSISTENT_GROUP_PROTOCOL/UNKNOWN_MEMBER_ID", either(has("Protocols", []), has("ProtocolType", ""))),
+        Rule("JoinGroup", "UNKNOWN_MEMBER_ID/INCONSISTENT_GROUP_PROTOCOL",
+             both(has("Metadata", b""), after("ConsumerGroupHeartbeat", bool))),
+        Rule("AlterPartitionReassignments", "UNKNOWN_TOPIC_OR_PARTITION/INVALID_REPLICA_ASSIGNMENT", has("Replicas", [])),
     ],
     "malformed batches": [
         Rule("Produce", f"{ANY}/INVALID_RECORD", flawed("offset gap", "trailing bytes", "record length", "delete horizon"), diverges=True),
         Rule("Produce", f"{ANY}/INVALID_TIMESTAMP", flawed("max timestamp", "log append time"), diverges=True),
         Rule("Produce", "CORRUPT_MESSAGE/INVALID_RECORD", flawed("magic 3", "magic 1")),
         Rule("Produce", "INVALID_RECORD/CORRUPT_MESSAGE", flawed("cut short")),
+        Rule("Produce", "CORRUPT_MESSAGE/NONE", is_beside_unknown_magic, diverges=True),
     ],
     "header keys that are no UTF-8": [
         Rule("Fetch", r".*\.KeyValueHeaders", lambda found, _: bool(found.kafka == found.semel.replace(b"\x02\xff", b"\x06\xef\xbf\xbd"))),
@@ -218,15 +224,54 @@ RULES: dict[str, list[Rule]] = {
         Rule("DescribeClientQuotas", "INVALID_REQUEST/NONE", lambda found, _: not distinct(found, "EntityType")),
         Rule("StreamsGroupHeartbeat", "NONE/STREAMS_INVALID_TOPOLOGY", repeats, diverges=True),
         Rule("AlterClientQuotas", "NONE/INVALID_REQUEST", lambda found, _: not distinct(found, "EntityType"), diverges=True),
+        Rule("ShareFetch|ShareAcknowledge", "(NONE|INVALID_RECORD_STATE)/INVALID_REQUEST", lambda found, _: any(
+            len(batches) > 1 for batches in values(found.step.body, "AcknowledgementBatches")), diverges=True),
+        Rule("UpdateFeatures", "(NONE|INVALID_UPDATE_VERSION)/INVALID_REQUEST", repeats),
+        Rule("ShareFetch|ShareAcknowledge", "NONE/INVALID_RECORD_STATE", repeats, diverges=True),
+        Rule("StreamsGroupDescribe", r"Groups\.Topology\.Subtopologies\.RepartitionSinkTopics",
+             lambda found, _: bool(found.kafka * 2 == found.semel)),
+        Rule("LeaveGroup", "Members", both(
+            repeats, lambda found, _: found.kafka == ABSENT and found.semel["ErrorCode"] == "UNKNOWN_MEMBER_ID")),
+        Rule("DeleteTopics", "Responses", both(
+            repeats, lambda found, _: all(set(values(response, "ErrorCode")) == {"INVALID_REQUEST"} for response in found.responses))),
     ],
     "a fetch session without partitions": [
         Rule("Fetch", "SessionId", both(sides(True, False), lambda found, _: not values(found.step.body, "Partition")),
              diverges=True),
+        Rule("Fetch", "Responses", both(lambda found, _: found.semel == ABSENT, forgets_what_it_names)),
+    ],
+    "a ShareFetch for 0 bytes": [
+        Rule("ShareFetch", r"Responses(\.Partitions\.(Records|AcquiredRecords))?", both(
+            has("MaxBytes", 0, -1), lambda found, _: found.kafka == ABSENT), diverges=True),
+    ],
+    "a ShareFetch that has its `MaxRecords`": [
+        Rule("ShareFetch", r"Responses\.Partitions\.(Records|AcquiredRecords)", lambda found, _: found.semel == ABSENT
+             and found.step.body.get("ShareAcquireMode") != 1 and is_full(found.responses[1], found.step.body), diverges=True),
+        Rule("ShareFetch", r"Responses\.Partitions", lambda found, _: found.semel == ABSENT and found.kafka["ErrorCode"] != "NONE"
+             and is_full(found.responses[1], found.step.body)),
+        Rule("ShareFetch", "UNKNOWN_TOPIC_OR_PARTITION/NONE",
+             lambda found, _: found.path.endswith(".ErrorCode") and is_full(found.responses[1], found.step.body)),
+    ],
+    "a ShareFetch with a partition that has an error": [
+        Rule("ShareFetch", r"Responses\.Partitions(\.(Records|AcquiredRecords))?",
+             lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[1]), diverges=True),
+    ],
+    "the lag of a share group beyond the log's end": [
+        Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.Lag", lambda found, _: bool(found.kafka < found.semel == 0)),
     ],
     "`LastFetchedEpoch` in a consumer's Fetch": [
         Rule("Fetch",
              r"NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE|Responses\.Partitions\.(DivergingEpoch\.\w+|Records|AbortedTransactions)",
              has("LastFetchedEpoch", 0, 1, 100), diverges=True),
+        Rule("Fetch", "NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE", lambda found, sent: "SessionId" in found.step.body and any(
+            "SessionId" in step.body and max(values(step.body, "LastFetchedEpoch"), default=-1) >= 0 for step in sent), diverges=True),
+    ],
+    "the largest timestamp of records that have none": [
+        Rule("ListOffsets", r"Topics\.Partitions\.(Offset|LeaderEpoch)", both(
+            has("Timestamp", -3), lambda found, _: found.semel == -1 and set(values(found.responses[0], "Timestamp")) == {-1})),
+    ],
+    "a batch with `acks=0` that its transaction's coordinator refuses": [
+        Rule("Produce", "connection closed/NONE", both(has("Acks", 0), has_batch(lambda batch: batch.transactional)), diverges=True),
     ],
     "a commit after an abort, under the epoch before it": [
         Rule("EndTxn", "INVALID_TXN_STATE/PRODUCER_FENCED", lambda found, _: found.step.version >= 5 and found.step.body["Committed"]),
@@ -236,24 +281,51 @@ RULES: dict[str, list[Rule]] = {
             step.api == found.step.api and step.body.get("MemberId") == found.step.body["MemberId"] for step in sent[:-1]), diverges=True),
     ],
     "epochs of KIP-848 groups": [
-        Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup",
-             r"(Groups\.)?(Members\.)?(Member|Group|Assignment)Epoch|GenerationId",
+        Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS,
              both(lambda found, _: bool(found.semel > found.kafka), after("ConsumerGroupHeartbeat", joins_unusually)), diverges=True),
         Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?", has("InstanceId", "static-c1"), diverges=True),
         Rule("ConsumerGroupDescribe", r"Groups\.AssignmentEpoch", lambda found, _: values(found.responses[1], "GroupState") == ["Empty"]),
+        Rule("ConsumerGroupHeartbeat", "MemberEpoch", revokes_again, diverges=True),
+        Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS, both(
+            both(lambda found, _: bool(found.semel > found.kafka), after("ConsumerGroupHeartbeat", bool)),
+            after("JoinGroup", joins_without_topics)), diverges=True),
+        Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe", EPOCHS, leaves_after_topic_changed, diverges=True),
+    ],
+    "a member that joins again under a new instance id": [
+        Rule("ConsumerGroupHeartbeat", "assignment",
+             lambda found, sent: found.kafka == ABSENT and joins_under_new_instance_id(found.step, sent), diverges=True),
+    ],
+    "a static member that another client replaces": [
+        Rule("DescribeGroups", r"Groups\.Members\.ClientId", lambda found, sent: any(
+            step.api == "JoinGroup" and step.actor == found.semel and f"{step.body.get('GroupInstanceId')}-*" in found.at
+            for step in sent)),
     ],
     "a static member with an id that is newer than the group knows": [
         Rule("JoinGroup|SyncGroup|Heartbeat", "FENCED_INSTANCE_ID/UNKNOWN_MEMBER_ID", has("GroupInstanceId", "static-c1", "static-m1")),
     ],
-    "a waiting SyncGroup whose member leaves": [Rule("SyncGroup", "no response/UNKNOWN_MEMBER_ID",
-                                                     lambda _, sent: sent[-1].api == "LeaveGroup")],
+    "a heartbeat under the epoch before": [
+        Rule("ConsumerGroupHeartbeat", "FENCED_MEMBER_EPOCH/NONE", has_previous_epoch, diverges=True),
+    ],
+    "a classic member that replaces the last one of KIP-848": [
+        Rule("JoinGroup", "GenerationId|Leader|Members", lambda found, sent: found.step.body.get("GroupInstanceId") is not None and any(
+            step.body.get("InstanceId") == found.step.body["GroupInstanceId"] and not step.failed for step in sent), diverges=True),
+    ],
+    "a classic member of a KIP-848 group commits under an earlier generation": [
+        Rule("OffsetCommit", "NONE/ILLEGAL_GENERATION", both(has_earlier_generation, after("ConsumerGroupHeartbeat", bool)), diverges=True),
+    ],
+    "a waiting SyncGroup whose member leaves": [Rule("SyncGroup", "no response/UNKNOWN_MEMBER_ID", has_left)],
+    "OffsetFetch with an empty member id and no epoch": [
+        Rule("OffsetFetch", "UNKNOWN_MEMBER_ID/NONE", has_empty_member_id),
+    ],
     "OffsetDelete during a rebalance": [
-        Rule("OffsetDelete", "NONE/GROUP_SUBSCRIBED_TO_TOPIC", after("JoinGroup", lambda step: any(
+        Rule("OffsetDelete", "NONE/GROUP_SUBSCRIBED_TO_TOPIC|GROUP_SUBSCRIBED_TO_TOPIC/NONE", after("JoinGroup", lambda step: any(
             data == b"" or data.body["Topics"] != list(TOPICS) for data in values(step.body, "Metadata"))), diverges=True),
     ],
-    "a transaction that begins with a repeated batch": [
-        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", both(lambda found, _: bool(found.step.body["TransactionalId"]), after(
-            "Produce", lambda step: any(batch.sequence < 0 for batch in values(step.body, "Records")))), diverges=True),
+    "a repeated batch outside of its transaction": [
+        Rule("Produce", "(TRANSACTION_ABORTABLE|INVALID_TXN_STATE|INVALID_PRODUCER_(EPOCH|ID_MAPPING))/NONE", is_stored_already),
+    ],
+    "a transaction that begins with a repeated or refused batch": [
+        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),
     ],
     "a transaction that adds a partition and writes nothing to it": [
         Rule("Produce|Fetch|ListOffsets", r".*\.(BaseOffset|HighWatermark|LastStableOffset|Records|Offset)", ended_without_write,
@@ -278,25 +350,17 @@ RULES: dict[str, list[Rule]] = {
     # Faults
     "fields beside the answer": [
         Rule("CreateTopics", r"Topics\.TopicId", both(sides("some id", "no id"), has("validateOnly", True))),
-        Rule("Produce", r".*\.LogAppendTimeMs", both(lambda found, _: bool(found.semel == -1 and found.kafka != "now"), after(
-            "Produce", lambda step: any(batch.sequence < 0 for batch in values(step.body, "Records"))))),
+        Rule("Produce", r".*\.LogAppendTimeMs", both(
+            lambda found, _: bool(found.semel == -1 and found.kafka != "now"), has_batch(lambda batch: bool(batch.producer)))),
         Rule("ShareAcknowledge", "Responses", has("AcknowledgementBatches", [])),
         Rule("DescribeGroups", r"Groups\.AuthorizedOperations", lambda found, _: found.step.version < 6 and found.semel == -2**31),
-    ],
-    "ListGroups": [Rule("ListGroups", "Groups",
-                        lambda found, _: found.semel == ABSENT and " STABLE " in found.step.body.get("StatesFilter", []))],
-    "a classic member of a KIP-848 group": [
-        Rule("SyncGroup|Heartbeat", "(UNKNOWN_MEMBER_ID|FENCED_INSTANCE_ID)/(NONE|REBALANCE_IN_PROGRESS|ILLEGAL_GENERATION)", both(
-            lambda found, _: found.step.body.get("GroupInstanceId") is not None, after("ConsumerGroupHeartbeat", bool)), diverges=True),
+        Rule("ShareFetch", "Responses", both(
+            has("MaxRecords", 0), lambda found, _: found.kafka == ABSENT and not any(values(found.semel, "AcquiredRecords")))),
     ],
     "a member that unsubscribes while it gives up partitions": [
         Rule("ConsumerGroupHeartbeat", "assignment",
              lambda found, _: found.kafka == ABSENT and found.step.body.get("SubscribedTopicNames") not in (
             None, list(TOPICS)), diverges=True),
-    ],
-    "values that Kafka refuses": [
-        Rule("CreatePartitions", "INVALID_REPLICA_ASSIGNMENT/NONE", has("Assignments", []), diverges=True),
-        Rule("AlterClientQuotas", "INVALID_REQUEST/NONE", has("Value", 1e19), diverges=True),
     ],
     "error codes": [
         Rule("OffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION", after("ShareGroupHeartbeat", bool)),
@@ -306,19 +370,33 @@ RULES: dict[str, list[Rule]] = {
         Rule("DescribeClientQuotas", "UNSUPPORTED_VERSION/INVALID_REQUEST",
              lambda found, _: not set(values(found.step.body, "EntityType")) <= {
             "user", "client-id"}),
-        Rule("TxnOffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
+        Rule("TxnOffsetCommit", "(GROUP_ID_NOT_FOUND|STALE_MEMBER_EPOCH)/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
         Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE"),
     ],
     "a share group's start offsets": [
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.(StartOffset|Lag)", lambda found, _: found.kafka == -1),
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.StartOffset",
              lambda found, _: bool(0 <= found.kafka < found.semel)),
-        Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.(StartOffset|Lag)",
-             both(lambda found, _: found.semel == -1, after("AlterShareGroupOffsets", lambda step: 0 in values(step.body, "StartOffset")))),
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions",
              lambda found, _: found.semel == ABSENT and found.kafka["StartOffset"] == -1),
     ],
 }
+
+
+# Requests that both brokers answer alike and that leave different states, by their rows. Each ends its sequence.
+LAST_STEPS: dict[str, Callable[[Step, list[Step]], bool]] = {
+    "AddPartitionsToTxn without partitions": adds_nothing,
+    "a refused JoinGroup to an empty KIP-848 group": is_refused_by_emptied_group,
+    "a partition or an entity twice in one request": repeats_quota_entity,
+    "a member that joins again under a new instance id": joins_under_new_instance_id,
+    "AlterShareGroupOffsets that sets no offset": sets_no_share_offset,
+}
+ROWS = {*RULES, *LAST_STEPS}
+
+
+def ending(step: Step, sent: list[Step]) -> str | None:
+    """The row by which this step, which is answered, is the last of its sequence."""
+    return next((title for title, holds in LAST_STEPS.items() if holds(step, sent)), None)
 
 
 def rule_for(found: Difference, sent: list[Step]) -> tuple[str, Rule] | None:
@@ -328,4 +406,4 @@ def rule_for(found: Difference, sent: list[Step]) -> tuple[str, Rule] | None:
 def unlike_manual() -> list[str]:
     """The rows that have no rules, and the rules that have no row."""
     section = MANUAL.read_text().partition(HEADING)[2].partition("\n## ")[0]
-    return sorted(set(re.findall(r"(?m)^\| ([^|]+?) \|", section)) ^ set(RULES))
+    return sorted(set(re.findall(r"(?m)^\| ([^|]+?) \|", section)) ^ ROWS)

@@ -144,8 +144,11 @@ class Replay:
         return [found for found in differences(step, *responses) if not known.rule_for(found, self.outcome.sent)]
 
     def judge(self, step: Step, responses: list[Message]) -> None:
-        if self.outcome.sent[-1] is step:
-            self.outcome.sent[-1] = replace(step, failed=any(error != "NONE" for error in values(responses[0], *ERRORS)))
+        answered = replace(step, failed=any(error != "NONE" for error in values(responses[0], *ERRORS)), answer=responses[0])
+        self.outcome.sent = [answered if sent is step else sent for sent in self.outcome.sent]
+        if row := known.ending(answered, self.outcome.sent):
+            self.outcome.listed[row] += 1
+            self.outcome.diverged = True
         if self.trace:
             print(f"{step}\n    Kafka {responses[0]}\n    Semel {'the same' if responses[0] == responses[1] else responses[1]}")
         for found in differences(step, *responses):

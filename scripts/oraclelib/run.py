@@ -79,7 +79,7 @@ def try_seed(pair: Pair, seed: int, plan: Plan, tally: Tally) -> None:
 
 def show(seed: int, outcome: Outcome) -> None:
     print(f"Seed {seed} ({area_of(seed)}) differs:", *(f"    {step}" for step in outcome.sent),
-          *(f"  {found.step.api} {found}" for found in outcome.unexplained[:5]), sep="\n", flush=True)
+          *(f"  {found.step.api} {found}" for found in outcome.unexplained[:12]), sep="\n", flush=True)
 
 
 def report(tally: Tally, seconds: float) -> None:
@@ -94,5 +94,5 @@ def report(tally: Tally, seconds: float) -> None:
             print(f"{title}, with the number of sequences:", *(f"{count:8} {kind}" for kind, count in counts.most_common()), sep="\n")
     print(f"oracle: {tally.sequences} sequences of {tally.sent.total()} requests in {seconds:.0f} s; "
           f"{len({api for api, _ in tally.sent})} of {len(tally.versions)} kinds, {len(tally.sent)} of "
-          f"{sum(map(len, tally.versions.values()))} versions; differences: {len(tally.listed)} of the {len(known.RULES)} listed, "
+          f"{sum(map(len, tally.versions.values()))} versions; differences: {len(tally.listed)} of the {len(known.ROWS)} listed, "
           f"{len(tally.unrepeatable)} not in every replay, {len(tally.unexplained)} unexplained")

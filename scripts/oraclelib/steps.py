@@ -48,6 +48,8 @@ class Step:
     until: Callable[[Message], bool] | None = None
     # Whether Kafka has answered it with an error, once it is sent.
     failed: bool = False
+    # What is compared of Kafka's response, once it has come.
+    answer: Message | None = None
 
     def __str__(self) -> str:
         return f"{self.api} v{self.version}{' by ' if self.actor else ''}{self.actor}{' (repeated)' if self.until else ''} {self.body}"

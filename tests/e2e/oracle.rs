@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use semel_kafka_wire::{ErrorCode as E, messages as m};
+use semel_kafka_wire::{ErrorCode as E, KString, messages as m};
 use semel_model::TopicId;
+use semel_tests::batch::Batch;
 use semel_tests::node::Dev;
 use semel_tests::typed::{Client, is_early};
-use semel_tests::wait;
 use semel_tests::wire::Conn;
+use semel_tests::{clock, wait};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -167,4 +168,191 @@ fn offsets_alone_make_a_group_and_their_metadata_is_counted_in_characters() -> R
     ensure!(commit(-1, "é".repeat(4097))? == E::OffsetMetadataTooLarge);
     ensure!(commit(1, String::new())? == E::UnknownMemberId);
     node.stop()
+}
+
+#[test]
+fn a_topic_that_metadata_names_twice_is_created_and_kafkas_metadata_log_never() -> Result<()> {
+    const RESERVED: &str = "__cluster_metadata";
+    let (mut node, mut client) = started()?;
+    let topics = ["new", "new", RESERVED]
+        .map(|name| m::metadata::MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
+    let request = m::MetadataRequest {
+        topics: Some(topics.into()),
+        allow_auto_topic_creation: true,
+        ..Default::default()
+    };
+    client.ask(12, request.clone())?;
+    let codes: Vec<_> = client.ask(12, request)?.topics.iter().map(|topic| topic.error_code).collect();
+    ensure!(codes == [E::None, E::None, E::UnknownTopicOrPartition], "{codes:?}");
+
+    let topics = vec![m::create_topics::CreatableTopic {
+        name: RESERVED.into(),
+        num_partitions: 1,
+        replication_factor: 1,
+        ..Default::default()
+    }];
+    let created = client.ask(7, m::CreateTopicsRequest { topics, ..Default::default() })?;
+    ensure!(created.topics[0].error_code == E::InvalidRequest, "{created:?}");
+
+    let topics = vec![m::delete_topics::DeleteTopicState { name: Some("".into()), topic_id: TopicId::ZERO }];
+    let deleted =
+        client.ask(6, m::DeleteTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() })?;
+    ensure!(deleted.responses[0].name.as_deref() == Some(""), "{deleted:?}");
+    node.stop()
+}
+
+#[test]
+fn impossible_batches_and_markers_are_not_appended() -> Result<()> {
+    let (mut node, mut client) = started()?;
+    let mut batch = Batch::of(clock::unix_ms(), &[(None, Some(&b"v"[..]))]).encode();
+    batch[..8].copy_from_slice(&7_i64.to_be_bytes());
+    let partition_data = vec![m::produce::PartitionProduceData { index: 0, records: Some(batch.into()) }];
+    let topic_data =
+        vec![m::produce::TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
+    let produced = client
+        .ask(9, m::ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() })?;
+    ensure!(produced.responses[0].partition_responses[0].error_code == E::InvalidRecord, "{produced:?}");
+
+    let markers = vec![m::write_txn_markers::WritableTxnMarker {
+        producer_id: 7,
+        producer_epoch: -1,
+        topics: vec![m::write_txn_markers::WritableTxnMarkerTopic {
+            name: "t".into(),
+            partition_indexes: vec![0],
+        }],
+        ..Default::default()
+    }];
+    let written = client.ask(1, m::WriteTxnMarkersRequest { markers })?;
+    ensure!(written.markers[0].topics[0].partitions[0].error_code == E::InvalidProducerEpoch, "{written:?}");
+    ensure!(client.latest("t", 0, 0)? == 0);
+    node.stop()
+}
+
+#[test]
+fn a_byte_rate_fits_a_long_and_a_groups_settings_need_its_name() -> Result<()> {
+    use m::alter_client_quotas::{EntityData, EntryData, OpData};
+    let (mut node, mut client) = started()?;
+    for (value, expected) in [(1e19, E::InvalidRequest), (9e18, E::None)] {
+        let entries = vec![EntryData {
+            entity: vec![EntityData { entity_type: "user".into(), entity_name: Some("u".into()) }],
+            ops: vec![OpData { key: "producer_byte_rate".into(), value, remove: false }],
+        }];
+        let altered = client.ask(1, m::AlterClientQuotasRequest { entries, validate_only: false })?;
+        ensure!(altered.entries[0].error_code == expected, "{value}: {altered:?}");
+    }
+    let resources =
+        vec![m::describe_configs::DescribeConfigsResource { resource_type: 32, ..Default::default() }];
+    let described = client.ask(4, m::DescribeConfigsRequest { resources, ..Default::default() })?;
+    ensure!(described.results[0].error_code == E::InvalidRequest);
+    node.stop()
+}
+
+#[test]
+fn a_share_offset_that_was_set_in_an_empty_partition_reads_back() -> Result<()> {
+    use m::alter_share_group_offsets as alter;
+    use m::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup as Group;
+    let (mut node, mut client) = started()?;
+    client.find_group("g")?;
+    for start_offset in [0, 5] {
+        let partitions =
+            vec![alter::AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }];
+        let topics = vec![alter::AlterShareGroupOffsetsRequestTopic { topic_name: "t".into(), partitions }];
+        let request = m::AlterShareGroupOffsetsRequest { group_id: "g".into(), topics };
+        ensure!(once_loaded(|| Ok(client.ask(0, request.clone())?.error_code))? == E::None);
+        let groups = vec![Group { group_id: "g".into(), topics: None }];
+        let described = client.ask(1, m::DescribeShareGroupOffsetsRequest { groups })?;
+        ensure!(described.groups[0].topics[0].partitions[0].start_offset == start_offset, "{described:?}");
+    }
+    let listed = client
+        .ask(4, m::ListGroupsRequest { states_filter: vec![" EMPTY ".into()], ..Default::default() })?;
+    ensure!(listed.groups.len() == 1, "{listed:?}");
+    node.stop()
+}
+
+#[test]
+fn a_streams_member_reports_all_kinds_of_tasks_or_none() -> Result<()> {
+    let (mut node, mut client) = started()?;
+    client.find_group("g")?;
+    for (warmup_tasks, expected) in [(None, E::InvalidRequest), (Some(Vec::new()), E::GroupIdNotFound)] {
+        let request = m::StreamsGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: "m".into(),
+            member_epoch: 1,
+            active_tasks: Some(Vec::new()),
+            standby_tasks: Some(Vec::new()),
+            warmup_tasks,
+            ..Default::default()
+        };
+        ensure!(once_loaded(|| Ok(client.ask(0, request.clone())?.error_code))? == expected);
+    }
+    node.stop()
+}
+
+#[test]
+fn a_classic_member_is_known_as_in_kafka() -> Result<()> {
+    let (mut node, mut client) = started()?;
+    client.find_group("g")?;
+    let member_id = classic_member_id(&mut client)?;
+    let leaving =
+        m::leave_group::MemberIdentity { member_id, group_instance_id: Some("i".into()), reason: None };
+    let request = m::LeaveGroupRequest { group_id: "g".into(), members: vec![leaving], ..Default::default() };
+    ensure!(client.ask(5, request)?.members[0].error_code == E::None, "one that has not joined yet");
+
+    let request = m::ConsumerGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: "new".into(),
+        rebalance_timeout_ms: 45_000,
+        subscribed_topic_names: Some(vec!["t".into()]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    ensure!(client.ask(1, request)?.error_code == E::None);
+    let member_id = classic_member_id(&mut client)?;
+    let generation_id = client.ask(9, classic_join(member_id.clone()))?.generation_id;
+    for (instance_id, expected) in [(None, E::None), (Some("i"), E::UnknownMemberId)] {
+        let request = m::HeartbeatRequest {
+            group_id: "g".into(),
+            generation_id,
+            member_id: member_id.clone(),
+            group_instance_id: instance_id.map(Into::into),
+        };
+        ensure!(client.ask(4, request)?.error_code == expected, "{instance_id:?}");
+    }
+    let groups = vec![m::offset_fetch::OffsetFetchRequestGroup {
+        group_id: "g".into(),
+        member_id: Some(member_id),
+        member_epoch: generation_id + 1,
+        topics: None,
+    }];
+    let fetched = client.ask(9, m::OffsetFetchRequest { groups, ..Default::default() })?;
+    ensure!(fetched.groups[0].error_code == E::IllegalGeneration, "{fetched:?}");
+    node.stop()
+}
+
+/// The first response of a coordinator that has loaded its shard.
+fn once_loaded(mut ask: impl FnMut() -> Result<E>) -> Result<E> {
+    wait::until("the group's coordinator", LIMIT, || Ok(Some(ask()?).filter(|code| !is_early(*code))))
+}
+
+/// To the group `g`, with a subscription to `t`.
+fn classic_join(member_id: KString) -> m::JoinGroupRequest {
+    const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
+    let protocol =
+        m::join_group::JoinGroupRequestProtocol { name: "range".into(), metadata: SUBSCRIPTION.into() };
+    m::JoinGroupRequest {
+        group_id: "g".into(),
+        session_timeout_ms: 45_000,
+        rebalance_timeout_ms: 45_000,
+        member_id,
+        protocol_type: "consumer".into(),
+        protocols: vec![protocol],
+        ..Default::default()
+    }
+}
+
+fn classic_member_id(client: &mut Client) -> Result<KString> {
+    wait::until("a member id", LIMIT, || {
+        let joined = client.ask(9, classic_join(KString::default()))?;
+        Ok((joined.error_code == E::MemberIdRequired).then_some(joined.member_id))
+    })
 }

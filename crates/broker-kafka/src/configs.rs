@@ -110,6 +110,9 @@ fn entries(
         }
         kind => {
             let entries = admin.config_entries(context, resource_type(kind)?, name)?.into_iter();
+            if kind == GROUP && name.is_empty() {
+                return Err(Failure::new(ErrorCode::InvalidRequest, "name a group"));
+            }
             entries
                 .map(|entry| describe(entry, request.include_synonyms, request.include_documentation))
                 .collect()

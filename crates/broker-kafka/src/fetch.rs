@@ -85,7 +85,8 @@ fn begin(records: &Arc<Records>, call: &Call, request: &FetchRequest, topics: &[
             let position = FetchPosition {
                 offset: Offset(asked.fetch_offset),
                 max_bytes: bytes(asked.partition_max_bytes),
-                leader_epoch: told(asked.current_leader_epoch),
+                // In this request alone, Kafka takes any negative epoch for none.
+                leader_epoch: told(asked.current_leader_epoch.max(-1)),
             };
             fetch.add(topic_ref(topic, call.version), asked.partition, position);
         }

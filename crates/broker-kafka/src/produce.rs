@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use semel_broker_ops::{Acks, Claim, Cluster, Failure, PendingAppend, Protocol, Receipt, Records, TopicRef};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{
@@ -11,6 +12,7 @@ use semel_kafka_wire::{
         PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
     },
 };
+use semel_record::BatchHeader;
 use tokio::time::Instant;
 
 use crate::{call::Call, leader_hints::LeaderHints, range::Range};
@@ -62,8 +64,7 @@ pub(crate) fn produce(
         };
         let mut answers = Vec::with_capacity(topic.partition_data.len());
         for PartitionProduceData { index, records } in topic.partition_data {
-            let batch = |_| records.ok_or_else(|| Failure::new(ErrorCode::InvalidRecord, "no records"));
-            let answer = match produce.append(named, index, batch) {
+            let answer = match produce.append(named, index, |_| new_batch(records)) {
                 Ok(pending) => match pending.acknowledged() {
                     Some(receipt) => acknowledged(index, &receipt),
                     None => {
@@ -105,6 +106,16 @@ pub(crate) fn produce(
             Reply::later(acknowledge(response, waiting, timeout))
         }
     }
+}
+
+/// As Kafka, refuses a batch that has a place in a log already. One that does not parse is refused later, with its reason.
+fn new_batch(records: Option<Bytes>) -> Result<Bytes, Failure> {
+    let invalid = |why| Failure::new(ErrorCode::InvalidRecord, why);
+    let records = records.ok_or_else(|| invalid("no records"))?;
+    if !records.starts_with(&0_i64.to_be_bytes()) && BatchHeader::parse(&records).is_ok() {
+        return Err(invalid("a new batch must have the base offset 0"));
+    }
+    Ok(records)
 }
 
 /// Waits for every acknowledgement, all against one deadline.

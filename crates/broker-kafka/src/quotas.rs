@@ -133,6 +133,11 @@ fn resource(entry: &alter::EntryData) -> Result<Resource, Failure> {
     let changes = entry.ops.iter().map(|op| {
         let (name, value) = (op.key.to_string(), op.value.to_string());
         if !op.remove {
+            if [quota::PRODUCER_BYTE_RATE, quota::CONSUMER_BYTE_RATE].contains(&&*name)
+                && op.value > i64::MAX as f64
+            {
+                return Err(invalid(format!("{name} must be at most {}", i64::MAX)));
+            }
             validate(&name, &value).map_err(|why| invalid(why.to_string()))?;
         }
         Ok(Change {

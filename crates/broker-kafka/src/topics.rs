@@ -262,9 +262,12 @@ pub(crate) async fn delete_topics(
             .into_iter()
             .map(|result| {
                 let (error_code, error_message) = error_fields(result.error.map(Failure::from));
+                let topic_id = by_id(&result.topic_id);
+                // Only an id that no topic has goes without a name.
+                let has_name = !result.name.is_empty() || topic_id == TopicId::ZERO;
                 DeletableTopicResult {
-                    name: (!result.name.is_empty() || call.version < 6).then(|| KString::from(&*result.name)),
-                    topic_id: by_id(&result.topic_id),
+                    name: has_name.then(|| KString::from(&*result.name)),
+                    topic_id,
                     error_code,
                     error_message,
                 }

@@ -3,7 +3,7 @@ from collections.abc import Callable
 
 from ..draw import Draw
 from ..steps import Step
-from . import cluster, groups, records, security, settings, shares, streams, topics, transactions
+from . import cluster, groups, records, resources, security, settings, shares, streams, topics, transactions
 
 AREAS: dict[str, Callable[[Draw], list[Step]]] = {
     "records": records.sequence,
@@ -19,4 +19,5 @@ AREAS: dict[str, Callable[[Draw], list[Step]]] = {
     "settings": settings.sequence,
     "security": security.sequence,
     "cluster": cluster.sequence,
+    "resources": resources.sequence,
 }

@@ -1,4 +1,4 @@
-"""Requests about the cluster as a whole. None changes it: the nodes and directories that they name don't exist."""
+"""Requests about the cluster as a whole. None changes it: they only validate, or name nodes and directories that don't exist."""
 import uuid
 
 from ..draw import Draw
@@ -7,12 +7,14 @@ from . import records
 from .topics import create_both
 
 DIRECTORY = uuid.UUID(int=1 << 100)
+# The levels of metadata.version are each broker's own.
+FEATURES = ("transaction.version", "group.version", "share.version", "streams.version", "eligible.leader.replicas.version", "kraft.version")
 
 
 def sequence(draw: Draw) -> list[Step]:
     return [create_both(draw),
-            *draw.mix(24, {api_versions: 2, describe_cluster: 2, find_coordinator: 4, records.produce: 1, describe_dirs: 3,
-                                              move_replica: 1, describe_quorum: 2, change_voters: 2, unregister_broker: 1, log_in: 2})]
+            *draw.mix(24, {api_versions: 2, describe_cluster: 2, find_coordinator: 4, records.produce: 1, describe_dirs: 3, move_replica: 1,
+                           describe_quorum: 2, change_voters: 2, unregister_broker: 1, log_in: 2, update_features: 4})]
 
 
 def api_versions(draw: Draw) -> Step:
@@ -54,6 +56,15 @@ def change_voters(draw: Draw) -> Step:
 
 def unregister_broker(draw: Draw) -> Step:
     return draw.step("UnregisterBroker", {"BrokerId": draw.pick(7, -1)})
+
+
+def update_features(draw: Draw) -> Step:
+    """Version 0 cannot only validate, so it asks for a level that no feature has."""
+    validates = draw.chance(0.7)
+    updates = [{"Feature": draw.mostly(name, "unknown.version", ""), "MaxVersionLevel": draw.pick(0, 1, 1, 2, 3, -1) if validates else 100,
+                "AllowDowngrade": draw.chance(0.5), "UpgradeType": draw.mostly(draw.pick(1, 2, 3), 0, 4)} for name in draw.some(FEATURES)]
+    body = {"FeatureUpdates": draw.mostly(updates, [], updates[:1] * 2), "ValidateOnly": validates}
+    return draw.exact("UpdateFeatures", body, first=int(validates))
 
 
 def log_in(draw: Draw) -> Step:

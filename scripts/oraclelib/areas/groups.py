@@ -86,9 +86,11 @@ def join(draw: Draw, member: str) -> Step:
     metadata = Embedded("ConsumerProtocolSubscription", draw.mostly(3, 0, 1, 2), {"Topics": subscription(draw)})
     protocols = [{"Name": name, "Metadata": draw.mostly(metadata, metadata, b"")}
                  for name in draw.mostly(["range"], ["range", "sticky"], ["sticky"])]
+    # A KIP-848 group takes any id for a new member's, and the order of two classic members' ids is random.
+    unknown = "unknown" if draw.classic_members == CLASSIC else Ref("member id", member)
     return draw.step("JoinGroup", {
         "GroupId": GROUP, "SessionTimeoutMs": draw.mostly(TIMEOUT_MS, 5_999, 1_800_001), "RebalanceTimeoutMs": TIMEOUT_MS,
-        "MemberId": draw.mostly(Ref("member id", member), "unknown"), "GroupInstanceId": instance(draw, member),
+        "MemberId": draw.mostly(Ref("member id", member), unknown), "GroupInstanceId": instance(draw, member),
         "ProtocolType": draw.mostly("consumer", "consumer", "connect"), "Protocols": protocols, "Reason": None},
         member, first=5 if member in draw.static_members else draw.pick(0, 4, 4))
 

@@ -71,7 +71,7 @@ fn long_semel_is_upgraded_to_a_release_by_kafkas_tool() -> Result<()> {
     };
     let upgrade = format!("upgrade --release-version {release}");
     let dry_run = format!("{upgrade} --dry-run");
-    ensure!(update(&mut client, &[("group.version", 0)], false)?.0 == E::None);
+    ensure!(update(&mut client, &[("group.version", 0), ("share.version", 1)], false)?.0 == E::None);
     let told = features(&dry_run)?.ok()?;
     ensure!(told.contains("group.version can be upgraded to 1"), "{told}");
     ensure!(!levels(&mut client)?.contains_key("group.version"));

@@ -1,7 +1,7 @@
 //! Creating, growing and deleting topics.
 
 use semel_acl::{CLUSTER, Operation, Resource};
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
@@ -19,6 +19,9 @@ use semel_service::{
 
 use super::Admin;
 use crate::context::RequestContext;
+
+/// A log directory with a partition of this name is taken for Kafka's, and a node does not start on it.
+const KAFKA_METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The topic that a deletion names, if it is known here.
 fn named<'a>(image: &'a ClusterImage, by: Option<&By>) -> Option<&'a Topic> {
@@ -72,8 +75,15 @@ impl Admin {
             return Vec::new();
         }
         let image = self.membership.metadata.image();
-        let missing = names.filter(|name| image.topic_by_name(name).is_none());
-        missing.filter_map(|name| TopicName::new(name).ok()).filter(|name| !name.is_internal()).collect()
+        // Each once: the controller refuses a name that a request has twice.
+        let missing: BTreeSet<_> = names
+            .filter(|name| image.topic_by_name(name).is_none() && *name != KAFKA_METADATA_TOPIC)
+            .collect();
+        missing
+            .into_iter()
+            .filter_map(|name| TopicName::new(name).ok())
+            .filter(|name| !name.is_internal())
+            .collect()
     }
 
     /// Each topic has its own result.
@@ -87,6 +97,11 @@ impl Admin {
             (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
         let admit = |topic: &v1::NewTopic| {
             rights.require_unless(Operation::Create, Operation::Create, Resource::topic(&topic.name))?;
+            if topic.name == KAFKA_METADATA_TOPIC {
+                let why =
+                    format!("{KAFKA_METADATA_TOPIC} is the name of Kafka's metadata log: choose another");
+                return Err(Failure::new(ErrorCode::InvalidRequest, why));
+            }
             if !is_real || image.topic_by_name(&topic.name).is_some() {
                 return Ok(());
             }

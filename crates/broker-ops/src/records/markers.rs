@@ -7,7 +7,7 @@ use bytes::Bytes;
 use semel_broker_replicas::{Coordinated, Ending, Failure, Partition, Written};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
-use semel_model::{Offset, PartitionIndex, ProducerId};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use semel_partition::{Lease, TransactionVersion};
 use semel_proto::internal::v1::{WriteMarkersRequest, write_markers_request};
 use semel_record::{Batches, Outcome};
@@ -45,7 +45,9 @@ impl Records {
         ending: &Ending,
     ) -> Result<(), Failure> {
         self.access.of(context).require_unless(Operation::Alter, Operation::ClusterAction, CLUSTER)?;
-
+        if ending.producer_epoch < ProducerEpoch::FIRST {
+            return Err(Failure::new(ErrorCode::InvalidProducerEpoch, "no producer has a negative epoch"));
+        }
         match CoordinatorKind::of_topic(topic) {
             Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending).await,
             // No user's transaction is in there.

@@ -222,9 +222,9 @@ async fn offsets_of(
         let topic_id = id_of(&image, &topic_name);
         let partitions = partitions.into_iter().map(|partition_index| {
             let of = place(topic_id, partition_index);
-            // As in Kafka, a group is nowhere in a partition that never had a record.
-            let kept =
-                kept.get(&of).filter(|_| ends.get(&of).copied().flatten().is_none_or(|end| end.get() > 0));
+            // As in Kafka, a group that has only looked at a partition that never had a record is nowhere in it.
+            let is_unwritten = ends.get(&of) == Some(&Some(Offset(0)));
+            let kept = kept.get(&of).filter(|kept| !is_unwritten || kept.leader_epoch == LeaderEpoch::NONE);
             offsets::DescribeShareGroupOffsetsResponsePartition {
                 partition_index,
                 start_offset: kept.map_or(-1, |kept| kept.progress.start_offset()),

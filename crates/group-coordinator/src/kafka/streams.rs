@@ -35,6 +35,16 @@ pub(super) async fn heartbeat<S: Shards>(
             .flat_map(|part| tasks_of(&part.subtopology_id, part.partitions.iter().copied()))
             .collect()
     };
+    let are_given =
+        [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks].map(Option::is_some);
+    if are_given.contains(&true) && are_given.contains(&false) {
+        return Ok(heartbeat::StreamsGroupHeartbeatResponse {
+            error_code: ErrorCode::InvalidRequest,
+            error_message: Some("Active, standby and warm-up tasks must be given together.".into()),
+            status: Some(Vec::new()),
+            ..Default::default()
+        });
+    }
     let owned = request.active_tasks.zip(request.standby_tasks);
     let beat = Heartbeat {
         group_id: group(&request.group_id),

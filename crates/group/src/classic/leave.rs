@@ -56,7 +56,7 @@ impl Group {
 impl Turn<'_> {
     fn take_out(&mut self, leaving: &Leaving) -> Result<(), Error> {
         let id = match (&leaving.member_id, &leaving.instance_id) {
-            (Some(id), None) if self.group().pending.contains(id) => {
+            (Some(id), _) if self.group().pending.contains(id) => {
                 self.edit().pending.remove(id);
                 self.end_session(id);
                 return Ok(());

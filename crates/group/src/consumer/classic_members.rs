@@ -205,7 +205,8 @@ impl ConsumerGroup {
     ) -> Result<(&Arc<Member>, Arc<Current>), Error> {
         match instance_id.map(|instance_id| self.statics.get(instance_id)) {
             Some(Some(holder)) if holder != id => return Err(Error::FencedInstanceId),
-            Some(_) | None => {}
+            Some(None) => return Err(Error::UnknownMemberId),
+            Some(Some(_)) | None => {}
         }
         let member =
             self.members.get(id).filter(|member| member.classic.is_some()).ok_or(Error::UnknownMemberId)?;

@@ -50,13 +50,16 @@ impl ConsumerGroup {
         }
     }
 
-    /// Errors: `UNKNOWN_MEMBER_ID`, `STALE_MEMBER_EPOCH`.
+    /// Errors: `UNKNOWN_MEMBER_ID`; `STALE_MEMBER_EPOCH`, or `ILLEGAL_GENERATION` for a member of the classic protocol.
     pub(crate) fn check_fetch(&self, member_id: &MemberId, epoch: i32) -> Result<(), Error> {
         if member_id.is_empty() && epoch < 0 {
             return Ok(());
         }
         let current = self.currents.get(member_id).ok_or(Error::UnknownMemberId)?;
-        if current.epoch == epoch { Ok(()) } else { Err(Error::StaleMemberEpoch) }
+        if current.epoch == epoch {
+            return Ok(());
+        }
+        Err(if self.goes_by_epochs(member_id) { Error::StaleMemberEpoch } else { Error::IllegalGeneration })
     }
 }
 

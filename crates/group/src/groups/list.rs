@@ -12,7 +12,7 @@ use crate::{
 /// Which groups the shard has. Answered [`Reply::Listed`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListGroups {
-    /// Kafka's names, in any case; empty: all.
+    /// Kafka's names, in any case and with any space around them; empty: all.
     pub states: Vec<String>,
     /// `classic`, `consumer`, `streams` or `share`, in any case; empty: all.
     pub types: Vec<String>,
@@ -36,6 +36,7 @@ impl Group {
         let accepts = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
         };
+        let states: Vec<_> = request.states.iter().map(|state| state.trim().to_owned()).collect();
         let none: Arc<str> = Arc::from("");
         let with_protocol = self.groups.iter().map(|(group_id, group)| {
             let (group_type, state) = group.names();
@@ -52,9 +53,9 @@ impl Group {
             state: "Empty",
             group_type: "classic",
         });
-        let groups = with_protocol.chain(bare).filter(|group| {
-            accepts(&request.states, group.state) && accepts(&request.types, group.group_type)
-        });
+        let groups = with_protocol
+            .chain(bare)
+            .filter(|group| accepts(&states, group.state) && accepts(&request.types, group.group_type));
         Outcome::read(Reply::Listed(groups.collect()))
     }
 }

@@ -36,7 +36,7 @@ pub enum Request {
 pub struct Kept {
     /// Of the last write; it wraps around.
     pub state_epoch: i32,
-    /// Of the last leader that took it.
+    /// Of the last leader that took it; [`LeaderEpoch::NONE`] if none has since it was set.
     pub leader_epoch: LeaderEpoch,
     /// How far the group is.
     pub progress: Progress,
@@ -87,8 +87,8 @@ impl Group {
                     return Err(Error::NonEmptyGroup);
                 }
                 let starts = starts.into_iter().map(|(of, start)| {
-                    let leader_epoch = known(of).map_or(LeaderEpoch::NONE, |kept| kept.leader_epoch);
-                    let kept = Kept { state_epoch: drawn, leader_epoch, progress: Progress::of(start.0, []) };
+                    let progress = Progress::of(start.0, []);
+                    let kept = Kept { state_epoch: drawn, leader_epoch: LeaderEpoch::NONE, progress };
                     Change::Progress(of, Some(Arc::new(kept)))
                 });
                 done(starts.chain(group.is_none().then_some(Change::Epoch(Some(0)))).collect())
