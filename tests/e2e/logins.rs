@@ -162,6 +162,38 @@ fn a_certificate_is_the_user_that_the_rules_make_of_it() -> Result<()> {
 }
 
 #[test]
+fn semel_gives_each_certificate_its_own_quota() -> Result<()> {
+    let secrets = Secrets::new()?;
+    let tls = format!("--tls-dir={}", secrets.path(""));
+    let mut node = secrets.node(&format!("{tls} --set=ssl.client.auth=required"))?;
+    let semel = |words: &str| {
+        let mut command = Command::new(binary("semel")?);
+        command.arg(format!("--server={}", node.addresses().grpc)).arg(&tls);
+        command.args(["--node-secret-file", &secrets.path("node.secret")]).args(words.split(' '));
+        tools::run(command, None, LIMIT)?.ok()
+    };
+    semel("topic create t")?;
+    semel("quota set --user CN=shop,OU=Services --produce 1000")?;
+    fs::write(secrets.path("record"), [b'x'; 100_000])?;
+    let is_throttled = |name: &str| {
+        let mut command =
+            kcat(&["-P", "-v", "-t", "t", "-b", &node.kafka().to_string(), "-Xsecurity.protocol=SSL"]);
+        for (setting, file) in
+            [("ca", "ca.crt"), ("certificate", &format!("{name}.crt")), ("key", &format!("{name}.key"))]
+        {
+            command.arg(format!("-Xssl.{setting}.location={}", secrets.path(file)));
+        }
+        command.arg(secrets.path("record"));
+        let output = tools::run(command, None, LIMIT)?;
+        ensure!(output.code == Some(0), "{output:?}");
+        Ok(output.stderr.contains("throttled"))
+    };
+    wait::until("the quota of the subject", LIMIT, || Ok(is_throttled("shop")?.then_some(())))?;
+    ensure!(!is_throttled("guest")?, "a client rests for another");
+    node.stop()
+}
+
+#[test]
 fn a_connection_lasts_as_long_as_its_newest_token() -> Result<()> {
     let secrets = Secrets::new()?;
     let mut node = secrets.node("--set=sasl.enabled.mechanisms=OAUTHBEARER")?;
