@@ -3,8 +3,8 @@
 # Nothing but the program, the shared libraries it names, its bill of materials and licences: no shell, no package, no root.
 
 FROM scratch AS base
-# An empty folder of the user's own, so that a new volume is one too.
-COPY --chown=65532:65532 state/ /var/lib/
+# An empty folder of the user's own, so that a new volume is one too. An assigned uid has the group 0, which may write there as well.
+COPY --chown=65532:0 state/ /var/lib/
 ENV PATH=/usr/bin
 USER 65532:65532
 

@@ -21,6 +21,10 @@ numPartitions: null
 # true once that serves. Then no controller can begin a second cluster, and upgrades are prepared as Helm's are.
 begun: null
 
+# The revision of the release that gets Helm 4's --force-conflicts, which the chart can't see. Any other upgrade that would end in a field
+# conflict is refused before anything changes, and coordinators keep the number of `kubectl scale`.
+forceConflicts: 0
+
 # Raise the cluster's metadata.version once every pod runs this release. After that no earlier release can join: set it to false for as
 # long as you may want to go back.
 raiseMetadataVersion: true
@@ -43,6 +47,10 @@ controller:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 broker:
   # More: a balance plan runs after the upgrade. Fewer: the brokers that go are emptied before it, or it is refused.
@@ -73,6 +81,10 @@ broker:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
   # Kafka clients outside of the Kubernetes cluster. They come to the one of `listeners` that is `external`. Without `listeners`, all
   # Kafka clients are told these addresses, those inside too.
   external:
@@ -117,6 +129,10 @@ transactionCoordinator:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 groupCoordinator:
   replicas: 2
@@ -129,6 +145,10 @@ groupCoordinator:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Where pods of one kind may stand together.
 spread:
@@ -136,6 +156,28 @@ spread:
   nodes: required
   # preferred or required: evenly over zones, as far as nodes have the label topology.kubernetes.io/zone.
   zones: preferred
+
+# Who the pods run as.
+podUser:
+  # true: pods name no ids, and the cluster must give them a user and an fsGroup, as OpenShift does. Default: true on OpenShift, unless
+  # an id is set here. Tools that only render must be told.
+  assigned: null
+  # Default: 65532.
+  uid: null
+  # The default of both is the uid. Volumes and Secrets belong to fsGroup.
+  gid: null
+  fsGroup: null
+
+# Entries of env, envFrom, volumes and volumeMounts, as Kubernetes has them, for the nodes, the console and the toolbox. Each of these has
+# the same four values for itself; there, an entry replaces one of the same name, or a mount at the same path.
+extraEnv: []
+# - {name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/collector/ca.crt}
+extraEnvFrom: []
+# - secretRef: {name: collector-token}
+extraVolumes: []
+# - {name: collector, configMap: {name: collector-ca}}
+extraVolumeMounts: []
+# - {name: collector, mountPath: /etc/collector, readOnly: true}
 
 # Made after the installation and kept as written here; partitions and replicas can be raised. What isn't listed is left alone.
 topics: []
@@ -246,10 +288,18 @@ console:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # A pod for `kubectl exec deploy/semel-toolbox -- semel …`; its log is what happens in the cluster.
 toolbox:
   enabled: true
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumes: []
+  extraVolumeMounts: []
 
 # Also when the release is uninstalled or brokers are removed. false: with the release goes the data.
 keepVolumes: true
@@ -280,3 +330,5 @@ monitoring:
 
 # Of the Kubernetes cluster.
 clusterDomain: cluster.local
+# Pods listen on IPv6 and IPv4, and Services get each family that the cluster has. Needed where IPv6 is the first or the only one.
+ipv6: false

@@ -44,6 +44,20 @@ REFUSED = [
     ("console.enabled=true,nodes.secretName=node", "no listener asks for SCRAM"),
     ("acls.enabled=true", "gRPC would be a way round every ACL"),
     (r"broker.settings.authorizer\.class\.name=x", "use the value acls.enabled"),
+    ("podUser.uid=0", "at '/podUser/uid': minimum"),
+    ("podUser.assigned=true,podUser.gid=0", "leaves the ids to the cluster"),
+    ("extraEnv[0].name=A,extraEnv[0].value=1", "at '/extraEnv/0/value': got number, want string"),
+    ("extraEnv[0].name=A,extraEnv[1].name=A", "has A twice"),
+    ("groupCoordinator.extraEnv[0].name=POD_IP", "extraEnv of the group-coordinator must not have POD_IP"),
+    ("broker.extraEnv[0].name=SEMEL_SETTINGS__SEMEL_ACL_MODE", "the chart sets that by its other values"),
+    ("broker.extraVolumes[0].name=data,broker.extraVolumes[0].emptyDir.medium=Memory", "the name data is taken"),
+    ("extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a", "extraVolumes has no a"),
+    ("extraVolumeMounts[0].mountPath=/etc/semel/,extraVolumeMounts[0].name=collector", "is taken", f"--values={VALUES}/platform.yaml"),
+    ("extraVolumeMounts[0].mountPath=/var/lib/semel/broker,extraVolumeMounts[0].name=collector", "is taken",
+     f"--values={VALUES}/platform.yaml"),
+    ("broker.extraEnv[0].name=SEMEL_LOG_DIRS", "the chart sets that by its other values"),
+    ("tls.secretName=tls,nodes.secretName=node,users.required=false,"
+     "listeners[0].name=a,listeners[0].port=9092,listeners[0].protocol=SSL,listeners[0].clientAuth=required", "users.required is false"),
     *((setting, answer, f"--values={VALUES}/secured.yaml") for setting, answer in [
         ("nodes.authentication=log", "gRPC would be a way round every ACL"),
         ("acls.enabled=false", "would protect nothing"),
@@ -122,6 +136,8 @@ def lint():
             fail("the chart renders something else; if that is right: scripts/kube golden")
     check_names()
     check_addresses()
+    # As a key whose entries are commented out.
+    helm("template", "semel", CHART, KUBERNETES, "--set=groupCoordinator.settings=null,transactionCoordinator.settings=null,users.required=null")
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         list(pool.map(lambda case: check_refused(*case), REFUSED))
     subprocess.run([ROOT / "scripts/dashboards", "--check"], check=True)

@@ -4,10 +4,11 @@ import os
 import pathlib
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 
-from .tools import ROOT, fail, run, tool, version
+from .tools import ROOT, fail, programs, run, tool, version
 
 # Hard anti-affinity puts three brokers on three nodes.
 NODES = 3
@@ -30,6 +31,14 @@ def helm_program():
     return tool("helm")
 
 
+def helm4_program(may_build):
+    """Helm 4 from .tools; None if it is not to be had. Without micromamba it has to be built, which takes minutes."""
+    program = ROOT / ".tools/bin/helm4"
+    if may_build or shutil.which("micromamba"):
+        subprocess.run([ROOT / "scripts/tools", "helm4"], stdout=sys.stderr)
+    return program if program.exists() else None
+
+
 class Cluster:
     """Where the chart is installed: `namespace` is this run's own."""
 
@@ -48,6 +57,10 @@ class Cluster:
 
     def helm(self, *words, **options):
         return run(*self.helm_words, *words, f"--namespace={self.namespace}", **options)
+
+    def words_of(self, helm):
+        """What runs another Helm against this cluster."""
+        return [*self.node_words, helm] if self.node_words else [helm, *self.helm_words[1:]]
 
     def image(self, program):
         return f"{self.registry}/{program}:{self.tag}"
@@ -76,7 +89,7 @@ class Cluster:
         return value
 
 
-def find():
+def find(nodes=NODES):
     """The cluster to use, with Semel's images in it; None if there is none."""
     if config := os.environ.get("KUBE_TEST_CONFIG"):
         registry = os.environ.get("KUBE_REGISTRY") or fail("set KUBE_REGISTRY to where the cluster finds Semel's images")
@@ -87,10 +100,9 @@ def find():
     if not script or os.geteuid() != 0:
         return None
     run(script, "deps")
-    programs = os.environ.get("SEMEL_BIN_DIR") or ROOT / "target/release"
-    images = run(ROOT / "scripts/images", "--bin", programs, "--output", LOCAL / "semel-images").splitlines()
+    images = run(ROOT / "scripts/images", "--bin", programs(), "--output", LOCAL / "semel-images").splitlines()
     with tempfile.TemporaryDirectory() as elsewhere:
-        again = run(ROOT / "scripts/images", "--bin", programs, "--output", elsewhere, "semel-controller").split()[1]
+        again = run(ROOT / "scripts/images", "--bin", programs(), "--output", elsewhere, "semel-controller").split()[1]
     if not any(again in line for line in images):
         fail("the same program gave another image when it was built again")
     is_up = run(script, "status", LOCAL, check=False).returncode == 0
@@ -106,12 +118,12 @@ def find():
     if not is_up:
         # What it starts must not hold this process's pipes.
         with tempfile.TemporaryFile() as said:
-            if subprocess.run([script, "up", LOCAL, str(NODES)], stdout=said, stderr=said).returncode:
+            if subprocess.run([script, "up", LOCAL, str(nodes)], stdout=said, stderr=said).returncode:
                 said.seek(0)
                 fail(f"the local cluster did not start:\n{said.read().decode()}")
     found = Cluster([script, "kubectl", LOCAL], [script, "helm", LOCAL], "localhost", version(), is_ours=not is_up,
                     node=[script, "exec", LOCAL])
-    for node in range(1, NODES + 1):
+    for node in range(1, nodes + 1):
         found.kubectl("label", "--overwrite", f"node/node{node}", f"topology.kubernetes.io/zone={node}")
     return found
 

@@ -172,9 +172,9 @@ def upgrade(found, *settings):
     found.helm("upgrade", "semel", chart.CHART, "--reuse-values", "--wait", "--timeout=15m", *settings)
 
 
-def replace_disks(found):
+def replace_disks(found, disks=(("broker-1", "20Gi"), ("controller-1", "2Gi"))):
     """A dead disk's claim and pod are deleted; until the new ones serve, with a volume as large as the first."""
-    for name, size in ("broker-1", "20Gi"), ("controller-1", "2Gi"):
+    for name, size in disks:
         objects = f"pvc/data-semel-{name}", f"pod/semel-{name}"
         old = [one["metadata"]["uid"] for one in found.get(*objects)["items"]]
         found.kubectl("delete", *objects)

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+from typing import NoReturn
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 
@@ -14,7 +15,12 @@ def version():
     return re.search(r'^\[workspace\.package\][^[]*?^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
 
 
-def fail(text):
+def programs():
+    """The folder of Semel's programs."""
+    return pathlib.Path(os.environ.get("SEMEL_BIN_DIR") or ROOT / "target/release").absolute()
+
+
+def fail(text) -> NoReturn:
     sys.exit(f"kube: {text}")
 
 

@@ -14,7 +14,7 @@ from .tools import fail
 
 # By group and version: the resources that the chart looks up, with their kinds.
 RESOURCES = {
-    "v1": {"configmaps": "ConfigMap", "secrets": "Secret"},
+    "v1": {"configmaps": "ConfigMap", "secrets": "Secret", "persistentvolumeclaims": "PersistentVolumeClaim"},
     "apps/v1": {"statefulsets": "StatefulSet", "deployments": "Deployment"},
 }
 PLAIN = "listeners[0].name=plain,listeners[0].port=9092,listeners[0].protocol=PLAINTEXT"
@@ -151,6 +151,35 @@ def check_principals(server: ApiServer) -> None:
         fail(f"the wrong principals are applied: {seen}")
 
 
+def check_conflicts(server: ApiServer) -> None:
+    """Under server-side apply no upgrade changes a field that another manager has set. procedures.py has the real API server's word."""
+    def replicas(settings: str) -> str:
+        deployment = server.render(settings).partition("kind: Deployment\nmetadata:\n  name: semel-group-coordinator")[2]
+        return deployment.partition("\nspec:\n")[2].partition("  strategy:")[0].strip()
+
+    def take(kind: str, name: str, manager: str, spec: dict[str, Any], fields: dict[str, Any]) -> None:
+        taken = server.objects[kind, name]
+        taken["spec"].update(spec)
+        entry = {"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": fields}}
+        taken["metadata"].update(managedFields=[entry], annotations={"semel/replicas": "2"})
+
+    autoscaled, forced = "groupCoordinator.autoscaling.enabled=true", "forceConflicts=1"
+    server.install("")
+    take("Deployment", "semel-group-coordinator", "kubectl", {"replicas": 4}, {"f:replicas": {}})
+    seen = [replicas(""), replicas(autoscaled)]
+    server.objects["StatefulSet", "semel-broker"]["metadata"]["managedFields"] = [{"manager": "helm", "operation": "Apply"}]
+    seen += [replicas(""), replicas(autoscaled), replicas("groupCoordinator.replicas=4"), replicas(forced)]
+    if seen != ["replicas: 2", "replicas: 4", "replicas: 4", "", "replicas: 4", "replicas: 2"]:
+        fail(f"the wrong numbers follow `kubectl scale`: {seen}")
+    server.render("groupCoordinator.replicas=3", "kubectl has set spec.replicas of semel-group-coordinator to 4, and the values have 3")
+    take("PersistentVolumeClaim", "data-semel-controller-3", "kube-controller-manager",
+         {"resources": {"requests": {"storage": "2Gi"}}}, {"f:resources": {"f:requests": {"f:storage": {}}}})
+    server.render("controller.storage.size=4Gi", "of data-semel-controller-3 to 2Gi, and the values have 4Gi")
+    server.render(f"controller.storage.size=4Gi,{forced}")
+    server.render("controller.storage.size=4Gi,forceConflicts=2", "--force-conflicts --set forceConflicts=1")
+    server.render("broker.storage.size=30Gi")
+
+
 def check() -> None:
     with api_server() as server:
         for running, settings, refusal in REFUSED:
@@ -158,4 +187,5 @@ def check() -> None:
             server.render(settings, refusal)
         check_steps(server)
         check_principals(server)
+        check_conflicts(server)
     print(f"kube: chart: {len(STEPS)} steps close a running cluster, {len(REFUSED)} upgrades refused by name")

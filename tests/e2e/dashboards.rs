@@ -16,9 +16,14 @@ use serde_json::Value;
 const LIMIT: Duration = Duration::from_secs(60);
 /// What Prometheus adds to each series, and `le` of histograms.
 const ADDED: [&str; 4] = ["namespace", "instance", "job", "le"];
-/// A node without logins and ACLs has no series of these, so their labels are taken from its catalog.
-const OF_SECURED: [&str; 3] =
-    ["semel_kafka_logins_total", "semel_acl_denials_total", "semel_oauthbearer_jwks_keys"];
+/// A node without logins, ACLs and dead letters has no series of these, so their labels are taken from its catalog.
+const FROM_CATALOG: [&str; 5] = [
+    "semel_share_dead_letters_waiting",
+    "semel_share_dead_letter_failures_total",
+    "semel_kafka_logins_total",
+    "semel_acl_denials_total",
+    "semel_oauthbearer_jwks_keys",
+];
 
 /// Labels by metric.
 type Served = BTreeMap<String, BTreeSet<String>>;
@@ -32,7 +37,7 @@ fn scrape(http: SocketAddr) -> Result<Served> {
     let (_, catalog) = semel_tests::http::get(http, "/metrics/catalog")?;
     for line in catalog.lines() {
         if let [name, _, labels, _] = line.split('\t').collect::<Vec<_>>()[..]
-            && OF_SECURED.contains(&name)
+            && FROM_CATALOG.contains(&name)
         {
             served.insert(name.to_owned(), labels.split(',').map(str::to_owned).collect());
         }

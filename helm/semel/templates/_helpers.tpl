@@ -32,6 +32,29 @@ helm.sh/chart: {{ .root.Chart.Name }}-{{ .root.Chart.Version }}
 {{ include "semel.fullname" .root }}-controller-{{ .id }}.{{ include "semel.domain" (dict "root" .root "component" "controller") }}:9191
 {{- end }}
 
+{{- /* All addresses of a pod. A socket on [::] takes IPv4 too, but a kernel without IPv6 has none. */ -}}
+{{- define "semel.anyHost" -}}
+{{- if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end -}}
+{{- end }}
+
+{{- /* TOML tables for listeners whose default is IPv4. Takes a list: the chart's context, and the ports by table. */ -}}
+{{- define "semel.listenOnIpv6" -}}
+{{- if (first .).Values.ipv6 }}
+{{- range $table, $port := last . }}
+
+[{{ $table }}]
+listen = "[::]:{{ $port }}"
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* In a Service's spec. */ -}}
+{{- define "semel.ipFamilies" -}}
+{{- if .Values.ipv6 }}
+  ipFamilyPolicy: PreferDualStack
+{{- end }}
+{{- end }}
+
 {{- /* A TOML list of all controllers. */ -}}
 {{- define "semel.controllers" -}}
 {{- $root := . -}}
@@ -59,7 +82,7 @@ helm.sh/chart: {{ .root.Chart.Name }}-{{ .root.Chart.Version }}
 {{- /* A cluster-wide setting from any role's `settings`, or nothing. Takes the root and the name. */ -}}
 {{- define "semel.setting" -}}
 {{- $values := (first .).Values }}
-{{- $all := merge dict $values.broker.settings $values.transactionCoordinator.settings $values.groupCoordinator.settings }}
+{{- $all := merge dict $values.broker.settings ($values.transactionCoordinator.settings | default dict) ($values.groupCoordinator.settings | default dict) }}
 {{- get $all (last .) | toString | trim | replace "_" "" -}}
 {{- end }}
 
@@ -103,9 +126,16 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
+  {{- /* OpenShift gives each namespace a range of ids, and refuses a pod that asks for another. */}}
+  {{- $user := .Values.podUser | default dict }}
+  {{- $hasIds := without (list $user.uid $user.gid $user.fsGroup) nil | empty | not }}
+  {{- if and $user.assigned $hasIds }}{{ fail "podUser.assigned leaves the ids to the cluster: take out podUser.uid, gid and fsGroup" }}{{ end }}
+  {{- if not (kindIs "bool" $user.assigned | ternary $user.assigned (and (not $hasIds) (.Capabilities.APIVersions.Has "security.openshift.io/v1"))) }}
+  {{- $uid := $user.uid | default 65532 }}
+  runAsUser: {{ int64 $uid }}
+  runAsGroup: {{ kindIs "invalid" $user.gid | ternary $uid $user.gid | int64 }}
+  fsGroup: {{ kindIs "invalid" $user.fsGroup | ternary $uid $user.fsGroup | int64 }}
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
 {{- with .Values.image.pullSecrets }}

@@ -47,7 +47,7 @@
 {{- $bound := list }}
 {{- $protocols := list }}
 {{- range $all }}
-{{- $bound = append $bound (printf "%s://0.0.0.0:%v" (upper .name) .port) }}
+{{- $bound = append $bound (printf "%s://%s:%v" (upper .name) (include "semel.anyHost" $) .port) }}
 {{- $protocols = append $protocols (printf "%s:%s" (upper .name) .protocol) }}
 {{- if .mechanisms }}
 listener.name.{{ .name }}.sasl.enabled.mechanisms: {{ join "," .mechanisms }}

@@ -22,13 +22,14 @@ stop-patience-seconds = {{ .root.Values.broker.stopPatienceSeconds }}
 {{- if not .root.Values.listeners }}
 
 [kafka]
-listen = "0.0.0.0:9092"
+listen = "{{ include "semel.anyHost" .root }}:9092"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9092"
 {{- end }}
 
 [grpc]
-listen = "0.0.0.0:9190"
+listen = "{{ include "semel.anyHost" .root }}:9190"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9190"
+{{- include "semel.listenOnIpv6" (list .root (dict "http" 9290)) }}
 {{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 
 {{ include "semel.settings" (merge dict .root.Values.broker.settings $security (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
@@ -42,6 +43,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "semel.labels" $this | nindent 4 }}
 data:
+  {{- include "semel.protectionKeys" $this }}
   broker.toml: |
     controllers = {{ include "semel.controllers" . }}
     {{- $config | nindent 4 }}
@@ -54,6 +56,7 @@ metadata:
   labels: {{- include "semel.labels" $this | nindent 4 }}
 spec:
   clusterIP: None
+  {{- include "semel.ipFamilies" $ }}
   # A broker that catches up may lead other partitions already.
   publishNotReadyAddresses: true
   selector: {{- include "semel.selector" $this | nindent 4 }}
@@ -71,6 +74,7 @@ metadata:
   name: {{ include "semel.fullname" . }}
   labels: {{- include "semel.labels" (dict "root" . "component" "client") | nindent 4 }}
 spec:
+  {{- include "semel.ipFamilies" $ }}
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
     {{- range $listeners }}
@@ -130,6 +134,8 @@ spec:
             - name: SEMEL_KAFKA__ADVERTISED
               value: {{ include "semel.externalAddress" . | quote }}
             {{- end }}
+            {{- include "semel.extra" (list "extraEnv" $this 12) }}
+          {{- include "semel.extra" (list "envFrom" $this 10) }}
           ports:
             {{- range $listeners }}
             - {name: {{ .portName }}, containerPort: {{ .port }}}
@@ -149,13 +155,15 @@ spec:
             {{- end }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
+            {{- include "semel.extra" (list "extraVolumeMounts" $this 12) }}
       volumes:
         {{- include "semel.secretVolumes" (list $ 8) }}
         {{- range $name, $secret := $certificates }}
         - {name: {{ $name }}, secret: {secretName: {{ quote $secret }}, defaultMode: 0440}}
         {{- end }}
         - name: config
-          configMap: {name: {{ $name }}}
+          {{- include "semel.configVolume" (list $this "broker.toml") | nindent 10 }}
+        {{- include "semel.extra" (list "extraVolumes" $this 8) }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -176,6 +184,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ $external.type }}
+  {{- include "semel.ipFamilies" $ }}
   {{- if $isOne }}
   # Also while it catches up: it may lead other partitions already.
   publishNotReadyAddresses: true

@@ -55,6 +55,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "semel.labels" $this | nindent 4 }}
 spec:
+  {{- include "semel.ipFamilies" $ }}
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
     - {name: {{ $scheme }}, port: 9390, targetPort: console, appProtocol: {{ $scheme }}}
@@ -85,7 +86,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - console
-            - --listen=0.0.0.0:9390
+            - --listen={{ include "semel.anyHost" . }}:9390
             {{- $inside := printf "%s.%s" $name .Release.Namespace }}
             - --allow-host={{ $name }},{{ $inside }},{{ $inside }}.svc,{{ $inside }}.svc.{{ .Values.clusterDomain }}
             - --login={{ join "," $values.login }}
@@ -120,6 +121,8 @@ spec:
             {{- end }}
             - name: SEMEL_SERVER
               value: {{ $full }}:9190
+            {{- include "semel.extra" (list "extraEnv" $this 12) }}
+          {{- include "semel.extra" (list "envFrom" $this 10) }}
           ports:
             - {name: console, containerPort: 9390}
           {{- /* Ready also while the cluster is down: that is when it is wanted. */}}
@@ -130,16 +133,20 @@ spec:
           {{- end }}
           resources: {{- toYaml $values.resources | nindent 12 }}
           {{- include "semel.containerSecurity" . | nindent 10 }}
-          {{- with $secrets }}
+          {{- if or $secrets (include "semel.extraVolumeMounts" $this) }}
           volumeMounts:
-            {{- range $volume, $_ := . }}
+            {{- range $volume, $_ := $secrets }}
             - {name: {{ $volume }}, mountPath: /etc/semel-{{ $volume }}, readOnly: true}
             {{- end }}
+            {{- include "semel.extra" (list "extraVolumeMounts" $this 12) }}
+          {{- end }}
+      {{- if or $secrets (include "semel.extraVolumes" $this) }}
       volumes:
-        {{- range $volume, $secret := . }}
+        {{- range $volume, $secret := $secrets }}
         - {name: {{ $volume }}, secret: {{ merge (dict "defaultMode" 288) $secret | toJson }}}
         {{- end }}
-          {{- end }}
+        {{- include "semel.extra" (list "extraVolumes" $this 8) }}
+      {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
 apiVersion: networking.k8s.io/v1

@@ -5,6 +5,7 @@
 data = "/var/lib/semel/controller"
 num-partitions = {{ include "semel.numPartitions" .root }}
 default-replication-factor = {{ include "semel.defaultReplicationFactor" .root }}
+{{- include "semel.listenOnIpv6" (list .root (dict "grpc" 9191 "http" 9291)) }}
 {{- with merge dict (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 
 {{ include "semel.settings" . }}
@@ -21,6 +22,7 @@ metadata:
   annotations:
     semel/founders: {{ $founders | quote }}
 data:
+  {{- include "semel.protectionKeys" $this }}
   controller.toml: |
     # For whoever has no log and is not among [voters].
     join = {{ include "semel.controllers" . }}
@@ -41,6 +43,7 @@ metadata:
   labels: {{- include "semel.labels" $this | nindent 4 }}
 spec:
   clusterIP: None
+  {{- include "semel.ipFamilies" $ }}
   # They find each other before they are ready.
   publishNotReadyAddresses: true
   selector: {{- include "semel.selector" $this | nindent 4 }}
@@ -91,6 +94,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_NAME).{{ include "semel.domain" $this }}:9191
+            {{- include "semel.extra" (list "extraEnv" $this 12) }}
+          {{- include "semel.extra" (list "envFrom" $this 10) }}
           ports:
             - {name: grpc, containerPort: 9191}
             - {name: http, containerPort: 9291}
@@ -101,10 +106,12 @@ spec:
             {{- include "semel.secretMounts" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
+            {{- include "semel.extra" (list "extraVolumeMounts" $this 12) }}
       volumes:
         {{- include "semel.secretVolumes" (list $ 8) }}
         - name: config
-          configMap: {name: {{ $name }}}
+          {{- include "semel.configVolume" (list $this "controller.toml") | nindent 10 }}
+        {{- include "semel.extra" (list "extraVolumes" $this 8) }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:

@@ -6,7 +6,8 @@
 }}
 {{- $this := merge (dict "root" $) $kind }}
 {{- $name := printf "%s-%s" (include "semel.fullname" $) .component }}
-{{- $config := printf "%s\n\n%s" (include "semel.settings" (merge dict .values.settings (include "semel.nodeSettings" $ | fromYaml))) (include "semel.telemetry" $) }}
+{{- $config := printf "%s\n\n%s" (include "semel.settings" (merge dict (.values.settings | default dict) (include "semel.nodeSettings" $ | fromYaml))) (include "semel.telemetry" $) }}
+{{- $config = print $config (include "semel.listenOnIpv6" (list $ (pick . "grpc" "http"))) }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -14,6 +15,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "semel.labels" $this | nindent 4 }}
 data:
+  {{- include "semel.protectionKeys" $this }}
   coordinator.toml: |
     controllers = {{ include "semel.controllers" $ }}
     checkpoints = "/var/lib/semel"
@@ -27,6 +29,7 @@ metadata:
   labels: {{- include "semel.labels" $this | nindent 4 }}
 spec:
   clusterIP: None
+  {{- include "semel.ipFamilies" $ }}
   selector: {{- include "semel.selector" $this | nindent 4 }}
   ports:
     - {name: grpc, port: {{ .grpc }}, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
@@ -39,14 +42,11 @@ kind: Deployment
 metadata:
   name: {{ $name }}
   labels: {{- include "semel.labels" $this | nindent 4 }}
+  annotations:
+    semel/replicas: {{ include "semel.askedReplicas" $this | quote }}
 spec:
-  {{- if not (or .values.autoscaling.enabled .values.autoscaling.keda.enabled) }}
-  replicas: {{ .values.replicas }}
-  {{- else }}
-  {{- /* The upgrade that turns an autoscaler on would take the number away, and one pod would be left. */}}
-  {{- with lookup "apps/v1" "Deployment" $.Release.Namespace $name }}
-  replicas: {{ .spec.replicas }}
-  {{- end }}
+  {{- with include "semel.coordinatorReplicas" $this }}
+  replicas: {{ . }}
   {{- end }}
   strategy:
     # With hard anti-affinity there may be no node for one more.
@@ -77,6 +77,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):{{ .grpc }}
+            {{- include "semel.extra" (list "extraEnv" $this 12) }}
+          {{- include "semel.extra" (list "envFrom" $this 10) }}
           ports:
             - {name: grpc, containerPort: {{ .grpc }}}
             - {name: http, containerPort: {{ .http }}}
@@ -87,13 +89,15 @@ spec:
             {{- include "semel.secretMounts" (list $ 12) }}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: checkpoints, mountPath: /var/lib/semel}
+            {{- include "semel.extra" (list "extraVolumeMounts" $this 12) }}
       volumes:
         {{- include "semel.secretVolumes" (list $ 8) }}
         - name: config
-          configMap: {name: {{ $name }}}
+          {{- include "semel.configVolume" (list $this "coordinator.toml") | nindent 10 }}
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
+        {{- include "semel.extra" (list "extraVolumes" $this 8) }}
 {{- with .values.autoscaling }}
 {{- if .keda.enabled }}
 ---

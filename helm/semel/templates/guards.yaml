@@ -56,7 +56,7 @@
 {{- else if and (not $hasTls) (or (ne .clientAuth "none") .principalMappingRules .tlsSecretName) }}{{ $wrong = printf "%s has no certificates: use SSL or SASL_SSL" .protocol }}
 {{- else if and $hasTls (eq $tls "off") (not .tlsSecretName) }}{{ $wrong = printf "%s needs a certificate: set tls.secretName, tls.issuer.name or its tlsSecretName" .protocol }}
 {{- else if and (or .mechanisms (ne .clientAuth "none")) (eq $node "off") }}{{ $wrong = printf "gRPC would be a way round its logins: %s" $identify }}
-{{- else if and .mechanisms (not $.Values.users.required) }}{{ $wrong = "it asks for a login, and users.required is false" }}
+{{- else if and .hasLogin (not $.Values.users.required) }}{{ $wrong = "it asks for a login, and users.required is false" }}
 {{- else if and .external (not $.Values.broker.external.enabled) }}{{ $wrong = "it is external: set broker.external.enabled=true" }}
 {{- end }}
 {{- if $wrong }}{{ fail (printf "listener %s: %s" .name $wrong) }}{{ end }}

@@ -13,6 +13,13 @@ terminationGracePeriodSeconds: 2
 {{- define "semel.tool" }}
 image: {{ include "semel.image" (dict "root" . "program" "semel") }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources:
+  requests: {cpu: 50m, memory: 64Mi}
+  limits: {memory: 512Mi}
+{{ include "semel.containerSecurity" . }}
+# What it said last is in the pod's status.
+terminationMessagePolicy: FallbackToLogsOnError
+{{- /* Last, so that the toolbox can add to it. */}}
 env:
   {{- if ne (include "semel.tlsStep" .) "accept" }}
   {{- include "semel.tlsEnv" (list $ 2) }}
@@ -22,17 +29,12 @@ env:
   {{- end }}
   - name: SEMEL_SERVER
     value: {{ include "semel.fullname" . }}:9190
-resources:
-  requests: {cpu: 50m, memory: 64Mi}
-  limits: {memory: 512Mi}
-{{ include "semel.containerSecurity" . }}
-# What it said last is in the pod's status.
-terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- $full := include "semel.fullname" . }}
 {{- $tool := dict "root" . "component" "tool" }}
 {{- $hasAcls := include "semel.aclsToApply" . | fromJson }}
 {{- if .Values.toolbox.enabled }}
+{{- $toolbox := dict "root" . "component" "toolbox" "values" .Values.toolbox }}
 # The command line at hand (kubectl exec), and what happens in the cluster as its log.
 apiVersion: apps/v1
 kind: Deployment
@@ -55,13 +57,17 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           {{- include "semel.tool" . | nindent 10 }}
+            {{- include "semel.extra" (list "extraEnv" $toolbox 12) }}
+          {{- include "semel.extra" (list "envFrom" $toolbox 10) }}
           volumeMounts:
             {{- include "semel.secretMounts" (list $ 12) }}
             - {name: scratch, mountPath: /tmp}
+            {{- include "semel.extra" (list "extraVolumeMounts" $toolbox 12) }}
       volumes:
         {{- include "semel.secretVolumes" (list $ 8) }}
         - name: scratch
           emptyDir: {}
+        {{- include "semel.extra" (list "extraVolumes" $toolbox 8) }}
 ---
 {{- end }}
 {{- $isHelm := kindIs "invalid" .Values.begun }}
@@ -97,6 +103,20 @@ spec:
       labels: {{- include "semel.labels" $tool | nindent 8 }}
     spec:
       {{- include "semel.toolPod" $tool | nindent 6 }}
+      {{- with and (not $isHelm) (include "semel.lockEnvFrom" (dict "root" $ "component" "broker")) }}
+      # A lock that would stop a node stops the sync, before anything changes.
+      initContainers:
+        - name: locks
+          image: {{ include "semel.image" (dict "root" $ "program" "semel-controller") }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          args: [--check-config]
+          envFrom: {{- trim . | nindent 12 }}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          {{- include "semel.containerSecurity" $ | nindent 10 }}
+          terminationMessagePolicy: FallbackToLogsOnError
+      {{- end }}
       containers:
         - name: make-way
           args:

@@ -99,3 +99,19 @@ tests:
               summary: ACLs deny more than one request a second
               description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
               runbook: docs/runbooks.md#semelrequestsaredenied
+  - name: dead letters that fail count, those that are merely on their way do not
+    interval: 1m
+    input_series:
+      - {series: 'semel_share_dead_letters_waiting{namespace="log", group="stuck"}', values: 3x20}
+      - {series: 'semel_share_dead_letter_failures_total{namespace="log", group="stuck"}', values: 0+12x20}
+      - {series: 'semel_share_dead_letters_waiting{namespace="log", group="busy"}', values: 3x20}
+      - {series: 'semel_share_dead_letter_failures_total{namespace="log", group="busy"}', values: 1x20}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: SemelDeadLettersWait
+        exp_alerts:
+          - exp_labels: {severity: ticket, namespace: log, group: stuck}
+            exp_annotations:
+              summary: The dead letters of the share group stuck cannot be written
+              description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
+              runbook: docs/runbooks.md#semeldeadletterswait

@@ -539,6 +539,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -597,6 +599,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9192
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9192}
             - {name: http, containerPort: 9292}
@@ -630,7 +635,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-transaction-coordinator}
+          configMap:
+            name: semel-transaction-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -647,6 +653,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -705,6 +713,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9193
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9193}
             - {name: http, containerPort: 9293}
@@ -738,7 +749,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-group-coordinator}
+          configMap:
+            name: semel-group-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -788,9 +800,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -800,6 +809,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -879,6 +891,12 @@ spec:
             # Empty is no rack.
             - name: SEMEL_RACK
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
+            - configMapRef: {name: semel-lock-logins, optional: true}
+            - configMapRef: {name: semel-lock-listener-tls, optional: true}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: grpc, containerPort: 9190}
@@ -916,7 +934,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-broker}
+          configMap:
+            name: semel-broker
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1000,6 +1019,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_NAME).semel-controller.log.svc.cluster.local:9191
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
           ports:
             - {name: grpc, containerPort: 9191}
             - {name: http, containerPort: 9291}
@@ -1033,7 +1056,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-controller}
+          configMap:
+            name: semel-controller
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1077,9 +1101,6 @@ spec:
       
       image: localhost/semel:0.1.0
       imagePullPolicy: IfNotPresent
-      env:
-        - name: SEMEL_SERVER
-          value: semel:9190
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 512Mi}
@@ -1089,6 +1110,9 @@ spec:
         capabilities: {drop: [ALL]}
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
+      env:
+        - name: SEMEL_SERVER
+          value: semel:9190
       volumeMounts:
         - {name: books, mountPath: /tmp}
   volumes:
@@ -1146,9 +1170,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1158,6 +1179,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -1216,9 +1240,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1228,6 +1249,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:

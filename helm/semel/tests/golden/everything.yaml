@@ -100,6 +100,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
+  has-logins: "yes"
+  has-listener-tls: "yes"
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191", "semel-controller-4.semel-controller.log.svc.cluster.local:9191", "semel-controller-5.semel-controller.log.svc.cluster.local:9191"]
     log-dirs = ["/var/lib/semel/broker"]
@@ -139,6 +142,7 @@ metadata:
   annotations:
     semel/founders: "0"
 data:
+  has-tls: "yes"
   controller.toml: |
     # For whoever has no log and is not among [voters].
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191", "semel-controller-4.semel-controller.log.svc.cluster.local:9191", "semel-controller-5.semel-controller.log.svc.cluster.local:9191"]
@@ -164,6 +168,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191", "semel-controller-4.semel-controller.log.svc.cluster.local:9191", "semel-controller-5.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
@@ -187,6 +192,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191", "semel-controller-4.semel-controller.log.svc.cluster.local:9191", "semel-controller-5.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
@@ -197,6 +203,59 @@ data:
     log-filter = "info,semel_partition=debug"
     log-format = "json"
     otlp-endpoint = "http://collector:4317"
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-tls
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has TLS, and the chart's values have none. Put them back; or, if that is meant, first apply tls.mode=prefer, then accept
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-logins
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has logins, and the chart's values have none. Put them back; or, if that is meant, first apply users.required=false
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-listener-tls
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
 ---
 # Source: semel/templates/monitoring.yaml
 apiVersion: v1
@@ -691,6 +750,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "autoscaled"
 spec:
   strategy:
     # With hard anti-affinity there may be no node for one more.
@@ -752,6 +813,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9192
+          envFrom:
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9192}
             - {name: http, containerPort: 9292}
@@ -787,7 +850,11 @@ spec:
       volumes:
         - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-transaction-coordinator}
+          configMap:
+            name: semel-transaction-coordinator
+            items:
+              - {key: coordinator.toml, path: coordinator.toml}
+              - {key: has-tls, path: has-tls}
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -804,6 +871,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "autoscaled"
 spec:
   strategy:
     # With hard anti-affinity there may be no node for one more.
@@ -865,6 +934,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9193
+          envFrom:
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9193}
             - {name: http, containerPort: 9293}
@@ -900,7 +971,11 @@ spec:
       volumes:
         - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-group-coordinator}
+          configMap:
+            name: semel-group-coordinator
+            items:
+              - {key: coordinator.toml, path: coordinator.toml}
+              - {key: has-tls, path: has-tls}
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -1019,6 +1094,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - name: SEMEL_KAFKA__ADVERTISED
               value: "kafka-{id}.example.com:9094"
+          envFrom:
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: grpc, containerPort: 9190}
@@ -1058,7 +1136,12 @@ spec:
       volumes:
         - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-broker}
+          configMap:
+            name: semel-broker
+            items:
+              - {key: broker.toml, path: broker.toml}
+              - {key: has-tls, path: has-tls}
+              - {key: has-logins, path: has-logins}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1147,6 +1230,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_NAME).semel-controller.log.svc.cluster.local:9191
+          envFrom:
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
           ports:
             - {name: grpc, containerPort: 9191}
             - {name: http, containerPort: 9291}
@@ -1182,7 +1268,11 @@ spec:
       volumes:
         - {name: tls, secret: {secretName: "semel-tls", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-controller}
+          configMap:
+            name: semel-controller
+            items:
+              - {key: controller.toml, path: controller.toml}
+              - {key: has-tls, path: has-tls}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1574,11 +1664,6 @@ spec:
       
       image: registry.example/semel/semel:0.1.0-rc.1
       imagePullPolicy: IfNotPresent
-      env:
-        - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-        - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-        - name: SEMEL_SERVER
-          value: semel:9190
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 512Mi}
@@ -1588,6 +1673,11 @@ spec:
         capabilities: {drop: [ALL]}
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
+      env:
+        - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+        - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+        - name: SEMEL_SERVER
+          value: semel:9190
       volumeMounts:
         - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
         - {name: books, mountPath: /tmp}
@@ -1639,6 +1729,23 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       imagePullSecrets:
         - name: registry
+      # A lock that would stop a node stops the sync, before anything changes.
+      initContainers:
+        - name: locks
+          image: registry.example/semel/semel-controller:0.1.0-rc.1
+          imagePullPolicy: IfNotPresent
+          args: [--check-config]
+          envFrom:
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
+          resources:
+            requests: {cpu: 50m, memory: 64Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
       containers:
         - name: make-way
           args:
@@ -1651,11 +1758,6 @@ spec:
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1665,6 +1767,11 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: scratch, mountPath: /tmp}
@@ -1729,11 +1836,6 @@ spec:
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1743,6 +1845,11 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: scratch, mountPath: /tmp}
@@ -1752,11 +1859,6 @@ spec:
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1766,6 +1868,11 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: topics, mountPath: /etc/semel, readOnly: true}
@@ -1774,11 +1881,6 @@ spec:
           
           image: registry.example/semel/semel:0.1.0-rc.1
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1788,6 +1890,11 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: users, mountPath: /etc/semel, readOnly: true}

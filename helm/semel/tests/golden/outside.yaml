@@ -676,6 +676,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -734,6 +736,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9192
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9192}
             - {name: http, containerPort: 9292}
@@ -767,7 +772,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-transaction-coordinator}
+          configMap:
+            name: semel-transaction-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -784,6 +790,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -842,6 +850,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9193
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9193}
             - {name: http, containerPort: 9293}
@@ -875,7 +886,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-group-coordinator}
+          configMap:
+            name: semel-group-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -925,9 +937,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -937,6 +946,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -1020,6 +1032,12 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - name: SEMEL_KAFKA__ADVERTISED
               value: "$(HOST_IP):{31093+id}"
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
+            - configMapRef: {name: semel-lock-logins, optional: true}
+            - configMapRef: {name: semel-lock-listener-tls, optional: true}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: grpc, containerPort: 9190}
@@ -1057,7 +1075,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-broker}
+          configMap:
+            name: semel-broker
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1141,6 +1160,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_NAME).semel-controller.log.svc.cluster.local:9191
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
           ports:
             - {name: grpc, containerPort: 9191}
             - {name: http, containerPort: 9291}
@@ -1174,7 +1197,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-controller}
+          configMap:
+            name: semel-controller
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1218,9 +1242,6 @@ spec:
       
       image: localhost/semel:0.1.0
       imagePullPolicy: IfNotPresent
-      env:
-        - name: SEMEL_SERVER
-          value: semel:9190
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 512Mi}
@@ -1230,6 +1251,9 @@ spec:
         capabilities: {drop: [ALL]}
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
+      env:
+        - name: SEMEL_SERVER
+          value: semel:9190
       volumeMounts:
         - {name: books, mountPath: /tmp}
   volumes:
@@ -1287,9 +1311,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1299,6 +1320,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -1357,9 +1381,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1369,6 +1390,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:

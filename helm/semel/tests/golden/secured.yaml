@@ -304,6 +304,11 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
+  has-nodes: "yes"
+  has-acls: "yes"
+  has-logins: "yes"
+  has-listener-tls: "yes"
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     log-dirs = ["/var/lib/semel/broker"]
@@ -353,6 +358,9 @@ metadata:
   annotations:
     semel/founders: "3"
 data:
+  has-tls: "yes"
+  has-nodes: "yes"
+  has-acls: "yes"
   controller.toml: |
     # For whoever has no log and is not among [voters].
     join = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -391,6 +399,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
+  has-nodes: "yes"
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
@@ -416,6 +426,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
 data:
+  has-tls: "yes"
+  has-nodes: "yes"
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
     checkpoints = "/var/lib/semel"
@@ -427,6 +439,99 @@ data:
     [telemetry]
     log-filter = "info"
     log-format = "json"
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-tls
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has TLS, and the chart's values have none. Put them back; or, if that is meant, first apply tls.mode=prefer, then accept
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-nodes
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has a node identity, and the chart's values have none. Put them back; or, if that is meant, first apply nodes.authentication=log
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-acls
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has ACLs, and the chart's values have none. Put them back; or, if that is meant, first apply acls.mode=log
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-logins
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
+  annotations:
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+data:
+  # No address, so the node ends with this text.
+  SEMEL_HTTP__LISTEN: >-
+    LOCKED: this cluster has logins, and the chart's values have none. Put them back; or, if that is meant, first apply users.required=false
+---
+# Source: semel/templates/locks.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: semel-lock-listener-tls
+  labels:
+    app.kubernetes.io/name: semel
+    app.kubernetes.io/instance: semel
+    app.kubernetes.io/component: lock
+    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: semel-0.1.0
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
@@ -887,6 +992,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -984,7 +1091,12 @@ spec:
         - {name: tls, secret: {secretName: "certificate", defaultMode: 0440}}
         - {name: node, secret: {secretName: "node", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-transaction-coordinator}
+          configMap:
+            name: semel-transaction-coordinator
+            items:
+              - {key: coordinator.toml, path: coordinator.toml}
+              - {key: has-tls, path: has-tls}
+              - {key: has-nodes, path: has-nodes}
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -1001,6 +1113,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "2"
 spec:
   replicas: 2
   strategy:
@@ -1098,7 +1212,12 @@ spec:
         - {name: tls, secret: {secretName: "certificate", defaultMode: 0440}}
         - {name: node, secret: {secretName: "node", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-group-coordinator}
+          configMap:
+            name: semel-group-coordinator
+            items:
+              - {key: coordinator.toml, path: coordinator.toml}
+              - {key: has-tls, path: has-tls}
+              - {key: has-nodes, path: has-nodes}
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -1148,12 +1267,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1163,6 +1276,12 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
@@ -1299,7 +1418,14 @@ spec:
         - {name: listener-external, secret: {secretName: "public", defaultMode: 0440}}
         - {name: oidc, secret: {secretName: "login-ca", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-broker}
+          configMap:
+            name: semel-broker
+            items:
+              - {key: broker.toml, path: broker.toml}
+              - {key: has-tls, path: has-tls}
+              - {key: has-nodes, path: has-nodes}
+              - {key: has-acls, path: has-acls}
+              - {key: has-logins, path: has-logins}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1422,7 +1548,13 @@ spec:
         - {name: tls, secret: {secretName: "certificate", defaultMode: 0440}}
         - {name: node, secret: {secretName: "node", defaultMode: 0440}}
         - name: config
-          configMap: {name: semel-controller}
+          configMap:
+            name: semel-controller
+            items:
+              - {key: controller.toml, path: controller.toml}
+              - {key: has-tls, path: has-tls}
+              - {key: has-nodes, path: has-nodes}
+              - {key: has-acls, path: has-acls}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1486,12 +1618,6 @@ spec:
       
       image: localhost/semel:0.1.0
       imagePullPolicy: IfNotPresent
-      env:
-        - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-        - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-        - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-        - name: SEMEL_SERVER
-          value: semel:9190
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 512Mi}
@@ -1501,6 +1627,12 @@ spec:
         capabilities: {drop: [ALL]}
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
+      env:
+        - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+        - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+        - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+        - name: SEMEL_SERVER
+          value: semel:9190
       volumeMounts:
         - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
         - {name: node, mountPath: /etc/semel-node, readOnly: true}
@@ -1562,12 +1694,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1577,6 +1703,12 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
@@ -1639,12 +1771,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1654,6 +1780,12 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
@@ -1664,12 +1796,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1679,6 +1805,12 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
@@ -1688,12 +1820,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
-            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
-            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1703,6 +1829,12 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - {name: SEMEL_TLS__DIR, value: /etc/semel-tls}
+            - {name: SEMEL_TLS__SERVER_NAME, value: semel.log.svc}
+            - {name: SEMEL_NODE_SECRET_FILE, value: /etc/semel-node/secret}
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}

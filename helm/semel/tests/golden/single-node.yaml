@@ -599,6 +599,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "1"
 spec:
   replicas: 1
   strategy:
@@ -659,6 +661,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9192
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9192}
             - {name: http, containerPort: 9292}
@@ -692,7 +697,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-transaction-coordinator}
+          configMap:
+            name: semel-transaction-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -709,6 +715,8 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: semel-0.1.0
+  annotations:
+    semel/replicas: "1"
 spec:
   replicas: 1
   strategy:
@@ -769,6 +777,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_IP):9193
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
           ports:
             - {name: grpc, containerPort: 9193}
             - {name: http, containerPort: 9293}
@@ -802,7 +813,8 @@ spec:
             - {name: checkpoints, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-group-coordinator}
+          configMap:
+            name: semel-group-coordinator
         # Spares reading whole logs when a container, not the pod, starts again.
         - name: checkpoints
           emptyDir: {}
@@ -852,9 +864,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -864,6 +873,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -945,6 +957,12 @@ spec:
             # Empty is no rack.
             - name: SEMEL_RACK
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
+            - configMapRef: {name: semel-lock-logins, optional: true}
+            - configMapRef: {name: semel-lock-listener-tls, optional: true}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: grpc, containerPort: 9190}
@@ -982,7 +1000,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-broker}
+          configMap:
+            name: semel-broker
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1068,6 +1087,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: SEMEL_GRPC__ADVERTISED
               value: $(POD_NAME).semel-controller.log.svc.cluster.local:9191
+          envFrom:
+            - configMapRef: {name: semel-lock-tls, optional: true}
+            - configMapRef: {name: semel-lock-nodes, optional: true}
+            - configMapRef: {name: semel-lock-acls, optional: true}
           ports:
             - {name: grpc, containerPort: 9191}
             - {name: http, containerPort: 9291}
@@ -1101,7 +1124,8 @@ spec:
             - {name: data, mountPath: /var/lib/semel}
       volumes:
         - name: config
-          configMap: {name: semel-controller}
+          configMap:
+            name: semel-controller
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   # The claims exist already, see above. One that is deleted with its pod, because its disk has died, is made again by this.
   volumeClaimTemplates:
@@ -1145,9 +1169,6 @@ spec:
       
       image: localhost/semel:0.1.0
       imagePullPolicy: IfNotPresent
-      env:
-        - name: SEMEL_SERVER
-          value: semel:9190
       resources:
         requests: {cpu: 50m, memory: 64Mi}
         limits: {memory: 512Mi}
@@ -1157,6 +1178,9 @@ spec:
         capabilities: {drop: [ALL]}
       # What it said last is in the pod's status.
       terminationMessagePolicy: FallbackToLogsOnError
+      env:
+        - name: SEMEL_SERVER
+          value: semel:9190
       volumeMounts:
         - {name: books, mountPath: /tmp}
   volumes:
@@ -1214,9 +1238,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1226,6 +1247,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
@@ -1284,9 +1308,6 @@ spec:
           
           image: localhost/semel:0.1.0
           imagePullPolicy: IfNotPresent
-          env:
-            - name: SEMEL_SERVER
-              value: semel:9190
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 512Mi}
@@ -1296,6 +1317,9 @@ spec:
             capabilities: {drop: [ALL]}
           # What it said last is in the pod's status.
           terminationMessagePolicy: FallbackToLogsOnError
+          env:
+            - name: SEMEL_SERVER
+              value: semel:9190
           volumeMounts:
             - {name: scratch, mountPath: /tmp}
       volumes:
