@@ -161,7 +161,8 @@ fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> 
     await_failure(http, 3)?;
     ensure!(start_offset(&mut client)? == Some(0) && read(node.kafka(), DLQ, 0)?.is_empty());
     ensure!(client.delete_before("t", 0, 1)?.0 == E::None);
-    client.set_configs(2, DLQ, &[ENABLED, ("cleanup.policy", "compact,delete")])?;
+    let compacted = [("errors.deadletterqueue.group.enable", "true"), ("cleanup.policy", "compact,delete")];
+    client.set_configs(2, DLQ, &compacted)?;
     wait::until("the compacted topic's refusal", LIMIT, || {
         Ok(node.process()?.tail().contains("would lose letters").then_some(()))
     })?;

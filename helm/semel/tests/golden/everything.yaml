@@ -1501,6 +1501,16 @@ spec:
             summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
             description: 'See which: semel cluster health. End one: semel txn abort.'
             runbook: docs/runbooks.md#semeltransactionopentoolong
+        - alert: SemelDeadLettersWait
+          expr: |
+            sum by (namespace, group) (semel_share_dead_letters_waiting) > 0
+              and sum by (namespace, group) (increase(semel_share_dead_letter_failures_total[2m])) > 0
+          for: 5m
+          labels: {severity: ticket}
+          annotations:
+            summary: 'The dead letters of the share group {{ $labels.group }} cannot be written'
+            description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
+            runbook: docs/runbooks.md#semeldeadletterswait
         - alert: SemelCertificateNeedsRenewal
           expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
           for: 10m
