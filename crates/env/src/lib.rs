@@ -30,5 +30,5 @@ pub use clock::{Clock, RealClock};
 pub use descriptors::DescriptorUse;
 pub use disk::{DirEntry, Disk, DiskFile, Open, Space};
 pub use entropy::{Entropy, RealEntropy};
-pub use memory::keep_freed_memory;
+pub use memory::{keep_freed_memory, prefetch};
 pub use real::{RealDisk, RealFile, RealLock};

@@ -1,4 +1,4 @@
-//! The allocator of the C library, as far as it must be told what a server does.
+//! What the allocator of the C library and the processor's cache must be told about a server.
 
 /// Lets the allocator keep freed memory that will be wanted again in a moment: single pieces up to `bytes`, and at most
 /// as much for each thread that allocates.
@@ -16,4 +16,18 @@ pub fn keep_freed_memory(bytes: i32) {
     }
     #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
     let _ = bytes;
+}
+
+/// Asks the processor to bring `value` into its cache, and does not wait for it.
+#[inline]
+pub fn prefetch<T>(value: &T) {
+    // SAFETY: every x86-64 has SSE, and a prefetch changes nothing that a program can see.
+    #[cfg(target_arch = "x86_64")]
+    #[expect(unsafe_code, reason = "the instruction has no safe form")]
+    unsafe {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(value).cast());
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    let _ = value;
 }

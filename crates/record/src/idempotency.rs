@@ -1,15 +1,13 @@
 //! The two record headers that a leader acts on: the idempotency key, and the offset at which a record must land.
-//!
-//! The digests of [`KeyedRecord`] are stored in key indexes, so they never change.
 
 use bytes::Bytes;
 use semel_model::Offset;
-use sha2::{Digest as _, Sha256};
-use twox_hash::XxHash3_64;
 
+pub use crate::digests::key_digest;
 use crate::{
     Batch, BatchError, Compressed, Compression, DecodeLimits, Limits, Payload, RecordView,
     batch::seal_records,
+    digests::{Digests, content_digest},
     produced::{NAMED_MAX, validate_visiting},
     varint,
     walk::{put_nullable, put_record},
@@ -43,37 +41,19 @@ impl KeyedRecord {
     }
 }
 
-/// The identity of an idempotency key: see [`KeyedRecord::key`].
-#[must_use]
-pub fn key_digest(key: &[u8]) -> u128 {
-    let mut first = [0; 16];
-    first.copy_from_slice(&Sha256::digest(key)[..16]);
-    u128::from_be_bytes(first)
-}
-
-fn content_digest(view: &RecordView<'_>) -> u64 {
-    // Each part is hashed by itself, so that no byte can move from the key to the value. Null is all zeros.
-    let part = |bytes: Option<&[u8]>| {
-        let mut part = [u8::from(bytes.is_some()); 9];
-        part[1..].copy_from_slice(&bytes.map_or(0, XxHash3_64::oneshot).to_be_bytes());
-        part
-    };
-    XxHash3_64::oneshot([part(view.key), part(view.value)].as_flattened())
-}
-
 /// The records of a stored batch that have a valid idempotency key, in order. An invalid key is passed over: it was stored
 /// while its topic did not check keys.
 ///
 /// Errors: [`BatchError::MalformedRecord`].
 pub fn keyed_records(payload: &Payload) -> Result<Vec<KeyedRecord>, BatchError> {
-    let mut keyed = Vec::new();
+    let mut keyed = Digests::default();
     for view in payload.views() {
         let view = view?;
         if let Ok(Some(key)) = view.idempotency_key() {
-            keyed.push(KeyedRecord::new(&view, key));
+            keyed.push(&view, key);
         }
     }
-    Ok(keyed)
+    Ok(keyed.finish())
 }
 
 /// Why one of the two headers is refused.
@@ -96,30 +76,36 @@ pub enum HeaderError {
 
 impl<'a> RecordView<'a> {
     /// Its idempotency key, if it has that header.
+    #[inline]
     pub fn idempotency_key(&self) -> Result<Option<&'a [u8]>, HeaderError> {
-        let mut values = self.values_of(IDEMPOTENCY_KEY);
-        match (values.next(), values.next()) {
-            (None, _) => Ok(None),
-            (Some(_), Some(_)) => Err(HeaderError::RepeatedKey),
-            (Some(None | Some([])), None) => Err(HeaderError::EmptyKey),
-            (Some(Some(key)), None) if key.len() > KEY_BYTES_MAX => Err(HeaderError::KeyTooLong(key.len())),
-            (Some(key), None) => Ok(key),
+        match self.header(IDEMPOTENCY_KEY) {
+            (0, _) => Ok(None),
+            (1, None | Some([])) => Err(HeaderError::EmptyKey),
+            (1, Some(key)) if key.len() > KEY_BYTES_MAX => Err(HeaderError::KeyTooLong(key.len())),
+            (1, key) => Ok(key),
+            _ => Err(HeaderError::RepeatedKey),
         }
     }
 
     /// The offset at which it must land, if it has that header.
     #[inline]
     pub fn expected_offset(&self) -> Result<Option<Offset>, HeaderError> {
-        let mut values = self.values_of(EXPECTED_OFFSET);
-        let Some(value) = values.next() else { return Ok(None) };
-        let digits = value.filter(|text| values.next().is_none() && text.iter().all(u8::is_ascii_digit));
+        let (count @ 1.., value) = self.header(EXPECTED_OFFSET) else { return Ok(None) };
+        let digits = value.filter(|text| count == 1 && text.iter().all(u8::is_ascii_digit));
         let offset = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
         offset.map(|offset| Some(Offset(offset))).ok_or(HeaderError::BadOffset)
     }
 
-    #[inline]
-    fn values_of(&self, name: &'static str) -> impl Iterator<Item = Option<&'a [u8]>> + use<'a> {
-        self.headers().filter(move |(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
+    /// How many headers have this name, and the value of the last. Inlined, so that the name is a constant.
+    #[inline(always)]
+    fn header(&self, name: &'static str) -> (usize, Option<&'a [u8]>) {
+        let mut found = (0, None);
+        for (key, value) in self.headers() {
+            if key == name.as_bytes() {
+                found = (found.0 + 1, value);
+            }
+        }
+        found
     }
 }
 
@@ -176,13 +162,16 @@ pub fn inspect_produced(
         Compressed::Trusted if with_keys => Compressed::Checked { record_bytes_max: usize::MAX },
         compressed => compressed,
     };
-    let (mut keys, mut placement, mut invalid) = (with_keys.then(Vec::new), Placement::Anywhere, Vec::new());
+    let mut keys = with_keys.then(Digests::default);
+    let (mut placement, mut invalid) = (Placement::Anywhere, Vec::new());
     let mut read_headers = |view: &RecordView<'_>| {
         if let Some(offset) = view.expected_offset()? {
             placement = placement.and(offset, view.offset_delta);
         }
-        if let Some(keys) = &mut keys {
-            keys.extend(view.idempotency_key()?.map(|key| KeyedRecord::new(view, key)));
+        if let Some(keys) = &mut keys
+            && let Some(key) = view.idempotency_key()?
+        {
+            keys.push(view, key);
         }
         Ok(())
     };
@@ -200,7 +189,7 @@ pub fn inspect_produced(
             return Err(BatchError::TooLarge { size: batch.size_in_bytes(), max: limits.message_bytes_max });
         }
     }
-    Ok(Inspected { batch, keys, placement, invalid })
+    Ok(Inspected { batch, keys: keys.map(Digests::finish), placement, invalid })
 }
 
 impl Batch {
@@ -265,6 +254,23 @@ mod tests {
         assert_eq!(key_digest(b"abc"), 0xba78_16bf_8f01_cfea_4141_40de_5dae_2223);
         expect_test::expect!["241983bd58f2d77e"]
             .assert_eq(&format!("{:016x}", content(Some("k"), Some("v"))));
+    }
+
+    #[test]
+    fn keys_of_every_length_have_their_digests_in_a_batch_of_any_size() {
+        let keys: Vec<_> =
+            (0..400).map(|at| "0123456789".repeat(26)[at % 3..][..=at * 37 % 256].to_owned()).collect();
+        for count in [1, 2, 7, 8, 9, 400] {
+            let headers: Vec<_> = keys[..count].iter().map(|key| [(IDEMPOTENCY_KEY, Some(&**key))]).collect();
+            let sent = batch(Codec::None, &headers.iter().map(|one| &one[..]).collect::<Vec<_>>());
+            let found = inspect(sent, true).keys.unwrap();
+            assert!(
+                found
+                    .iter()
+                    .map(|one| one.key)
+                    .eq(keys[..count].iter().map(|key| key_digest(key.as_bytes())))
+            );
+        }
     }
 
     #[test]

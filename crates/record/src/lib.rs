@@ -23,6 +23,7 @@ pub mod builder;
 pub mod codec;
 pub mod control;
 mod crc;
+mod digests;
 pub mod error;
 pub mod escaping;
 pub mod header;

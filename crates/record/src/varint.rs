@@ -8,6 +8,11 @@ pub(crate) fn take_i32(from: &mut &[u8]) -> Option<i32> {
         *from = rest;
         return Some(unzigzag32(u32::from(first)));
     }
+    // The length of most records and values.
+    if let Some((&second, rest)) = rest.split_first().filter(|(second, _)| **second < 0x80) {
+        *from = rest;
+        return Some(unzigzag32(u32::from(first & 0x7f) | u32::from(second) << 7));
+    }
     let raw = take_u64(from, 5)?;
     Some(unzigzag32(u32::try_from(raw).ok()?))
 }

@@ -51,6 +51,7 @@ pub struct HeaderViews<'a> {
 impl<'a> Iterator for HeaderViews<'a> {
     type Item = (&'a [u8], Option<&'a [u8]>);
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         // The bytes were walked once when the record was read, so this ends early only for the last.
         if self.count == 0 {
@@ -196,6 +197,7 @@ fn take_headers(mut body: &[u8]) -> Result<HeaderViews<'_>, &'static str> {
     Ok(HeaderViews { count, rest })
 }
 
+#[inline(always)]
 fn take_header<'a>(body: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {
     let key = take_nullable(body).ok_or("a header's key is cut off")?.ok_or("a header's key is null")?;
     let value = take_nullable(body).ok_or("a header's value is cut off")?;

@@ -127,6 +127,10 @@ impl Charge {
         charge
     }
 
+    pub(super) fn budget(&self) -> &KeyBudget {
+        &self.budget
+    }
+
     pub(super) const fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -86,10 +86,23 @@ impl Block {
         self.0.iter_mut().enumerate().for_each(|(number, word)| *word |= bit(key, number));
     }
 
+    /// The bits that a key sets.
+    #[inline]
+    pub(super) fn of(key: u128) -> Self {
+        let mut block = Self::default();
+        block.insert(key);
+        block
+    }
+
     #[inline]
     pub(super) fn may_contain(&self, key: u128) -> bool {
+        self.has_all(&Self::of(key))
+    }
+
+    #[inline]
+    pub(super) fn has_all(&self, bits: &Self) -> bool {
         // Without an early exit, whose branch no processor could predict.
-        self.0.iter().enumerate().fold(0, |missing, (number, word)| missing | (bit(key, number) & !word)) == 0
+        self.0.iter().zip(&bits.0).fold(0, |missing, (word, bit)| missing | (bit & !word)) == 0
     }
 
     pub(super) fn to_bytes(self) -> [u8; BLOCK_BYTES] {

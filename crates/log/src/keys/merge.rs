@@ -1,6 +1,6 @@
 //! Merging runs of like size, which also drops the keys that have expired or were aborted.
 
-use std::{ops::Range, sync::Arc};
+use std::{hint::select_unpredictable, ops::Range, sync::Arc};
 
 use semel_env::Disk;
 use semel_model::{Millis, Timestamp};
@@ -131,7 +131,7 @@ fn copy<D: Disk>(
         heads.extend(cursor.next()?.map(|entry| (entry, number)));
     }
     let (mut last_key, mut steps) = (None, 0);
-    while let Some(least) = (0..heads.len()).min_by_key(|at| heads[*at].0.key) {
+    while let Some(least) = least(&heads) {
         let (entry, number) = heads[least];
         if last_key.replace(entry.key) != Some(entry.key) {
             writer.push(entry)?;
@@ -146,6 +146,16 @@ fn copy<D: Disk>(
         }
     }
     Ok(true)
+}
+
+/// The position of the first entry with the least key.
+#[inline]
+fn least(heads: &[(Entry, usize)]) -> Option<usize> {
+    let mut least = (heads.first()?.0.key, 0);
+    for (at, (entry, _)) in heads.iter().enumerate().skip(1) {
+        least = select_unpredictable(entry.key < least.0, (entry.key, at), least);
+    }
+    Some(least.1)
 }
 
 /// The live entries of a run, in order.

@@ -14,6 +14,7 @@
 //! merging and copying need no lock of the log. An index has two of its own: `folder` is held while files change, and `state`, which is
 //! taken second, never while anything is written.
 
+mod ahead;
 mod budget;
 mod chunks;
 mod folder;
@@ -22,6 +23,7 @@ mod lifecycle;
 mod log;
 mod manifest;
 mod merge;
+mod positions;
 mod run;
 mod seal;
 mod tail;
@@ -45,9 +47,8 @@ pub use self::{
 };
 use self::{
     folder::Folder,
-    format::Entry,
+    format::{Block, Entry},
     manifest::{OpenManifest, Run},
-    run::PROBES_AT_ONCE,
     tail::Tail,
     transactions::Transactions,
 };
@@ -135,29 +136,23 @@ impl<D: Disk> KeyIndex<D> {
         };
         let window = state.window.max(state.sealed.window);
         for tail in std::iter::once(&state.tail).chain(state.frozen.as_deref()) {
-            for (index, record) in records.iter().enumerate() {
-                if let Some(entry) = tail.get(record.key)
-                    && !found.contains_key(&index)
-                {
+            for (index, entry) in tail.find(records) {
+                if !found.contains_key(&index) {
                     found.extend(original(index, entry, state.end, window));
                 }
             }
         }
+        let bits: Vec<_> = records.iter().map(|record| Block::of(record.key)).collect();
         for Run { file, span } in state.sealed.runs.iter().rev() {
             let (window, filter) = (span.window.max(state.window), file.filter());
             if now >= span.newest.plus(window) {
                 continue;
             }
-            for (first, chunk) in (0..).step_by(PROBES_AT_ONCE).zip(records.chunks(PROBES_AT_ONCE)) {
-                let mut candidates = file.candidates(chunk, filter.as_deref());
-                while candidates != 0 {
-                    let index = first + candidates.trailing_zeros() as usize;
-                    candidates &= candidates - 1;
-                    if !found.contains_key(&index)
-                        && let Some(entry) = file.get(records[index].key, filter.as_deref())?
-                    {
-                        found.extend(original(index, entry, span.end_offset, window));
-                    }
+            for index in file.candidates(records, &bits, filter.as_deref()) {
+                if !found.contains_key(&index)
+                    && let Some(entry) = file.get(records[index].key, filter.as_deref())?
+                {
+                    found.extend(original(index, entry, span.end_offset, window));
                 }
             }
         }

@@ -10,10 +10,11 @@ use std::{
     },
 };
 
-use semel_env::{Disk, DiskFile as _, Open};
+use semel_env::{Disk, DiskFile as _, Open, prefetch};
 use semel_record::idempotency::KeyedRecord;
 
 use super::{
+    ahead::prefetched,
     budget::{Charge, KeyBudget, Resource},
     chunks::Chunks,
     format::{BLOCKS_PER_PAGE, Block, Entry, Layout, PAGE_BYTES, Page, key_of, prefix},
@@ -23,8 +24,6 @@ use crate::error::{Doing as _, StorageError};
 
 /// Pages that are read or written at once in a pass over a run.
 pub(super) const PAGES_AT_ONCE: u64 = 32;
-/// Keys that are held against a filter together: one for each bit of a mask.
-pub(super) const PROBES_AT_ONCE: usize = 64;
 /// Digests are spread evenly, so a few guesses find a key's page. Bisection takes over from those who chose theirs not to be.
 const INTERPOLATIONS_MAX: u32 = 4;
 
@@ -113,16 +112,23 @@ impl<D: Disk> RunFile<D> {
         Ok(())
     }
 
-    /// A bit for each of at most [`PROBES_AT_ONCE`] records, the first one's lowest, that is set unless `filter` rules its key out.
-    pub(super) fn candidates(&self, records: &[KeyedRecord], filter: Option<&Filter>) -> u64 {
-        let Some(filter) = filter else { return (0..records.len()).fold(0, |mask, at| mask | 1 << at) };
-        // Fetched in a loop that does nothing else, so that their cache misses overlap.
-        let mut blocks = [Block::default(); PROBES_AT_ONCE];
-        for (block, record) in blocks.iter_mut().zip(records) {
-            *block = filter.blocks[self.layout.block_of(record.key) as usize];
+    /// The positions of the `records` whose keys `filter` does not rule out. `bits` has the [bits](Block::of) of each.
+    pub(super) fn candidates(
+        &self,
+        records: &[KeyedRecord],
+        bits: &[Block],
+        filter: Option<&Filter>,
+    ) -> Vec<usize> {
+        let Some(filter) = filter else { return (0..records.len()).collect() };
+        let block = |record: &KeyedRecord| &filter.blocks[self.layout.block_of(record.key) as usize];
+        let mut candidates = Vec::new();
+        let records = prefetched(records.iter(), |record| prefetch(block(record)));
+        for (at, (record, bits)) in records.zip(bits).enumerate() {
+            if block(record).has_all(bits) {
+                candidates.push(at);
+            }
         }
-        let probes = blocks.iter().zip(records).enumerate();
-        probes.fold(0, |mask, (at, (block, record))| mask | u64::from(block.may_contain(record.key)) << at)
+        candidates
     }
 
     /// The entry of a key. `filter` is [this run's](Self::filter); without it the filter's page is read from the file.

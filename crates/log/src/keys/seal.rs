@@ -18,7 +18,7 @@ use crate::error::StorageError;
 /// The time for a seal whose caller has no clock: nothing counts as expired.
 pub(super) const TIMELESS: Timestamp = Timestamp(i64::MIN);
 
-/// A tail of so many keys is due. Its hash table still fits the processor's cache.
+/// A tail of so many keys is due.
 const DUE_KEYS: usize = 100_000;
 /// These two bound what a start replays, and so how much longer than their window keys live after a crash.
 const DUE_LOG_BYTES: u64 = 256 << 20;
@@ -139,7 +139,9 @@ impl<D: Disk> KeyIndex<D> {
     pub(super) fn seal_in(&self, folder: &mut Folder<D>, now: Timestamp) -> Result<(), StorageError> {
         folder.check_open()?;
         let mut state = self.state();
-        let frozen = Arc::new(std::mem::replace(&mut state.tail, Tail::new(&self.budget)));
+        // A tail that was sealed for its size is followed by one as large.
+        let expected = if state.tail.len() >= DUE_KEYS { DUE_KEYS * 3 / 2 } else { 0 };
+        let frozen = Arc::new(std::mem::replace(&mut state.tail, Tail::expecting(&self.budget, expected)));
         state.frozen = Some(Arc::clone(&frozen));
         let (mut next, unsealed) = (state.sealed.clone(), state.unsealed.take());
         let tail_window = next.window.max(state.window);

@@ -2,60 +2,49 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use hashbrown::{HashTable, hash_table};
+use semel_env::prefetch;
 use semel_model::Timestamp;
+use semel_record::idempotency::KeyedRecord;
 
 use super::{
+    ahead::prefetched,
     budget::{Charge, KeyBudget, Resource},
     chunks::Chunks,
     format::{DISK_BYTES_PER_KEY, Entry, prefix},
+    positions::Positions,
 };
 
 /// An entry, and its place in the list that sealing sorts. The table is counted by its own size.
 const MEMORY_BYTES_PER_KEY: usize = size_of::<Entry>() + size_of::<u64>();
-/// Entries that are fetched in a loop that does nothing else, so that their cache misses overlap.
-const FETCHED_AT_ONCE: usize = 256;
+const ADDED_AT_ONCE: usize = 64;
 
 /// Entries in the order of their offsets, with a hash table of the latest for each key.
 #[derive(Debug)]
 pub(super) struct Tail {
     entries: Chunks<Entry>,
-    latest: HashTable<Slot>,
+    latest: Positions,
+    /// How many keys the table takes when it is made: growing moves them all.
+    expected: usize,
     hash_seed: u64,
     memory: Charge,
     disk_space: Charge,
-}
-
-/// An entry's place, and the hash of its key: the table grows, and tells most keys apart, without a look at the entries.
-///
-/// It is one word: a load that spans two recent stores waits until all earlier stores have reached the cache.
-#[derive(Clone, Copy, Debug)]
-struct Slot(u64);
-
-impl Slot {
-    /// A tail is sealed long before it has 2^32 entries.
-    const fn new(hash: u32, position: usize) -> Self {
-        Self((hash as u64) << 32 | position as u64)
-    }
-
-    const fn hash(self) -> u32 {
-        (self.0 >> 32) as u32
-    }
-
-    const fn position(self) -> usize {
-        self.0 as u32 as usize
-    }
 }
 
 impl Tail {
     pub(super) fn new(budget: &Arc<KeyBudget>) -> Self {
         Self {
             entries: Chunks::expecting(0),
-            latest: HashTable::new(),
+            latest: Positions::default(),
+            expected: 0,
             hash_seed: budget.hash_seed,
             memory: Charge::new(budget, Resource::Tails, 0),
             disk_space: Charge::new(budget, Resource::Disk, 0),
         }
+    }
+
+    /// With room for so many keys from its first on, if there is memory to spare by then.
+    pub(super) fn expecting(budget: &Arc<KeyBudget>, expected: usize) -> Self {
+        Self { expected, ..Self::new(budget) }
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
@@ -75,28 +64,42 @@ impl Tail {
     }
 
     pub(super) fn extend(&mut self, added: impl Iterator<Item = Entry>) {
-        let Self { entries, latest, hash_seed, .. } = self;
+        let Self { entries, latest, expected, hash_seed, memory, .. } = self;
         let first = entries.len();
-        // In a loop of their own, so that no copy of an entry waits for a store to the table that has missed the cache.
         added.for_each(|entry| entries.push(entry));
-        for position in first..entries.len() {
-            let key = entries[position].key;
-            let new = Slot::new(hash(key, *hash_seed), position);
-            let is_same = |slot: &Slot| slot.hash() == new.hash() && entries[slot.position()].key == key;
-            match latest.entry(widen(new.hash()), is_same, |slot| widen(slot.hash())) {
-                hash_table::Entry::Occupied(mut earlier) => *earlier.get_mut() = new,
-                hash_table::Entry::Vacant(free) => _ = free.insert(new),
+        if entries.len() == first {
+            return;
+        }
+        let expected = Some(std::mem::take(expected)).filter(|_| !memory.budget().is_under_pressure());
+        latest.reserve((entries.len() - first).max(expected.unwrap_or(0)));
+        let hash_at = |position: usize| hash(entries[position].key, *hash_seed);
+        // A piece at a time, as the table can't be read ahead while it is written.
+        for start in (first..entries.len()).step_by(ADDED_AT_ONCE) {
+            let positions = start..entries.len().min(start + ADDED_AT_ONCE);
+            positions.clone().for_each(|position| latest.prefetch(hash_at(position)));
+            for position in positions {
+                // A tail is sealed long before it has 2^32 entries.
+                latest.set(hash_at(position), position as u32, |other| {
+                    entries[other as usize].key == entries[position].key
+                });
             }
         }
-        self.memory.set((entries.capacity() * MEMORY_BYTES_PER_KEY + latest.allocation_size()) as u64);
+        memory.set((entries.capacity() * MEMORY_BYTES_PER_KEY + latest.memory_bytes()) as u64);
         self.disk_space.set(self.entries.len() as u64 * DISK_BYTES_PER_KEY);
     }
 
-    #[inline]
-    pub(super) fn get(&self, key: u128) -> Option<Entry> {
-        let hash = hash(key, self.hash_seed);
-        let is_same = |slot: &Slot| slot.hash() == hash && self.entries[slot.position()].key == key;
-        Some(self.entries[self.latest.find(widen(hash), is_same)?.position()])
+    /// The latest entries of those `records` that have one, with the positions of these.
+    pub(super) fn find(&self, records: &[KeyedRecord]) -> Vec<(usize, Entry)> {
+        let mut found = Vec::new();
+        let records =
+            prefetched(records.iter(), |record| self.latest.prefetch(hash(record.key, self.hash_seed)));
+        for (index, KeyedRecord { key, .. }) in records.enumerate() {
+            let has_key = |position: u32| self.entries[position as usize].key == *key;
+            if let Some(position) = self.latest.get(hash(*key, self.hash_seed), has_key) {
+                found.push((index, self.entries[position as usize]));
+            }
+        }
+        found
     }
 
     /// Gives `take` the latest entry of each key, in the order of the keys.
@@ -105,15 +108,20 @@ impl Tail {
         let mut order = Vec::with_capacity(self.len());
         order.extend(self.entries().zip(0..).map(|(entry, at): (_, u64)| prefix(entry.key) >> 32 << 32 | at));
         order.sort_unstable();
-        let entry = |place: &u64| self.entries[*place as u32 as usize];
+        let entry = |place: &u64| &self.entries[*place as u32 as usize];
         for tied in order.chunk_by_mut(|one, other| one >> 32 == other >> 32).filter(|tied| tied.len() > 1) {
             tied.sort_unstable_by_key(|place| (entry(place).key, Reverse(*place)));
         }
-        let (mut fetched, mut last_key) = (Vec::with_capacity(FETCHED_AT_ONCE), None);
-        for places in order.chunks(FETCHED_AT_ONCE) {
-            fetched.extend(places.iter().map(entry));
-            let mut latest = fetched.drain(..).filter(|entry| last_key.replace(entry.key) != Some(entry.key));
-            latest.try_for_each(&mut take)?;
+        let mut last_key = None;
+        // An entry may lie across two cache lines.
+        let prefetch_whole = |entry: &Entry| {
+            prefetch(&entry.key);
+            prefetch(&entry.since);
+        };
+        for entry in prefetched(order.iter().map(entry), prefetch_whole) {
+            if last_key.replace(entry.key) != Some(entry.key) {
+                take(*entry)?;
+            }
         }
         Ok(())
     }
@@ -123,12 +131,6 @@ impl Tail {
 fn hash(key: u128, seed: u64) -> u32 {
     let product = u128::from(key as u64 ^ seed) * u128::from(prefix(key) ^ 0x9e37_79b9_7f4a_7c15);
     (product as u64 ^ prefix(product)) as u32
-}
-
-/// The table takes a hash's lowest bits for the bucket, and its highest for a tag.
-#[inline]
-fn widen(hash: u32) -> u64 {
-    u64::from(hash) << 32 | u64::from(hash)
 }
 
 #[cfg(test)]
@@ -149,10 +151,27 @@ mod tests {
             tail.extend(std::iter::once(entry));
             latest.insert(key, entry);
         }
-        assert!(latest.iter().all(|(key, entry)| tail.get(*key) == Some(*entry)) && tail.get(50).is_none());
+        let asked =
+            latest.keys().chain([&50]).map(|key| KeyedRecord { offset_delta: 0, key: *key, content: 0 });
+        assert!(tail.find(&asked.collect::<Vec<_>>()).into_iter().eq(latest.values().copied().enumerate()));
         let mut expected = latest.into_values();
         tail.for_each_sorted(|entry| if expected.next() == Some(entry) { Ok(()) } else { Err(entry) })
             .unwrap();
         assert_eq!(expected.next(), None);
+    }
+
+    #[test]
+    fn tails_that_expect_many_keys_and_get_one_stay_within_the_budget() {
+        let budget = Arc::new(KeyBudget::new(KeyLimits { memory_bytes: 64 << 20, disk_bytes: 0 }, 7));
+        let mut tails: Vec<_> = (0..200).map(|_| Tail::expecting(&budget, 150_000)).collect();
+        let entry = Entry {
+            key: 1,
+            content: 0,
+            offset: Offset(0),
+            producer_id: ProducerId::NONE,
+            since: Timestamp(0),
+        };
+        tails.iter_mut().for_each(|tail| tail.extend(std::iter::once(entry)));
+        assert!(!budget.is_out_of_memory(), "{} bytes", budget.memory_bytes());
     }
 }
