@@ -140,7 +140,8 @@ impl<D: Disk> KeyIndex<D> {
         folder.check_open()?;
         let mut state = self.state();
         // A tail that was sealed for its size is followed by one as large.
-        let expected = if state.tail.len() >= DUE_KEYS { DUE_KEYS * 3 / 2 } else { 0 };
+        let keys = state.tail.len();
+        let expected = if keys >= DUE_KEYS { keys.min(4 * DUE_KEYS) * 5 / 4 } else { 0 };
         let frozen = Arc::new(std::mem::replace(&mut state.tail, Tail::expecting(&self.budget, expected)));
         state.frozen = Some(Arc::clone(&frozen));
         let (mut next, unsealed) = (state.sealed.clone(), state.unsealed.take());
