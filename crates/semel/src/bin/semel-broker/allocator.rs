@@ -1,0 +1,86 @@
+//! The broker's allocator: mimalloc for small blocks, and the system's for the buffers that batches are copied through.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+
+use mimalloc::MiMalloc;
+
+/// mimalloc begins every block of this size at a page, and moves it when it grows. AMD's processors copy several times slower
+/// between addresses that lie nearly alike in their pages, as a batch does before and behind the header of a frame.
+const LARGE_BYTES: usize = 64 << 10;
+
+/// Chooses the allocator by a block's size.
+pub(crate) struct BySize;
+
+const fn is_large(size: usize) -> bool {
+    size >= LARGE_BYTES
+}
+
+// SAFETY: callers name a block's size whenever they hand it back, so it returns to the allocator that it came from.
+#[expect(unsafe_code, reason = "an allocator has no safe form")]
+unsafe impl GlobalAlloc for BySize {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller's promises are passed on, here and below.
+        unsafe { if is_large(layout.size()) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: as above.
+        unsafe {
+            if is_large(layout.size()) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) }
+        }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: as above.
+        unsafe {
+            if is_large(layout.size()) {
+                System.dealloc(block, layout)
+            } else {
+                MiMalloc.dealloc(block, layout)
+            }
+        }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller promises that `size` is valid with this alignment. A new block can't overlap the old one, which stays
+        // if there is no new one.
+        unsafe {
+            match (is_large(layout.size()), is_large(size)) {
+                (false, false) => MiMalloc.realloc(block, layout, size),
+                (true, true) => System.realloc(block, layout, size),
+                _ => {
+                    let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+                    if !moved.is_null() {
+                        moved.copy_from_nonoverlapping(block, layout.size().min(size));
+                        self.dealloc(block, layout);
+                    }
+                    moved
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_block_keeps_its_bytes_when_it_grows_and_shrinks_across_the_bound() {
+        let sizes = [1, LARGE_BYTES - 1, LARGE_BYTES, 20 * LARGE_BYTES, LARGE_BYTES - 1, 3 * LARGE_BYTES, 7];
+        let byte = |at: usize| (at % 251) as u8;
+        let mut block = Vec::new();
+        for size in sizes {
+            block.truncate(size);
+            block.reserve_exact(size - block.len());
+            block.extend((block.len()..size).map(byte));
+            block.shrink_to_fit();
+            assert!(block.iter().copied().eq((0..size).map(byte)), "{size} bytes");
+            assert!(vec![0_u8; size].iter().all(|byte| *byte == 0));
+        }
+    }
+}
