@@ -65,7 +65,7 @@ impl<D: Disk> PartitionLog<D> {
         let head = batch.stamped_head(base_offset, leader_epoch);
         self.write(&mut [IoSlice::new(&head), IoSlice::new(&batch.bytes[head.len()..])])?;
         self.keys_after_append(batch, &header, keys, now);
-        Ok(self.written(&header))
+        Ok(self.written(&header, now))
     }
 
     /// Appends batches that a leader has stamped, as they are; they must be whole, and go on where the log ends or,
@@ -91,7 +91,7 @@ impl<D: Disk> PartitionLog<D> {
             self.prepare(&batch.header, now, producers)?;
             self.write(&mut [IoSlice::new(&batch.bytes)])?;
             self.keys_after_append(&batch, &batch.header, None, now);
-            let appended = self.written(&batch.header);
+            let appended = self.written(&batch.header, now);
             applied(&batch, appended);
         }
         match walk.remainder().len() {
@@ -198,7 +198,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Takes note of a batch that now stands at the end of the active segment.
-    fn written(&mut self, header: &BatchHeader) -> Appended {
+    fn written(&mut self, header: &BatchHeader, now: Timestamp) -> Appended {
         if self.epochs.assign(header.leader_epoch, header.base_offset) {
             self.epoch_file.changed();
         }
@@ -209,7 +209,7 @@ impl<D: Disk> PartitionLog<D> {
             if let Some(entry) = active.tally.time_entry(active.times.last()) {
                 active.times.push(entry);
             }
-            if active.index.has_many_pending() {
+            if active.index.take_due(now) {
                 // A start after a crash finds less to read again. An index that can't be written now is written
                 // later or built anew: it is no reason to refuse a batch that stands in the log.
                 let _ = active.index.persist(&self.disk);

@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 
 use semel_env::{Disk, DiskFile, Open};
-use semel_model::{Offset, Timestamp};
+use semel_model::{Millis, Offset, Timestamp};
 
 use crate::error::{Doing, StorageError};
 
@@ -121,20 +121,25 @@ pub(crate) struct Growing<E> {
     written: usize,
     /// Whether the file holds nothing else. A failed write leaves it in doubt until it is written anew.
     exact: bool,
+    /// When it was last [due](Self::take_due).
+    last_due: Timestamp,
 }
 
 /// How many entries may wait in memory: 4 KiB of offset entries, so about 2 MiB of batches.
 const PENDING_MAX: usize = 512;
+/// A busy log lets so many wait for this long: a write opens the file, for which a network thread hands its other work over.
+const BUSY_PENDING_MAX: usize = 16 * PENDING_MAX;
+const BUSY_PAUSE: Millis = Millis::from_secs(1);
 
 impl<E: Entry> Growing<E> {
     /// Of a file that holds exactly these entries.
     pub(crate) fn stored(path: PathBuf, entries: Vec<E>) -> Self {
-        Self { path, written: entries.len(), entries, exact: true }
+        Self { path, written: entries.len(), entries, exact: true, last_due: Timestamp::NONE }
     }
 
     /// Of a file that must be written anew.
     pub(crate) fn unstored(path: PathBuf, entries: Vec<E>) -> Self {
-        Self { path, entries, written: 0, exact: false }
+        Self { path, entries, written: 0, exact: false, last_due: Timestamp::NONE }
     }
 
     pub(crate) fn entries(&self) -> &[E] {
@@ -157,8 +162,15 @@ impl<E: Entry> Growing<E> {
         push(&mut self.entries, entry);
     }
 
-    pub(crate) fn has_many_pending(&self) -> bool {
-        self.entries.len() - self.written >= PENDING_MAX
+    /// Whether the entries that wait are to be [written](Self::persist) now.
+    pub(crate) fn take_due(&mut self, now: Timestamp) -> bool {
+        let is_busy = (self.last_due..self.last_due.plus(BUSY_PAUSE)).contains(&now);
+        let is_due =
+            self.entries.len() - self.written >= if is_busy { BUSY_PENDING_MAX } else { PENDING_MAX };
+        if is_due {
+            self.last_due = now;
+        }
+        is_due
     }
 
     /// Writes the entries that wait. On an error they go on waiting.
@@ -288,6 +300,22 @@ mod tests {
         assert!(decode::<OffsetEntry>(&[0; 16]).is_none(), "two equal entries");
         assert!(decode::<TimeEntry>(&[0; 24]).is_none());
         assert!(decode::<TimeEntry>(&[]).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_busy_index_is_written_less_often_and_a_clock_that_steps_delays_nothing() {
+        let writes = |time_of: fn(i64) -> i64| {
+            let (disk, mut growing) = (SimDisk::new(1), Growing::unstored(PathBuf::from("/i"), Vec::new()));
+            let is_written = |at: &u32| {
+                growing.push(OffsetEntry { relative: *at, position: *at });
+                growing.take_due(Timestamp(1 << 40 | time_of((*at).into()))) && growing.persist(&disk).is_ok()
+            };
+            (1..=10_000).filter(is_written).collect::<Vec<_>>()
+        };
+        assert_eq!(writes(|_| 0), [512, 8704]);
+        assert_eq!(writes(|at| at / 3), [512, 3510, 6510, 9510]);
+        assert_eq!(writes(|at| at * 2).len(), 10_000 / 512);
+        assert_eq!(writes(|at| 10_000 - at).len(), 10_000 / 512);
     }
 
     #[test]
