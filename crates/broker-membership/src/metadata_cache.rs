@@ -1,7 +1,13 @@
 //! The broker's copy of the cluster's metadata: read without a lock, replaced whole by the one task that follows the
 //! controllers.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwap;
 use semel_metadata::ClusterImage;
@@ -12,13 +18,14 @@ use tokio::sync::watch;
 pub struct MetadataCache {
     image: ArcSwap<ClusterImage>,
     applied: watch::Sender<MetadataIndex>,
+    has_quotas: AtomicBool,
 }
 
 impl MetadataCache {
     pub(crate) fn new() -> Self {
         let image = ClusterImage::new();
         let (applied, _) = watch::channel(image.index());
-        Self { image: ArcSwap::from_pointee(image), applied }
+        Self { image: ArcSwap::from_pointee(image), applied, has_quotas: AtomicBool::new(false) }
     }
 
     /// The image of this moment. It doesn't change while the caller holds it.
@@ -26,9 +33,15 @@ impl MetadataCache {
         self.image.load_full()
     }
 
+    /// Whether the image has any quota. Each request asks that several times, and this is cheaper than taking the image.
+    pub fn has_quotas(&self) -> bool {
+        self.has_quotas.load(Ordering::Acquire)
+    }
+
     /// Publishes an image whose consequences (opened and removed logs, new roles) are already in force here.
     pub fn publish(&self, image: ClusterImage) {
         let index = image.index();
+        self.has_quotas.store(image.quotas().next().is_some(), Ordering::Release);
         self.image.store(Arc::new(image));
         self.applied.send_replace(index);
     }

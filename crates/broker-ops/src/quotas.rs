@@ -133,6 +133,9 @@ impl Quotas {
         kind: QuotaKind,
         bytes: u64,
     ) -> Duration {
+        if !self.has_any() {
+            return Duration::ZERO;
+        }
         let image = self.membership.metadata.image();
         let quota = match kind {
             QuotaKind::Produce => quota::resolve(&image, PRODUCER_BYTE_RATE, principal, client_id),
@@ -185,7 +188,7 @@ impl Quotas {
 
     /// Whether any user or client id has a quota.
     pub(crate) fn has_any(&self) -> bool {
-        self.membership.metadata.image().quotas().next().is_some()
+        self.membership.metadata.has_quotas()
     }
 
     /// Begins to time work that must not wait for anything.
