@@ -1,4 +1,4 @@
-//! The broker's allocator: mimalloc for small blocks, and the system's for the buffers that batches are copied through.
+//! The broker's allocator: the system's for the buffers that batches are copied through, and mimalloc for all else.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 
@@ -8,39 +8,34 @@ use mimalloc::MiMalloc;
 /// between addresses that lie nearly alike in their pages, as a batch does before and behind the header of a frame.
 const LARGE_BYTES: usize = 64 << 10;
 
-/// Chooses the allocator by a block's size.
-pub(crate) struct BySize;
+/// Chooses the allocator by a block's layout.
+pub(crate) struct ByLayout;
 
-const fn is_large(size: usize) -> bool {
-    size >= LARGE_BYTES
+/// Only blocks of bytes: with the tables of idempotency keys among them, the system's allocator holds twice the memory.
+const fn is_buffer(layout: Layout) -> bool {
+    layout.size() >= LARGE_BYTES && layout.align() == 1
 }
 
-// SAFETY: callers name a block's size whenever they hand it back, so it returns to the allocator that it came from.
+// SAFETY: callers name a block's layout whenever they hand it back, so it returns to the allocator that it came from.
 #[expect(unsafe_code, reason = "an allocator has no safe form")]
-unsafe impl GlobalAlloc for BySize {
+unsafe impl GlobalAlloc for ByLayout {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's promises are passed on, here and below.
-        unsafe { if is_large(layout.size()) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
+        unsafe { if is_buffer(layout) { System.alloc(layout) } else { MiMalloc.alloc(layout) } }
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: as above.
-        unsafe {
-            if is_large(layout.size()) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) }
-        }
+        unsafe { if is_buffer(layout) { System.alloc_zeroed(layout) } else { MiMalloc.alloc_zeroed(layout) } }
     }
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         // SAFETY: as above.
         unsafe {
-            if is_large(layout.size()) {
-                System.dealloc(block, layout)
-            } else {
-                MiMalloc.dealloc(block, layout)
-            }
+            if is_buffer(layout) { System.dealloc(block, layout) } else { MiMalloc.dealloc(block, layout) }
         }
     }
 
@@ -49,11 +44,12 @@ unsafe impl GlobalAlloc for BySize {
         // SAFETY: the caller promises that `size` is valid with this alignment. A new block can't overlap the old one, which stays
         // if there is no new one.
         unsafe {
-            match (is_large(layout.size()), is_large(size)) {
+            let resized = Layout::from_size_align_unchecked(size, layout.align());
+            match (is_buffer(layout), is_buffer(resized)) {
                 (false, false) => MiMalloc.realloc(block, layout, size),
                 (true, true) => System.realloc(block, layout, size),
                 _ => {
-                    let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
+                    let moved = self.alloc(resized);
                     if !moved.is_null() {
                         moved.copy_from_nonoverlapping(block, layout.size().min(size));
                         self.dealloc(block, layout);

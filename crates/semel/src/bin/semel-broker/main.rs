@@ -5,7 +5,7 @@ mod allocator;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: allocator::BySize = allocator::BySize;
+static ALLOCATOR: allocator::ByLayout = allocator::ByLayout;
 
 fn main() -> ExitCode {
     semel_broker::process::main()
