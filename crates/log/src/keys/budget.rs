@@ -93,6 +93,11 @@ impl KeyBudget {
         if self.disk_bytes() < limit_bytes { Ok(()) } else { Err(KeysFull { limit_bytes }) }
     }
 
+    /// Whether so much memory for a filter is hardly missed by others.
+    pub(super) fn can_spare(&self, filter_bytes: u64) -> bool {
+        self.used(Resource::Filters) + filter_bytes <= self.filter_bytes_max() / 6
+    }
+
     /// Reserves the memory of a filter, if there is that much.
     pub(super) fn reserve_filter(self: &Arc<Self>, bytes: u64) -> Option<Charge> {
         let charge = Charge::new(self, Resource::Filters, bytes);

@@ -136,6 +136,11 @@ impl Layout {
         Self { salt, blocks: entries_max / KEYS_PER_BLOCK + 1, entries: 0 }
     }
 
+    /// The same with a filter of twice the size, which lets about one absent key in 28,000 pass.
+    pub(super) const fn widened(self) -> Self {
+        Self { blocks: 2 * self.blocks, ..self }
+    }
+
     /// Grows with the key, so that a filter is written in one pass over sorted keys and needs no memory for that.
     #[inline]
     pub(super) fn block_of(&self, key: u128) -> u64 {

@@ -41,8 +41,13 @@ impl<D: Disk> KeyIndex<D> {
         if folder.is_closed || folder.free_bytes()? < 2 * entries_max * DISK_BYTES_PER_KEY {
             return Ok(false);
         }
-        let mut writer =
-            RunWriter::new(folder.create_draft()?, entries_max, inputs.sealed_end, inputs.window);
+        let mut writer = RunWriter::new(
+            folder.create_draft()?,
+            entries_max,
+            inputs.sealed_end,
+            inputs.window,
+            &self.budget,
+        );
         drop(folder);
         if !copy(&inputs, &mut writer, now, &mut || self.state().generation == generation && go_on())? {
             return Ok(false);

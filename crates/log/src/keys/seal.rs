@@ -180,7 +180,8 @@ impl<D: Disk> KeyIndex<D> {
         }
         self.before_first_run(folder)?;
         let entries_max = tail.len() as u64;
-        let mut writer = RunWriter::new(folder.create_draft()?, entries_max, next.sealed_end, window);
+        let mut writer =
+            RunWriter::new(folder.create_draft()?, entries_max, next.sealed_end, window, &self.budget);
         let is_live = |entry: &Entry| !entry.is_expired(window, now) && !next.transactions.is_aborted(entry);
         tail.for_each_sorted(|entry| if is_live(&entry) { writer.push(entry) } else { Ok(()) })?;
         let Some(written) = writer.finish()? else { return Ok(None) };

@@ -4,6 +4,7 @@ use semel_env::Disk;
 use semel_model::{Millis, Offset, Timestamp};
 
 use super::{
+    budget::KeyBudget,
     folder::Draft,
     format::{BLOCKS_PER_PAGE, Block, ENTRIES_PER_PAGE, Entry, Layout, PAGE_BYTES, Page},
     manifest::Span,
@@ -30,8 +31,17 @@ pub(super) struct RunWriter<D: Disk> {
 
 impl<D: Disk> RunWriter<D> {
     /// `resolved_to` and `window` are those of [`Span`].
-    pub(super) fn new(draft: Draft<D>, entries_max: u64, resolved_to: Offset, window: Millis) -> Self {
-        let layout = Layout::new(draft.id, entries_max);
+    pub(super) fn new(
+        draft: Draft<D>,
+        entries_max: u64,
+        resolved_to: Offset,
+        window: Millis,
+        budget: &KeyBudget,
+    ) -> Self {
+        // Each key that passes a filter by chance costs its append a read, maybe of the disk.
+        let narrow = Layout::new(draft.id, entries_max);
+        let layout =
+            if budget.can_spare(narrow.widened().filter_bytes()) { narrow.widened() } else { narrow };
         let span = Span {
             start_offset: Offset(i64::MAX),
             end_offset: Offset::ZERO,

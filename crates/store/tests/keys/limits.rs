@@ -54,6 +54,24 @@ fn keys_beyond_the_memory_are_found_on_disk() {
 }
 
 #[test]
+fn filters_are_wider_only_while_memory_is_plenty() {
+    let mut node = Node::new(1, KeyLimits { memory_bytes: 128 << 10, ..AMPLE }, DAY);
+    let mut bytes_per_key = Vec::new();
+    for first in (0..3000).step_by(500) {
+        let before = node.keys().stats().filter_bytes;
+        node.append(first..first + 500);
+        node.keys().seal(node.now).unwrap();
+        bytes_per_key.push((node.keys().stats().filter_bytes - before) / 500);
+        if first == 1000 {
+            node.budget.set_limits(KeyLimits { memory_bytes: 60 << 10, ..AMPLE });
+        }
+    }
+    assert_eq!(bytes_per_key, [4, 4, 4, 2, 2, 2]);
+    node.restart();
+    node.assert_has_exactly(3000);
+}
+
+#[test]
 fn a_transaction_may_be_larger_than_the_memory() {
     for (outcome, expected) in [(Outcome::Commit, Some(7)), (Outcome::Abort, None)] {
         let mut node = Node::new(1, KeyLimits { memory_bytes: 0, ..AMPLE }, DAY);
