@@ -70,7 +70,8 @@ def linked(program: str) -> Graph:
     root = Crate(program, VERSION)
     graph = dict(dependencies())
     if program != "semel":
-        source = (ROOT / f"crates/semel/src/bin/{program}.rs").read_text()
+        folder = ROOT / "crates/semel/src/bin"
+        source = "".join(path.read_text() for path in list(folder.glob(f"{program}/*.rs")) or [folder / f"{program}.rs"])
         named = {crate for crate in graph[Crate("semel", VERSION)] if re.search(rf"\b{crate.name.replace('-', '_')}::", source)}
         graph[root] = graph[root] | named - {root}
     found: Graph = {}
