@@ -140,7 +140,8 @@ fn a_damaged_marker_does_not_leave_its_keys_to_the_next_transaction() {
 /// An index that an earlier build wrote must be read the same.
 #[test]
 fn the_format_does_not_change() {
-    let mut node = Node::new(1, AMPLE, DAY);
+    // A filter's size is the writer's choice: with no memory to spare it is the least.
+    let mut node = Node::new(1, KeyLimits { memory_bytes: 0, ..AMPLE }, DAY);
     node.fill(1, 100);
     for (producer, outcome) in [(7, None), (8, Some(Outcome::Abort))] {
         node.copy(batch([producer + 100], Some(ProducerId(producer.cast_signed())), node.now)).unwrap();
