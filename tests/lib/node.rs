@@ -12,13 +12,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use crate::programs::Programs;
 use crate::{clock, tools, wait};
 
-/// How long a stop by SIGTERM may take.
+/// How long a stop by a signal may take.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// What the tests run against.
@@ -210,9 +210,16 @@ impl Process {
     /// SIGSTOP: it stands still, its connections stay open, and whoever waits for it waits.
     ///
     /// # Errors
-    /// The signal could not be sent.
+    /// The signal could not be sent, or the process did not stop in 30 s.
     pub fn pause(&self) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, Signal::STOP)?;
+        // The other threads go on serving until the one that takes the signal is scheduled.
+        let options =
+            WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
+        wait::until(format_args!("{} stops", self.name), STOP_LIMIT, || {
+            Ok(waitid(WaitId::Pid(pid), options)?.map(drop))
+        })
     }
 
     /// SIGCONT: it goes on where it stood, and does not know that time has passed.
