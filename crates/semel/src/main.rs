@@ -1,5 +1,6 @@
 //! The `semel` binary: the command line over gRPC, and `semel dev`, every role in one process.
 
+mod allocator;
 mod console;
 mod dev;
 mod man;
@@ -8,8 +9,12 @@ use std::{io::Write as _, process::ExitCode};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
+/// The system takes a block of this size back when it is freed. mimalloc keeps it for a while, so that batches which decompress to
+/// the limit one after the other would add up.
+const LARGE_BYTES: usize = 32 << 20;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::ByLayout<LARGE_BYTES> = allocator::ByLayout;
 
 /// Semel: an exactly-once event log.
 #[derive(Parser, Debug)]
