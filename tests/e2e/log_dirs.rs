@@ -1,9 +1,10 @@
 //! Replicas that move between the directories of their broker (KIP-113).
 
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use semel_kafka_wire::messages::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use semel_kafka_wire::{ErrorCode as E, messages as m};
 use semel_tests::cluster::Cluster;
@@ -102,4 +103,33 @@ fn a_replica_leaves_a_full_disk() -> Result<()> {
     disk.relieve()?;
     // The disk goes before the folder in which it is mounted.
     cluster.halt()
+}
+
+#[test]
+fn a_start_that_is_refused_leaves_the_mark_of_a_clean_shutdown_as_it_was() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    let [mark, meta] =
+        [".kafka_cleanshutdown", "meta.properties"].map(|name| cluster.log_dirs(0)[0].join(name));
+    let own = fs::read_to_string(&meta)?;
+    let id = own.lines().find(|line| line.starts_with("cluster.id=")).context("the cluster's id")?;
+    for is_clean in [true, false] {
+        if is_clean {
+            cluster.stop_broker(0)?
+        } else {
+            cluster.kill_broker(0)?
+        }
+        let before = fs::read_to_string(&mark).ok();
+        let kafkas = before.as_deref().and_then(|text| text.strip_prefix(r#"{"version":0,"brokerEpoch":"#));
+        let epoch = kafkas.and_then(|rest| rest.strip_suffix('}')?.parse::<u64>().ok());
+        ensure!(if is_clean { epoch.is_some() } else { before.is_none() }, "{before:?}");
+
+        fs::write(&meta, own.replace(id, "cluster.id=AAAAAAAAAAAAAAAAAAAAAw"))?;
+        let refusal = format!("{:#}", cluster.start_broker(0).err().context("it has started")?);
+        ensure!(refusal.contains("exit status") && refusal.contains("AAAAAAAAAAAAAAAAAAAAAw"), "{refusal}");
+        ensure!(fs::read_to_string(&mark).ok() == before);
+
+        fs::write(&meta, &own)?;
+        cluster.start_broker(0)?;
+    }
+    cluster.stop()
 }

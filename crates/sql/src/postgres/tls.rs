@@ -206,4 +206,22 @@ mod tests {
             assert!(read.contains(expected), "{query} {environment}: {read}");
         }
     }
+
+    #[test]
+    fn a_list_of_revoked_certificates_is_refused_where_libpq_would_read_it() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(home.path().join(".postgresql")).unwrap();
+        std::fs::write(home.path().join(".postgresql/root.crl"), "").unwrap();
+        for (query, is_refused) in [
+            ("sslmode=require&sslrootcert=ca", true),
+            ("sslmode=verify-full&sslrootcert=ca", true),
+            ("sslmode=disable&sslrootcert=ca", false),
+            ("sslmode=require", false),
+        ] {
+            let url = format!("postgres://host/shop?{query}").parse().unwrap();
+            let variable = |name: &str| (name == "HOME").then(|| home.path().display().to_string());
+            let error = TlsOptions::read(&url, variable).err().map(|error| error.to_string());
+            assert_eq!(error.map(|text| text.contains("root.crl")), is_refused.then_some(true), "{query}");
+        }
+    }
 }
