@@ -31,10 +31,18 @@ fn start(node: &[&str], partitions: i32, group: &[(&str, &str)]) -> Result<(Dev,
     Ok((node, client))
 }
 
-fn semel(node: &Dev, words: &str) -> Result<String> {
+fn command(node: &Dev, words: &str) -> Result<Command> {
     let mut command = Command::new(binary("semel")?);
     command.args(words.split(' ')).arg("--server").arg(node.addresses().grpc.to_string());
-    tools::run(command, None, LIMIT)?.ok()
+    Ok(command)
+}
+
+fn semel(node: &Dev, words: &str) -> Result<String> {
+    tools::run(command(node, words)?, None, LIMIT)?.ok()
+}
+
+fn health(node: &Dev) -> Result<String> {
+    Ok(tools::run(command(node, "cluster health")?, None, LIMIT)?.stdout)
 }
 
 fn read(leader: SocketAddr, topic: &str, partition: i32) -> Result<Vec<Record>> {
@@ -151,6 +159,11 @@ fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> 
     write(&mut client, 6)?;
     reject(&mut Worker::join("a", node.kafka())?, 0..3)?;
     await_failure(node.addresses().http, 3)?;
+    wait::until("the cause of ill health", LIMIT, || {
+        let causes = health(&node)?;
+        let said = ["dead_letters_wait", GROUP, "t-0", "(3 waiting)", "does not exist"];
+        Ok(said.iter().all(|words| causes.contains(words)).then_some(()))
+    })?;
     Conn::open(node.kafka())?.create_topic(DLQ, 1, &[])?;
     await_failure(node.addresses().http, 3)?;
 
@@ -174,6 +187,7 @@ fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> 
     ensure!(
         ["s_total", "s_without_copy_total", "s_waiting"].map(|name| metric(http, name)) == [3.0, 1.0, 0.0]
     );
+    ensure!(health(&node).is_ok_and(|causes| !causes.is_empty() && !causes.contains("dead_letters_wait")));
 
     // Who takes the setting away gives up the letters that wait.
     Conn::open(node.kafka())?.delete_topic(DLQ)?;
@@ -298,5 +312,52 @@ fn semel_writes_each_letter_once_through_kills_of_brokers_and_the_coordinator() 
     await_start(&mut client, 30)?;
     let found = offsets(&read(cluster.kafka_of(other), DLQ, 0)?)?;
     ensure!(found.iter().copied().eq(0..30), "{found:?}");
+    cluster.stop()
+}
+
+/// More queues wait for the leader that hangs than a broker has batches in flight. Each attempt lasts 11 s before it fails.
+#[test]
+fn long_semel_writes_letters_to_one_leader_while_another_hangs() -> Result<()> {
+    const PARTITIONS: i32 = 70;
+    let settings = [
+        ("offsets.topic.num.partitions", "1"),
+        ("offsets.topic.replication.factor", "1"),
+        ("broker.session.timeout.ms", "60000"),
+    ];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    cluster.add(Kind::Group)?;
+    let find = m::FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
+    Client::open(cluster.kafka())?.ask(3, find)?;
+    cluster.await_in_sync("__consumer_offsets", 1)?;
+    let home = cluster.leader_of("__consumer_offsets", 0)?;
+    let (own, other, kafka) = (home + 1, 2 - home, cluster.kafka_of(home));
+    let places: Vec<_> = (0..PARTITIONS).map(|partition| format!("--assign {partition}={own}")).collect();
+    for topic in [
+        format!("t {}", places.join(" ")),
+        format!("{DLQ} --assign 0={other} --assign 1={own} --set {}=true", ENABLED.0),
+    ] {
+        cluster.semel(30, &format!("topic create {topic}").split(' ').collect::<Vec<_>>())?.ok()?;
+    }
+    Conn::open(kafka)?.await_topic("t", PARTITIONS)?;
+    let mut client = Client::open(kafka)?;
+    client.set_configs(32, GROUP, &[TOPIC, EARLIEST])?;
+    let job = Batch::of(clock::unix_ms(), &[(None, Some(b"job"))]);
+    let mut workers = Vec::new();
+    for partition in (0..PARTITIONS).step_by(2).chain([1]) {
+        ensure!(client.produce_batch(9, None, "t", partition, &job)?.0 == E::None);
+        let mut worker = Worker::join(format!("w{partition}").leak(), kafka)?;
+        worker.partition = partition;
+        worker.take(1)?;
+        workers.push(worker);
+    }
+
+    cluster.broker(other - 1)?.pause()?;
+    for worker in &mut workers {
+        ensure!(worker.say(&[(0, REJECT)])? == E::None);
+    }
+    letters(kafka, (DLQ, 1), 1)?;
+    ensure!(metric(cluster.http_of(Node::Broker(home)), "_failures_total") < 1.0, "it waited for a timeout");
+    cluster.broker(other - 1)?.resume()?;
+    letters(cluster.kafka_of(other - 1), (DLQ, 0), workers.len() - 1)?;
     cluster.stop()
 }

@@ -9,7 +9,7 @@ use semel_model::{BrokerId, Timestamp};
 use semel_proto::{
     internal::v1::{
         DescribeQuorumResponse, NameSample, ProbeBrokerResponse, ProbeProcessResponse,
-        probe_broker_response::Directory,
+        probe_broker_response::{Directory, WaitingLetters},
     },
     v1::{self, ControllerState, ErrorCode},
 };
@@ -222,6 +222,13 @@ impl Diagnosis<'_> {
         self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, &subject, message, report.under_min_isr.clone());
         for directory in &report.directories {
             self.directory(&format!("{subject} {}", directory.path), directory);
+        }
+        for WaitingLetters { group, partitions, records, reason } in &report.waiting_letters {
+            let message = format!(
+                "dead letters cannot be written, and their partitions stop when their windows are full ({records} waiting): {reason}"
+            );
+            let subject = format!("{subject} share group {group:?}");
+            self.add(kind::DEAD_LETTERS_WAIT, &subject, message, partitions.clone());
         }
         let age_max = self.thresholds.transaction_age_ms;
         for open in report.transactions.iter().filter(|open| open.age_ms >= age_max) {

@@ -4,11 +4,13 @@
 //! metrics. Nothing here waits for a node or a disk that hangs.
 
 mod causes;
+mod dead_letters;
 mod disk;
 mod kind;
 mod monitor;
 mod probe;
 mod sample;
 
+pub use dead_letters::LetterFailure;
 pub use monitor::monitor;
 pub use probe::HealthCheck;

@@ -26,6 +26,7 @@ use tonic::{Response, Status};
 
 use crate::{
     causes::{Facts, Probed, diagnose},
+    dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
     sample::{LISTED_MAX, sample},
 };
@@ -44,6 +45,7 @@ pub struct HealthCheck {
     /// One for each log directory, in their order.
     inspectors: Vec<Arc<Inspector>>,
     checks: Semaphore,
+    letter_failures: LetterFailures,
 }
 
 /// Which nodes are probed.
@@ -181,7 +183,14 @@ impl HealthCheck {
     #[must_use]
     pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
         let inspectors = partitions.directories().iter().map(|_| Arc::default()).collect();
-        Self { membership, partitions, clock, inspectors, checks: Semaphore::new(CHECKS_MAX) }
+        let (checks, letter_failures) = (Semaphore::new(CHECKS_MAX), LetterFailures::default());
+        Self { membership, partitions, clock, inspectors, checks, letter_failures }
+    }
+
+    /// Makes `failure` a cause of ill health for as long as the result is kept.
+    #[must_use]
+    pub fn letters_wait(&self, failure: LetterFailure) -> Arc<LetterFailure> {
+        self.letter_failures.add(failure)
     }
 
     /// Asks every node, and names the causes of ill health. `None` if the diagnosis panicked.
@@ -224,6 +233,7 @@ impl HealthCheck {
             under_min_isr: Some(sample(partitions.iter().filter(is_under_min_isr), |one| one.name())),
             transactions,
             metadata_error: self.membership.metadata_error().unwrap_or_default(),
+            waiting_letters: self.letter_failures.report(),
         }
     }
 }

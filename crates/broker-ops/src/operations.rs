@@ -72,8 +72,14 @@ impl Operations {
             clock.clone(),
         );
         let admin = Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone()));
-        let dead_letters =
-            DeadLetters::new(membership.clone(), access.clone(), admin.clone(), clock.clone(), registry);
+        let dead_letters = DeadLetters::new(
+            membership.clone(),
+            access.clone(),
+            admin.clone(),
+            health.clone(),
+            clock.clone(),
+            registry,
+        );
         let shares = Shares::new(
             membership.clone(),
             partitions.clone(),

@@ -215,8 +215,8 @@ fn stalled_member(
     let show = show.literal("--count 1 --isolation committed").finish();
     if group.inspection.r#type == "share" {
         let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang. \
-                      If the group has a dead-letter topic, the record may instead wait for its letter: the leader's log says why.";
-        return Some(finding.remedy(remedy, [show]));
+                      If the group has a dead-letter topic, the record may instead wait for its letter: the health check then says why.";
+        return Some(finding.remedy(remedy, [show, case.command("cluster health").finish()]));
     }
     if longest.committed.is_none() {
         // Where the member reads is not known: an offset behind the log's first record could send it back through the whole log.

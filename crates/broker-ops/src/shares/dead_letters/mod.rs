@@ -11,6 +11,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use semel_broker_health::{HealthCheck, LetterFailure};
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{Failure, Isolation, ReadSpec, ServedBy, storage_failure};
 use semel_env::Clock;
@@ -41,6 +42,7 @@ pub(crate) struct DeadLetters {
     membership: Arc<Membership>,
     access: Arc<Access>,
     admin: Arc<Admin>,
+    health: Arc<HealthCheck>,
     clock: Arc<dyn Clock>,
     metrics: Metrics,
     in_flight: Semaphore,
@@ -56,6 +58,7 @@ impl DeadLetters {
         membership: Arc<Membership>,
         access: Arc<Access>,
         admin: Arc<Admin>,
+        health: Arc<HealthCheck>,
         clock: Arc<dyn Clock>,
         registry: &Registry,
     ) -> Self {
@@ -63,6 +66,7 @@ impl DeadLetters {
             membership,
             access,
             admin,
+            health,
             clock,
             metrics: Metrics::new(registry),
             in_flight: Semaphore::new(IN_FLIGHT_MAX),
@@ -99,7 +103,7 @@ impl DeadLetters {
     async fn drain(&self, shared: &Arc<Shared>) -> Result<(), Failure> {
         let (group, partition) = (&*shared.group, shared.partition.name());
         let (mut metrics, mut changes) = (self.metrics.of(&shared.group), self.membership.metadata.follow());
-        let (mut failures, mut logged) = (0_u32, None);
+        let (mut failures, mut reported) = (0_u32, None);
         loop {
             let (due, waiting) = shared
                 .lock()
@@ -119,14 +123,20 @@ impl DeadLetters {
                 Ok(end) => {
                     shared.lock().queue.iter_mut().for_each(|queue| queue.archive(&due, end));
                     shared.changed();
-                    if logged.take().is_some() {
+                    if reported.take().is_some() {
                         tracing::info!(group, partition, "dead letters no longer wait");
                     }
                     failures = 0;
                 }
                 Err(failure) => {
                     metrics.failures.inc();
-                    if logged.replace(failure.message.clone()).is_none_or(|last| last != failure.message) {
+                    let report = self.health.letters_wait(LetterFailure {
+                        group: shared.group.clone(),
+                        partition: shared.partition.name(),
+                        records: waiting.unsigned_abs(),
+                        reason: failure.message.clone(),
+                    });
+                    if reported.replace(report).is_none_or(|last| last.reason != failure.message) {
                         tracing::warn!(group, partition, waiting, %failure, "cannot write dead letters; their records wait");
                     }
                     failures = failures.saturating_add(1);
