@@ -270,6 +270,30 @@ fn a_share_offset_that_was_set_in_an_empty_partition_reads_back() -> Result<()> 
 }
 
 #[test]
+fn what_does_not_exist_is_described_and_not_made() -> Result<()> {
+    let (mut node, mut client) = started()?;
+    for (entity_type, expected) in [("group", E::UnsupportedVersion), ("", E::InvalidRequest)] {
+        let components = vec![m::describe_client_quotas::ComponentData {
+            entity_type: entity_type.into(),
+            match_type: 2,
+            r#match: None,
+        }];
+        let described = client.ask(1, m::DescribeClientQuotasRequest { components, strict: false })?;
+        ensure!(described.error_code == expected, "{entity_type}: {described:?}");
+    }
+
+    client.find_group("g")?;
+    let nothing = m::AlterShareGroupOffsetsRequest { group_id: "g".into(), topics: Vec::new() };
+    ensure!(once_loaded(|| Ok(client.ask(0, nothing.clone())?.error_code))? == E::None);
+    ensure!(client.ask(5, m::ListGroupsRequest::default())?.groups.is_empty());
+
+    let request = m::DescribeGroupsRequest { groups: vec!["g".into()], include_authorized_operations: true };
+    let group = client.ask(5, request)?.groups.remove(0);
+    ensure!(group.group_state == "Dead" && group.authorized_operations > 0, "{group:?}");
+    node.stop()
+}
+
+#[test]
 fn a_streams_member_reports_all_kinds_of_tasks_or_none() -> Result<()> {
     let (mut node, mut client) = started()?;
     client.find_group("g")?;

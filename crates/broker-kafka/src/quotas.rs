@@ -44,12 +44,16 @@ pub(crate) fn describe(
 ) -> describe::DescribeClientQuotasResponse {
     let image = &*cluster.image(&call.context);
 
-    let is_known = |one: &describe::ComponentData| {
-        [USER, CLIENT, IP].contains(&&*one.entity_type)
-            && matches!((one.match_type, &one.r#match), (0, Some(_)) | (1 | 2, None))
+    let refusal = |one: &describe::ComponentData| {
+        let code = match (&*one.entity_type, one.match_type, &one.r#match) {
+            (USER | CLIENT | IP, 0, Some(_)) | (USER | CLIENT | IP, 1 | 2, None) => return None,
+            (USER | CLIENT | IP | "", ..) => ErrorCode::InvalidRequest,
+            _ => ErrorCode::UnsupportedVersion,
+        };
+        Some(Failure::new(code, format!("cannot look for {one:?}")))
     };
-    if let Some(wrong) = request.components.iter().find(|one| !is_known(one)) {
-        let (error_code, error_message) = error_fields(Some(invalid(format!("cannot look for {wrong:?}"))));
+    if let Some(failure) = request.components.iter().find_map(refusal) {
+        let (error_code, error_message) = error_fields(Some(failure));
         return describe::DescribeClientQuotasResponse {
             error_code,
             error_message,

@@ -28,12 +28,13 @@ pub(super) async fn describe<S: Shards>(
     request: DescribeGroupsRequest,
 ) -> Result<DescribeGroupsResponse, Unavailable> {
     let mut groups = Vec::with_capacity(request.groups.len());
+    let authorized_operations = super::operations(request.include_authorized_operations);
     for group_id in request.groups {
         let dead = DescribedGroup { group_id, group_state: KString::from("Dead"), ..Default::default() };
         let describe = Request::Describe(DescribeGroup { group_id: group(&dead.group_id) });
         groups.push(match front.ask(asked.shard, describe).await {
             Ok(Reply::Described(described)) => DescribedGroup {
-                authorized_operations: super::operations(request.include_authorized_operations),
+                authorized_operations,
                 group_id: dead.group_id,
                 group_state: KString::from(described.state),
                 protocol_type: KString::from(&*described.protocol_type),
@@ -52,7 +53,9 @@ pub(super) async fn describe<S: Shards>(
                     .collect(),
                 ..Default::default()
             },
-            Err(Failure::Refused(Error::GroupIdNotFound(_))) if asked.version < NOT_FOUND_FROM => dead,
+            Err(Failure::Refused(Error::GroupIdNotFound(_))) if asked.version < NOT_FOUND_FROM => {
+                DescribedGroup { authorized_operations, ..dead }
+            }
             other => {
                 let (error_code, error_message) = why_not(other)?;
                 DescribedGroup { error_code, error_message, ..dead }

@@ -25,7 +25,7 @@ pub enum Request {
     Write(TopicPartition, Arc<Kept>),
     /// DescribeShareGroupOffsets: of every partition. A group that does not exist has none.
     List,
-    /// AlterShareGroupOffsets: everything from these offsets on is to be read (again). Makes the group if there is none.
+    /// AlterShareGroupOffsets: everything from these offsets on is to be read (again). The first offset makes the group.
     Reset(Vec<(TopicPartition, Offset)>),
     /// DeleteShareGroupOffsets.
     Forget(Vec<TopicId>),
@@ -86,12 +86,13 @@ impl Group {
                 if group.is_some_and(|group| !group.is_empty()) {
                     return Err(Error::NonEmptyGroup);
                 }
+                let is_new = group.is_none() && !starts.is_empty();
                 let starts = starts.into_iter().map(|(of, start)| {
                     let progress = Progress::of(start.0, []);
                     let kept = Kept { state_epoch: drawn, leader_epoch: LeaderEpoch::NONE, progress };
                     Change::Progress(of, Some(Arc::new(kept)))
                 });
-                done(starts.chain(group.is_none().then_some(Change::Epoch(Some(0)))).collect())
+                done(starts.chain(is_new.then_some(Change::Epoch(Some(0)))).collect())
             }
             Request::Forget(topics) => {
                 if !self.share_group(group_id)?.is_empty() {

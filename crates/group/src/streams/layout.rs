@@ -104,7 +104,7 @@ pub(super) fn inputs(part: &Subtopology) -> impl Iterator<Item = &str> {
     part.source_topics.iter().map(|name| &**name).chain(repartitions)
 }
 
-/// Refuses what no cluster could run. Errors: `STREAMS_INVALID_TOPOLOGY`.
+/// Refuses what no cluster could run. Errors: `STREAMS_INVALID_TOPOLOGY`; `INVALID_REQUEST` for a pattern.
 pub(super) fn check(topology: &Topology) -> Result<(), Error> {
     const SUBTOPOLOGIES_MAX: usize = 10_000;
     const NAMES_MAX: usize = 50_000;
@@ -130,7 +130,8 @@ pub(super) fn check(topology: &Topology) -> Result<(), Error> {
             return invalid(format!("there are two subtopologies {id}"));
         }
         if !part.source_topic_regex.is_empty() {
-            return invalid("regular expressions for source topics need group.protocol=classic".to_owned());
+            let why = "regular expressions for source topics need group.protocol=classic";
+            return Err(Error::InvalidRequest(why.into()));
         }
         if inputs(part).next().is_none() {
             return invalid(format!("subtopology {id} reads no topic"));

@@ -158,10 +158,9 @@ fn a_layout_says_what_is_missing_or_does_not_fit() {
 
 #[test]
 fn topologies_that_can_not_run_are_refused() {
-    let flaws: [fn(&mut Vec<Subtopology>); 8] = [
+    let flaws: [fn(&mut Vec<Subtopology>); 7] = [
         |parts| parts[0].source_topics.push("table".into()),
         |parts| parts[1].subtopology_id = "0".into(),
-        |parts| parts[0].source_topic_regex.push("a.*".into()),
         |parts| parts[0].source_topics.clear(),
         |parts| parts[0].repartition_sink_topics.clear(),
         |parts| parts[1].state_changelog_topics[0].name = "__consumer_offsets".into(),
@@ -174,6 +173,9 @@ fn topologies_that_can_not_run_are_refused() {
         flaw(&mut flawed.subtopologies);
         assert!(matches!(check(&flawed), Err(Error::StreamsInvalidTopology(_))), "{number}");
     }
+    let mut by_pattern = topology(0);
+    by_pattern.subtopologies[0].source_topic_regex.push("a.*".into());
+    assert!(matches!(check(&by_pattern), Err(Error::InvalidRequest(_))));
 }
 
 #[test]
