@@ -68,6 +68,8 @@ def visible(session: Session, step: Step, response: Message) -> Message:
     for part in structures(shown):
         if part.get("AbortedTransactions"):
             part["AbortedTransactions"] = aborted_among_records(part)
+        elif "AbortedTransactions" in part and not part["Records"]:  # Null and an empty list say the same of no records.
+            part["AbortedTransactions"] = []
         if part.get("IsInternal"):  # These outlast the sequences, and a broker that has stalled elects their leaders again.
             part["Partitions"] = [{**partition, "LeaderEpoch": None} for partition in part["Partitions"]]
     if step.until or step.api.startswith(("ShareGroup", "StreamsGroup")):

@@ -238,8 +238,10 @@ def joins_without_topics(step: Step) -> bool:
     return any(data != b"" and not data.body["Topics"] for data in values(step.body, "Metadata"))
 
 
-def sets_no_share_offset(step: Step, _: list[Step]) -> bool:
-    return step.api == "AlterShareGroupOffsets" and values(step.answer or {}, "ErrorCode").count("NONE") == 1
+def has_unknown_acks(step: Step, _: list[Step]) -> bool:
+    """Of a transactional batch that adds its partition by itself."""
+    return (step.api == "Produce" and step.version >= 12 and step.body["Acks"] not in (-1, 0, 1)
+            and any(batch and batch.transactional for batch in values(step.body, "Records")))
 
 
 def has_only_errors(response: Message) -> bool:
@@ -260,3 +262,43 @@ def has_earlier_generation(found: Difference, _: list[Step]) -> bool:
 def leaves_after_topic_changed(found: Difference, sent: list[Step]) -> bool:
     later = itertools.dropwhile(lambda step: step.api not in ("DeleteTopics", "CreatePartitions") or step.failed, sent)
     return found.semel == found.kafka + 1 and any(step.body.get("MemberEpoch") == -1 and not step.failed for step in later)
+
+
+def pages_past_share_state(found: Difference, _: list[Step]) -> bool:
+    """Kafka's page is full, and one of its places or its cursor has the topic that Semel lacks."""
+    kafka = found.responses[0]
+    return bool(kafka.get("NextCursor")) and "__share_group_state" in values(kafka, "Name", "TopicName")
+
+
+def reads_no_topic(found: Difference, _: list[Step]) -> bool:
+    parts = (part for parts in values(found.step.body, "Subtopologies") for part in parts)
+    return any(not part.get("SourceTopics") and not part.get("RepartitionSourceTopics") for part in parts)
+
+
+def repeats_marker(found: Difference, sent: list[Step]) -> bool:
+    """Kafka is ahead, and WriteTxnMarkers has twice ended a transaction of one producer."""
+    producers = [one for step in sent if step.api == "WriteTxnMarkers" for one in values(step.body, "ProducerId")]
+    is_ahead = found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel)
+    return is_ahead and any(producers.count(one) > 1 for one in producers)
+
+
+def replaces_classic_member(found: Difference, sent: list[Step]) -> bool:
+    instance = found.step.body.get("InstanceId")
+    return instance is not None and any(step.api == "JoinGroup" and step.body.get("GroupInstanceId") == instance for step in sent)
+
+
+def is_entry_without_news(found: Difference, _: list[Step]) -> bool:
+    """Only one broker names the partition, of which the member has acknowledged nothing, and says nothing of it."""
+    entry = found.semel if found.kafka == ABSENT else found.kafka
+    return (not any(values(found.step.body, "AcknowledgementBatches")) and not any(values(entry, "AcquiredRecords", "Records"))
+            and set(values(entry, "ErrorCode", "AcknowledgeErrorCode")) == {"NONE"})
+
+
+def acknowledges_range_again(found: Difference, sent: list[Step]) -> bool:
+    """The first of several offsets was acknowledged before."""
+    def ranges(step: Step) -> list[range]:
+        batches = (batch for batches in values(step.body, "AcknowledgementBatches") for batch in batches)
+        return [range(batch["FirstOffset"], batch["LastOffset"] + 1) for batch in batches]
+
+    earlier = [one for step in sent[:-1] for one in ranges(step)]
+    return any(len(own) > 1 and any(own.start in one for one in earlier) for own in ranges(found.step))

@@ -9,6 +9,7 @@ from .areas.settings import APPEND, SUBTRACT
 from .compare import ABSENT, Difference
 from .conditions import (
     Condition,
+    acknowledges_range_again,
     adds_nothing,
     after,
     at,
@@ -28,7 +29,9 @@ from .conditions import (
     has_left,
     has_only_errors,
     has_previous_epoch,
+    has_unknown_acks,
     is_beside_unknown_magic,
+    is_entry_without_news,
     is_full,
     is_invalid,
     is_refused_by_emptied_group,
@@ -41,17 +44,20 @@ from .conditions import (
     lacks_member_id,
     leaves_after_topic_changed,
     names_no_topic,
+    pages_past_share_state,
+    reads_no_topic,
     repeats,
+    repeats_marker,
     repeats_quota_entity,
+    replaces_classic_member,
     revokes_again,
-    sets_no_share_offset,
     sides,
     turns_static,
     updates,
     was_only_offsets,
 )
 from .draw import TOPICS
-from .steps import OWN, Step, values
+from .steps import OWN, Ref, Step, values
 
 MANUAL = Path(__file__).resolve().parents[2] / "docs/kafka.md"
 HEADING = "## Differences in single requests"
@@ -80,6 +86,7 @@ SETTING = r"\w+\.Configs"
 COMMITS = "OffsetCommit|TxnOffsetCommit"
 ACL_CODES = ("ResourceType", "ResourceTypeFilter", "ResourcePatternType", "PatternTypeFilter", "Operation", "PermissionType")
 EPOCHS = r"(Groups\.)?(Members\.)?(Member|Group|Assignment)Epoch|GenerationId"
+OFFSETS = r".*\.(BaseOffset|HighWatermark|LastStableOffset|Records|Offset)"
 ANY = r"[\w ]+"
 ERROR = r"(?!NONE)\w+"
 UNSUPPORTED_SETTINGS = r"(internal|remote|local)\..*|\w+\.assignor\.offload\.enable"
@@ -88,7 +95,6 @@ HIDDEN_SETTINGS = (r"semel\..*|internal\.segment\.bytes"
 
 # By the first cell of their row in the manual.
 RULES: dict[str, list[Rule]] = {
-    # By design
     "ApiVersions": [
         Rule("ApiVersions", "ApiKeys", both(lambda found, _: found.semel == ABSENT, at("38|39|40|41|83|84|85|86|87|93|94"))),
         Rule("ApiVersions", "ApiKeys", both(lambda found, _: found.kafka == ABSENT, at("71|72"))),
@@ -102,7 +108,10 @@ RULES: dict[str, list[Rule]] = {
         Rule("UpdateFeatures", "NONE/INVALID_UPDATE_VERSION", updates("kraft.version", 0)),
         Rule("UpdateFeatures", "INVALID_UPDATE_VERSION/NONE", updates("kraft.version", 1)),
     ],
-    "lists of topics": [Rule("Metadata|DescribeTopicPartitions|ListConfigResources", "Topics|ConfigResources", at("__share_group_state"))],
+    "lists of topics": [
+        Rule("Metadata|DescribeTopicPartitions|ListConfigResources", "Topics|ConfigResources", at("__share_group_state")),
+        Rule("DescribeTopicPartitions", r"Topics(\.Partitions)?|NextCursor(\.\w+)?", pages_past_share_state),
+    ],
     "heartbeat intervals": [
         Rule(".*GroupHeartbeat", "HeartbeatIntervalMs", lambda found, _: bool(100 <= found.semel < found.kafka)),
     ],
@@ -143,7 +152,7 @@ RULES: dict[str, list[Rule]] = {
     ],
     "regular expressions": [
         Rule("ConsumerGroupHeartbeat", "INVALID_REGULAR_EXPRESSION/NONE", lambda found, _: bool(re.search(
-            r"\\u0061|\(\?x\)|\\p\{Lower\}|\{1001\}|[*+?}][*+]|[*+?}]\{\d", found.step.body.get("SubscribedTopicRegex") or "")),
+            r"\\u0061|\(\?x\)|\\p\{Lower\}|\{1001\}|[*+?{}][*+]|\{\?|[*+?}]\{\d", found.step.body.get("SubscribedTopicRegex") or "")),
              diverges=True),
     ],
     "features in too old a version": [
@@ -153,6 +162,8 @@ RULES: dict[str, list[Rule]] = {
              diverges=True),
         Rule("Fetch", f"UNSUPPORTED_COMPRESSION_TYPE/{ANY}", lambda found, _: found.step.version < 10, diverges=True),
         Rule("Metadata", rf"Brokers|ControllerId|Topics|ClusterAuthorizedOperations|INVALID_REQUEST/{ANY}", has("Name", None, before=12)),
+        Rule("Metadata", rf"Brokers|ControllerId|Topics|ClusterAuthorizedOperations|INVALID_REQUEST/{ANY}",
+             lambda found, _: found.step.version < 12 and any(isinstance(one, Ref) for one in values(found.step.body, "TopicId"))),
         Rule("OffsetCommit", f"UNSUPPORTED_VERSION/{ANY}", lambda found, _: found.step.version < 9 and found.step.actor == "w1",
              diverges=True),
     ],
@@ -178,6 +189,7 @@ RULES: dict[str, list[Rule]] = {
         Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", copartitions_missing_topic, diverges=True),
         Rule("ShareFetch", "UNKNOWN_SERVER_ERROR/NONE", either(has("MaxBytes", -1), repeats), diverges=True),
         Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", has("FirstOffset", -1), diverges=True),
+        Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", acknowledges_range_again, diverges=True),
         Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", has("Epoch", -1), diverges=True),
         Rule("ShareFetch", "Responses", both(
             has("MaxBytes", -1), lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[0])), diverges=True),
@@ -263,6 +275,8 @@ RULES: dict[str, list[Rule]] = {
         Rule("Fetch",
              r"NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE|Responses\.Partitions\.(DivergingEpoch\.\w+|Records|AbortedTransactions)",
              has("LastFetchedEpoch", 0, 1, 100), diverges=True),
+        Rule("Fetch", r"Responses(\.Partitions)?", both(has("LastFetchedEpoch", 0, 1, 100), lambda found, _: found.semel == ABSENT),
+             diverges=True),
         Rule("Fetch", "NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE", lambda found, sent: "SessionId" in found.step.body and any(
             "SessionId" in step.body and max(values(step.body, "LastFetchedEpoch"), default=-1) >= 0 for step in sent), diverges=True),
     ],
@@ -283,7 +297,7 @@ RULES: dict[str, list[Rule]] = {
     "epochs of KIP-848 groups": [
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS,
              both(lambda found, _: bool(found.semel > found.kafka), after("ConsumerGroupHeartbeat", joins_unusually)), diverges=True),
-        Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?", has("InstanceId", "static-c1"), diverges=True),
+        Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?|MemberEpoch", replaces_classic_member, diverges=True),
         Rule("ConsumerGroupDescribe", r"Groups\.AssignmentEpoch", lambda found, _: values(found.responses[1], "GroupState") == ["Empty"]),
         Rule("ConsumerGroupHeartbeat", "MemberEpoch", revokes_again, diverges=True),
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS, both(
@@ -325,11 +339,10 @@ RULES: dict[str, list[Rule]] = {
         Rule("Produce", "(TRANSACTION_ABORTABLE|INVALID_TXN_STATE|INVALID_PRODUCER_(EPOCH|ID_MAPPING))/NONE", is_stored_already),
     ],
     "a transaction that begins with a repeated or refused batch": [
-        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),
+        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/(NONE|INVALID_TXN_STATE)", follows_unwritten_batch, diverges=True),
     ],
     "a transaction that adds a partition and writes nothing to it": [
-        Rule("Produce|Fetch|ListOffsets", r".*\.(BaseOffset|HighWatermark|LastStableOffset|Records|Offset)", ended_without_write,
-             diverges=True),
+        Rule("Produce|Fetch|ListOffsets", OFFSETS, ended_without_write, diverges=True),
     ],
     "ListTransactions by duration": [
         Rule("ListTransactions", "TransactionStates",
@@ -347,32 +360,37 @@ RULES: dict[str, list[Rule]] = {
              lambda found, _: found.semel == b"" and found.responses[1]["Groups"][0][
             "GroupState"].endswith("Rebalance")),
     ],
-    # Faults
-    "fields beside the answer": [
+    "the id of a topic that is only validated": [
         Rule("CreateTopics", r"Topics\.TopicId", both(sides("some id", "no id"), has("validateOnly", True))),
+    ],
+    "the append time of a repeated batch": [
         Rule("Produce", r".*\.LogAppendTimeMs", both(
             lambda found, _: bool(found.semel == -1 and found.kafka != "now"), has_batch(lambda batch: bool(batch.producer)))),
+    ],
+    "a partition for which a share request has no record, error or acknowledgement": [
         Rule("ShareAcknowledge", "Responses", has("AcknowledgementBatches", [])),
-        Rule("DescribeGroups", r"Groups\.AuthorizedOperations", lambda found, _: found.step.version < 6 and found.semel == -2**31),
-        Rule("ShareFetch", "Responses", both(
-            has("MaxRecords", 0), lambda found, _: found.kafka == ABSENT and not any(values(found.semel, "AcquiredRecords")))),
+        Rule("ShareFetch", r"Responses(\.Partitions)?", is_entry_without_news),
     ],
     "a member that unsubscribes while it gives up partitions": [
-        Rule("ConsumerGroupHeartbeat", "assignment",
-             lambda found, _: found.kafka == ABSENT and found.step.body.get("SubscribedTopicNames") not in (
-            None, list(TOPICS)), diverges=True),
+        Rule("ConsumerGroupHeartbeat", "assignment", lambda found, _: found.kafka == ABSENT
+             and found.step.body.get("SubscribedTopicNames") not in (None, list(TOPICS)), diverges=True),
     ],
-    "error codes": [
+    "errors that a request's version does not know": [
         Rule("OffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION", after("ShareGroupHeartbeat", bool)),
-        Rule("StreamsGroupHeartbeat", "INVALID_REQUEST/STREAMS_INVALID_TOPOLOGY", has("SourceTopicRegex", [f"{OWN}.*"])),
-        Rule("ShareFetch|ShareAcknowledge", "INVALID_REQUEST/INVALID_RECORD_STATE"),
         Rule("AddPartitionsToTxn", "TRANSACTION_ABORTABLE/INVALID_TXN_STATE", has("VerifyOnly", True, before=5)),
-        Rule("DescribeClientQuotas", "UNSUPPORTED_VERSION/INVALID_REQUEST",
-             lambda found, _: not set(values(found.step.body, "EntityType")) <= {
-            "user", "client-id"}),
-        Rule("TxnOffsetCommit", "(GROUP_ID_NOT_FOUND|STALE_MEMBER_EPOCH)/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
-        Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE"),
     ],
+    "a stale epoch or a missing group in TxnOffsetCommit v6": [
+        Rule("TxnOffsetCommit", "(GROUP_ID_NOT_FOUND|STALE_MEMBER_EPOCH)/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
+    ],
+    "acknowledging a record that was never fetched": [Rule("ShareFetch|ShareAcknowledge", "INVALID_REQUEST/INVALID_RECORD_STATE")],
+    "deleting share offsets that do not exist": [Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE")],
+    "AlterPartitionReassignments without topics": [
+        Rule("AlterPartitionReassignments", "AllowReplicationFactorChange", has("Topics", [])),
+    ],
+    "a subtopology that reads no topic": [
+        Rule("StreamsGroupHeartbeat", "NONE/STREAMS_INVALID_TOPOLOGY", reads_no_topic, diverges=True),
+    ],
+    "a marker that is sent twice": [Rule("Produce|Fetch|ListOffsets", OFFSETS, repeats_marker, diverges=True)],
     "a share group's start offsets": [
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.(StartOffset|Lag)", lambda found, _: found.kafka == -1),
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.StartOffset",
@@ -389,7 +407,7 @@ LAST_STEPS: dict[str, Callable[[Step, list[Step]], bool]] = {
     "a refused JoinGroup to an empty KIP-848 group": is_refused_by_emptied_group,
     "a partition or an entity twice in one request": repeats_quota_entity,
     "a member that joins again under a new instance id": joins_under_new_instance_id,
-    "AlterShareGroupOffsets that sets no offset": sets_no_share_offset,
+    "a transactional batch with `acks` that do not exist": has_unknown_acks,
 }
 ROWS = {*RULES, *LAST_STEPS}
 

@@ -14,6 +14,7 @@ from .replay import Outcome, Pair
 
 # Groups and transactional ids pile up, and would make listings slow and timeouts of earlier sequences frequent.
 SEQUENCES_PER_PAIR = 1500
+SEEDS_SHOWN = 20
 
 
 @dataclass(frozen=True)
@@ -29,7 +30,7 @@ class Plan:
 
 @dataclass
 class Tally:
-    """The counters are of sequences, but for `sent`."""
+    """The counters are of sequences, but for `sent`. `seeds` has those of each kind that is not listed."""
 
     sequences: int = 0
     versions: dict[str, range] = field(default_factory=dict)
@@ -37,6 +38,7 @@ class Tally:
     listed: Counter[str] = field(default_factory=Counter)
     unexplained: Counter[str] = field(default_factory=Counter)
     unrepeatable: Counter[str] = field(default_factory=Counter)
+    seeds: dict[str, list[int]] = field(default_factory=dict)
 
 
 def area_of(seed: int) -> str:
@@ -68,6 +70,8 @@ def try_seed(pair: Pair, seed: int, plan: Plan, tally: Tally) -> None:
     tally.sent.update((step.api, step.version) for step in outcome.sent)
     tally.listed.update(outcome.listed.keys())
     kinds = list(dict.fromkeys(found.kind() for found in outcome.unexplained))
+    for kind in kinds:
+        tally.seeds.setdefault(kind, []).append(seed)
     if new := next((kind for kind in kinds if kind not in tally.unexplained), None):
         if not reduce.is_repeatable(pair, outcome.sent, new):
             tally.unrepeatable[new] += 1
@@ -91,7 +95,9 @@ def report(tally: Tally, seconds: float) -> None:
     for title, counts in (("Listed in the manual", tally.listed), ("Not in every replay", tally.unrepeatable),
                           ("Unexplained", tally.unexplained)):
         if counts:
-            print(f"{title}, with the number of sequences:", *(f"{count:8} {kind}" for kind, count in counts.most_common()), sep="\n")
+            print(f"{title}, with the number of sequences:")
+        for kind, count in counts.most_common():
+            print(f"{count:8} {kind}", *(["- seeds", *tally.seeds[kind][:SEEDS_SHOWN]] if kind in tally.seeds else []))
     print(f"oracle: {tally.sequences} sequences of {tally.sent.total()} requests in {seconds:.0f} s; "
           f"{len({api for api, _ in tally.sent})} of {len(tally.versions)} kinds, {len(tally.sent)} of "
           f"{sum(map(len, tally.versions.values()))} versions; differences: {len(tally.listed)} of the {len(known.ROWS)} listed, "
