@@ -53,7 +53,7 @@ def repeats(found: Difference, _: list[Step]) -> bool:
     """The request has an element twice in one array."""
     arrays = values(found.step.body, "Topics", "TopicData", "PartitionData", "Partitions", "TopicNames", "Configs", "Resources", "Users",
                     "Groups", "Transactions", "Entries", "Markers", "Members", "SourceTopics", "Subtopologies",
-                    "AcknowledgementBatches", "FeatureUpdates")
+                    "StateChangelogTopics", "RepartitionSourceTopics", "AcknowledgementBatches", "FeatureUpdates")
     return any(isinstance(array, list) and len(array) > 1 and array[0] == array[-1] for array in arrays)
 
 
@@ -302,3 +302,9 @@ def acknowledges_range_again(found: Difference, sent: list[Step]) -> bool:
 
     earlier = [one for step in sent[:-1] for one in ranges(step)]
     return any(len(own) > 1 and any(own.start in one for one in earlier) for own in ranges(found.step))
+
+
+def has_replaced_static_member(found: Difference, sent: list[Step]) -> bool:
+    """The client that Semel shows has joined under the instance id of the member that differs, which may be empty."""
+    instances = (step.body.get("GroupInstanceId") for step in sent if step.api == "JoinGroup" and step.actor == found.semel)
+    return any(one is not None and f"{one or found.semel}-*" in found.at for one in instances)

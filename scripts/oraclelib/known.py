@@ -29,6 +29,7 @@ from .conditions import (
     has_left,
     has_only_errors,
     has_previous_epoch,
+    has_replaced_static_member,
     has_unknown_acks,
     is_beside_unknown_magic,
     is_entry_without_news,
@@ -184,13 +185,15 @@ RULES: dict[str, list[Rule]] = {
         Rule("Produce", "UNKNOWN_SERVER_ERROR/(UNSUPPORTED_COMPRESSION_TYPE|CORRUPT_MESSAGE)", flawed("unknown codec", "not compressed")),
         Rule("ShareFetch", f"UNKNOWN_SERVER_ERROR/{ANY}", has("ShareAcquireMode", -1, 100), diverges=True),
         Rule("AlterShareGroupOffsets", "UNKNOWN_SERVER_ERROR/NONE", has("PartitionIndex", -1), diverges=True),
+        Rule("DeleteGroups|DeleteShareGroupOffsets", "UNKNOWN_SERVER_ERROR/NONE",
+             after("AlterShareGroupOffsets", lambda step: step.failed), diverges=True),
         Rule("WriteTxnMarkers", f"UNKNOWN_SERVER_ERROR/{ERROR}", lambda found, _: values(found.step.body, "ProducerEpoch")[0].delta < 0),
-        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", repeats, diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/(STREAMS_INVALID_TOPOLOGY|NONE)", repeats, diverges=True),
         Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", copartitions_missing_topic, diverges=True),
         Rule("ShareFetch", "UNKNOWN_SERVER_ERROR/NONE", either(has("MaxBytes", -1), repeats), diverges=True),
         Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", has("FirstOffset", -1), diverges=True),
         Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", acknowledges_range_again, diverges=True),
-        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", has("Epoch", -1), diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", either(has("Epoch", -1), has("Partitions", -1)), diverges=True),
         Rule("ShareFetch", "Responses", both(
             has("MaxBytes", -1), lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[0])), diverges=True),
     ],
@@ -310,9 +313,7 @@ RULES: dict[str, list[Rule]] = {
              lambda found, sent: found.kafka == ABSENT and joins_under_new_instance_id(found.step, sent), diverges=True),
     ],
     "a static member that another client replaces": [
-        Rule("DescribeGroups", r"Groups\.Members\.ClientId", lambda found, sent: any(
-            step.api == "JoinGroup" and step.actor == found.semel and f"{step.body.get('GroupInstanceId')}-*" in found.at
-            for step in sent)),
+        Rule("DescribeGroups", r"Groups\.Members\.ClientId", has_replaced_static_member),
     ],
     "a static member with an id that is newer than the group knows": [
         Rule("JoinGroup|SyncGroup|Heartbeat", "FENCED_INSTANCE_ID/UNKNOWN_MEMBER_ID", has("GroupInstanceId", "static-c1", "static-m1")),
