@@ -148,6 +148,9 @@ pub(super) fn check(topology: &Topology) -> Result<(), Error> {
                 topic.name
             ));
         }
+        if let Some(topic) = part.repartition_source_topics.iter().find(|topic| topic.partitions < 0) {
+            return invalid(format!("repartition topic {} has a negative number of partitions", topic.name));
+        }
         let within =
             |places: &[i16], len| places.iter().all(|at| usize::try_from(*at).is_ok_and(|at| at < len));
         if !part.copartition_groups.iter().all(|group| {

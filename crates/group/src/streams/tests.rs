@@ -158,13 +158,14 @@ fn a_layout_says_what_is_missing_or_does_not_fit() {
 
 #[test]
 fn topologies_that_can_not_run_are_refused() {
-    let flaws: [fn(&mut Vec<Subtopology>); 7] = [
+    let flaws: [fn(&mut Vec<Subtopology>); 8] = [
         |parts| parts[0].source_topics.push("table".into()),
         |parts| parts[1].subtopology_id = "0".into(),
         |parts| parts[0].source_topics.clear(),
         |parts| parts[0].repartition_sink_topics.clear(),
         |parts| parts[1].state_changelog_topics[0].name = "__consumer_offsets".into(),
         |parts| parts[1].state_changelog_topics[0].partitions = 3,
+        |parts| parts[1].repartition_source_topics[0].partitions = -1,
         |parts| parts[1].copartition_groups[0].source_topics[0] = 1,
     ];
     assert_eq!(check(&topology(0)), Ok(()));
