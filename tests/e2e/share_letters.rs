@@ -340,7 +340,7 @@ fn long_semel_writes_letters_to_one_leader_while_another_hangs() -> Result<()> {
     }
     Conn::open(kafka)?.await_topic("t", PARTITIONS)?;
     let mut client = Client::open(kafka)?;
-    client.set_configs(32, GROUP, &[TOPIC, EARLIEST])?;
+    client.set_configs(32, GROUP, &[TOPIC, EARLIEST, ("share.record.lock.duration.ms", "60000")])?;
     let job = Batch::of(clock::unix_ms(), &[(None, Some(b"job"))]);
     let mut workers = Vec::new();
     for partition in (0..PARTITIONS).step_by(2).chain([1]) {
@@ -356,7 +356,11 @@ fn long_semel_writes_letters_to_one_leader_while_another_hangs() -> Result<()> {
         ensure!(worker.say(&[(0, REJECT)])? == E::None);
     }
     letters(kafka, (DLQ, 1), 1)?;
-    ensure!(metric(cluster.http_of(Node::Broker(home)), "_failures_total") < 1.0, "it waited for a timeout");
+    let http = cluster.http_of(Node::Broker(home));
+    ensure!(
+        metric(http, "s_waiting") >= 32.0 && metric(http, "_failures_total") < 1.0,
+        "it waited for a timeout"
+    );
     cluster.broker(other - 1)?.resume()?;
     letters(cluster.kafka_of(other - 1), (DLQ, 0), workers.len() - 1)?;
     cluster.stop()

@@ -61,7 +61,7 @@ kinds! {
     TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
-        "create the dead-letter topic, mend its settings, or grant the missing right; see docs/share-groups.md";
+        "create the dead-letter topic, mend its settings, grant the missing right, or bring back its leader; see docs/share-groups.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,
         "replace the file; no restart is needed";
     CERTIFICATE_EXPIRING = "certificate_expiring", Warning,
