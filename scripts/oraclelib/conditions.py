@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from .areas.settings import APPEND, SUBTRACT
+from .areas.shares import RENEW
 from .batches import Batch
 from .codec import NO_ID, Message
 from .compare import ABSENT, Difference
@@ -276,15 +277,19 @@ def reads_no_topic(found: Difference, _: list[Step]) -> bool:
 
 
 def repeats_marker(found: Difference, sent: list[Step]) -> bool:
-    """Kafka is ahead, and WriteTxnMarkers has twice ended a transaction of one producer."""
-    producers = [one for step in sent if step.api == "WriteTxnMarkers" for one in values(step.body, "ProducerId")]
+    """Kafka is ahead, and WriteTxnMarkers has twice ended a transaction of one producer in this partition."""
+    markers = (marker for step in sent if step.api == "WriteTxnMarkers" for marker in step.body["Markers"])
+    where = [key.removeprefix("id of ") for key in found.at[:2]]
+    producers = [marker["ProducerId"] for marker in markers for topic in marker["Topics"] for index in topic["PartitionIndexes"]
+                 if [topic["Name"], str(index)] == where]
     is_ahead = found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel)
     return is_ahead and any(producers.count(one) > 1 for one in producers)
 
 
 def replaces_classic_member(found: Difference, sent: list[Step]) -> bool:
     instance = found.step.body.get("InstanceId")
-    return instance is not None and any(step.api == "JoinGroup" and step.body.get("GroupInstanceId") == instance for step in sent)
+    return instance is not None and any(
+        step.api == "JoinGroup" and not step.failed and step.body.get("GroupInstanceId") == instance for step in sent)
 
 
 def is_entry_without_news(found: Difference, _: list[Step]) -> bool:
@@ -308,3 +313,12 @@ def has_replaced_static_member(found: Difference, sent: list[Step]) -> bool:
     """The client that Semel shows has joined under the instance id of the member that differs, which may be empty."""
     instances = (step.body.get("GroupInstanceId") for step in sent if step.api == "JoinGroup" and step.actor == found.semel)
     return any(one is not None and f"{one or found.semel}-*" in found.at for one in instances)
+
+
+def has_sound_acknowledgements(found: Difference, _: list[Step]) -> bool:
+    """Each has offsets, and one known type for all of them or for each."""
+    def is_sound(batch: Message) -> bool:
+        count, kinds = batch["LastOffset"] - batch["FirstOffset"] + 1, batch["AcknowledgeTypes"]
+        return count > 0 and len(kinds) in (1, count) and all(0 <= kind <= RENEW for kind in kinds)
+
+    return all(is_sound(batch) for batches in values(found.step.body, "AcknowledgementBatches") for batch in batches)

@@ -30,6 +30,7 @@ from .conditions import (
     has_only_errors,
     has_previous_epoch,
     has_replaced_static_member,
+    has_sound_acknowledgements,
     has_unknown_acks,
     is_beside_unknown_magic,
     is_entry_without_news,
@@ -193,7 +194,8 @@ RULES: dict[str, list[Rule]] = {
         Rule("ShareFetch", "UNKNOWN_SERVER_ERROR/NONE", either(has("MaxBytes", -1), repeats), diverges=True),
         Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", has("FirstOffset", -1), diverges=True),
         Rule("ShareFetch|ShareAcknowledge", f"UNKNOWN_SERVER_ERROR/{ANY}", acknowledges_range_again, diverges=True),
-        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", either(has("Epoch", -1), has("Partitions", -1)), diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/NONE", has("Epoch", -1), diverges=True),
+        Rule("StreamsGroupHeartbeat", "UNKNOWN_SERVER_ERROR/STREAMS_INVALID_TOPOLOGY", has("Partitions", -1), diverges=True),
         Rule("ShareFetch", "Responses", both(
             has("MaxBytes", -1), lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[0])), diverges=True),
     ],
@@ -216,6 +218,8 @@ RULES: dict[str, list[Rule]] = {
         Rule("Produce", "(INVALID_PRODUCER_(ID_MAPPING|EPOCH)|TRANSACTION_ABORTABLE|INVALID_TXN_STATE)/INVALID_REQUIRED_ACKS"),
         Rule("Produce", "(INVALID_PRODUCER_EPOCH|OUT_OF_ORDER_SEQUENCE_NUMBER)/INVALID_(RECORD|TIMESTAMP)", has_batch(is_invalid)),
         Rule("ConsumerGroupHeartbeat", "(UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND|FENCED_INSTANCE_ID)/INVALID_REQUEST", lacks_member_id),
+        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/INVALID_TXN_STATE",
+             both(follows_unwritten_batch, has_batch(lambda batch: not batch.transactional))),
         Rule("DeleteTopics", "INVALID_REQUEST/UNKNOWN_TOPIC_(OR_PARTITION|ID)", repeats),
         Rule("JoinGroup", "INCONSISTENT_GROUP_PROTOCOL/UNKNOWN_MEMBER_ID", either(has("Protocols", []), has("ProtocolType", ""))),
         Rule("JoinGroup", "UNKNOWN_MEMBER_ID/INCONSISTENT_GROUP_PROTOCOL",
@@ -278,8 +282,8 @@ RULES: dict[str, list[Rule]] = {
         Rule("Fetch",
              r"NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE|Responses\.Partitions\.(DivergingEpoch\.\w+|Records|AbortedTransactions)",
              has("LastFetchedEpoch", 0, 1, 100), diverges=True),
-        Rule("Fetch", r"Responses(\.Partitions)?", both(has("LastFetchedEpoch", 0, 1, 100), lambda found, _: found.semel == ABSENT),
-             diverges=True),
+        Rule("Fetch", r"Responses(\.Partitions)?", both(has("LastFetchedEpoch", 0, 1, 100), lambda found, _: found.semel == ABSENT and (
+            "OFFSET_OUT_OF_RANGE" in values(found.kafka, "ErrorCode") or any(values(found.kafka, "DivergingEpoch")))), diverges=True),
         Rule("Fetch", "NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE", lambda found, sent: "SessionId" in found.step.body and any(
             "SessionId" in step.body and max(values(step.body, "LastFetchedEpoch"), default=-1) >= 0 for step in sent), diverges=True),
     ],
@@ -300,7 +304,9 @@ RULES: dict[str, list[Rule]] = {
     "epochs of KIP-848 groups": [
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS,
              both(lambda found, _: bool(found.semel > found.kafka), after("ConsumerGroupHeartbeat", joins_unusually)), diverges=True),
-        Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?|MemberEpoch", replaces_classic_member, diverges=True),
+        Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?", replaces_classic_member, diverges=True),
+        Rule("ConsumerGroupHeartbeat", "MemberEpoch", both(replaces_classic_member, lambda found, _: bool(found.semel > found.kafka)),
+             diverges=True),
         Rule("ConsumerGroupDescribe", r"Groups\.AssignmentEpoch", lambda found, _: values(found.responses[1], "GroupState") == ["Empty"]),
         Rule("ConsumerGroupHeartbeat", "MemberEpoch", revokes_again, diverges=True),
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS, both(
@@ -335,12 +341,13 @@ RULES: dict[str, list[Rule]] = {
     "OffsetDelete during a rebalance": [
         Rule("OffsetDelete", "NONE/GROUP_SUBSCRIBED_TO_TOPIC|GROUP_SUBSCRIBED_TO_TOPIC/NONE", after("JoinGroup", lambda step: any(
             data == b"" or data.body["Topics"] != list(TOPICS) for data in values(step.body, "Metadata"))), diverges=True),
+        Rule("OffsetDelete", "GROUP_SUBSCRIBED_TO_TOPIC/NONE", after("LeaveGroup", lambda step: not step.failed), diverges=True),
     ],
     "a repeated batch outside of its transaction": [
         Rule("Produce", "(TRANSACTION_ABORTABLE|INVALID_TXN_STATE|INVALID_PRODUCER_(EPOCH|ID_MAPPING))/NONE", is_stored_already),
     ],
     "a transaction that begins with a repeated or refused batch": [
-        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/(NONE|INVALID_TXN_STATE)", follows_unwritten_batch, diverges=True),
+        Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),
     ],
     "a transaction that adds a partition and writes nothing to it": [
         Rule("Produce|Fetch|ListOffsets", OFFSETS, ended_without_write, diverges=True),
@@ -369,27 +376,31 @@ RULES: dict[str, list[Rule]] = {
             lambda found, _: bool(found.semel == -1 and found.kafka != "now"), has_batch(lambda batch: bool(batch.producer)))),
     ],
     "a partition for which a share request has no record, error or acknowledgement": [
-        Rule("ShareAcknowledge", "Responses", has("AcknowledgementBatches", [])),
-        Rule("ShareFetch", r"Responses(\.Partitions)?", is_entry_without_news),
+        Rule("ShareFetch|ShareAcknowledge", r"Responses(\.Partitions)?", is_entry_without_news),
     ],
     "a member that unsubscribes while it gives up partitions": [
         Rule("ConsumerGroupHeartbeat", "assignment", lambda found, _: found.kafka == ABSENT
              and found.step.body.get("SubscribedTopicNames") not in (None, list(TOPICS)), diverges=True),
     ],
     "errors that a request's version does not know": [
-        Rule("OffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION", after("ShareGroupHeartbeat", bool)),
+        Rule("OffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION",
+             both(lambda found, _: found.step.version < 9, after("ShareGroupHeartbeat", bool))),
         Rule("AddPartitionsToTxn", "TRANSACTION_ABORTABLE/INVALID_TXN_STATE", has("VerifyOnly", True, before=5)),
     ],
     "a stale epoch or a missing group in TxnOffsetCommit v6": [
         Rule("TxnOffsetCommit", "(GROUP_ID_NOT_FOUND|STALE_MEMBER_EPOCH)/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
     ],
-    "acknowledging a record that was never fetched": [Rule("ShareFetch|ShareAcknowledge", "INVALID_REQUEST/INVALID_RECORD_STATE")],
-    "deleting share offsets that do not exist": [Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE")],
+    "acknowledging a record that was never fetched": [
+        Rule("ShareFetch|ShareAcknowledge", "INVALID_REQUEST/INVALID_RECORD_STATE", has_sound_acknowledgements),
+    ],
+    "deleting share offsets that do not exist": [
+        Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE", at("|".join(TOPICS))),
+    ],
     "AlterPartitionReassignments without topics": [
         Rule("AlterPartitionReassignments", "AllowReplicationFactorChange", has("Topics", [])),
     ],
-    "a subtopology that reads no topic": [
-        Rule("StreamsGroupHeartbeat", "NONE/STREAMS_INVALID_TOPOLOGY", reads_no_topic, diverges=True),
+    "a subtopology that reads no topic, or one with a negative number of partitions": [
+        Rule("StreamsGroupHeartbeat", "NONE/STREAMS_INVALID_TOPOLOGY", either(reads_no_topic, has("Partitions", -1)), diverges=True),
     ],
     "a marker that is sent twice": [Rule("Produce|Fetch|ListOffsets", OFFSETS, repeats_marker, diverges=True)],
     "a share group's start offsets": [
