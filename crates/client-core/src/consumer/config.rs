@@ -13,7 +13,8 @@ pub struct Config {
     /// hand, and nothing is committed.
     pub group_id: Option<Arc<str>>,
     /// Static membership (`group.instance.id`): who comes back under this name within the session timeout gets its partitions
-    /// again, without a rebalance. No two live consumers may share it.
+    /// again, without a rebalance. No two live consumers may share it. In a classic group, partitions that are added between
+    /// the leader's last look at the topics and its restart wait for the next rebalance.
     pub instance_id: Option<Arc<str>>,
     /// Where this consumer runs (`client.rack`).
     pub rack: Option<Arc<str>>,

@@ -272,7 +272,7 @@ impl Classic {
                 self.generation = joined.generation;
                 self.protocol = joined.protocol.clone();
                 self.leads = joined.leads;
-                self.phase = if joined.leads && !joined.skip_assignment {
+                self.phase = if joined.leads {
                     Phase::Assigning(Box::new(joined))
                 } else {
                     Phase::Syncing(Vec::new())
@@ -281,7 +281,10 @@ impl Classic {
             (Response::Topics(topics), Phase::Assigning(joined)) => {
                 let of_all = joined.members.iter().flat_map(|(_, member)| member.topics.iter().cloned());
                 self.watched = of_all.collect();
-                self.phase = Phase::Syncing(self.assign(joined, &topics));
+                // A static leader that is back assigns nothing, but must know what to watch for changes (KIP-814).
+                let assignments =
+                    if joined.skip_assignment { Vec::new() } else { self.assign(joined, &topics) };
+                self.phase = Phase::Syncing(assignments);
                 self.topics = Some(topics);
             }
             (Response::Topics(topics), _) => {

@@ -119,6 +119,32 @@ fn a_static_member_that_starts_again_finds_its_place() {
 }
 
 #[test]
+fn a_static_leader_that_starts_again_notices_new_partitions_of_every_member() {
+    let config = |name: &str| Config {
+        instance_id: Some(name.into()),
+        ..grouped(GroupProtocol::classic(&[Strategy::Range]))
+    };
+    // Before its first regular look at the topics, and after it.
+    for (grown, after, expected) in [("t", 2000, [2, 1]), ("u", 2000, [1, 2]), ("u", 20_000, [1, 2])] {
+        let mut world = World::new(3, config("leader"), &[("t", 1), ("u", 1)]);
+        world.start(0, Subscription::topics(["t"]));
+        world.run(10_000);
+        world.config = config("other");
+        world.start(1, Subscription::topics(["u"]));
+        world.run(20_000);
+        world.close(0);
+        world.run(2000);
+        world.config = config("leader");
+        world.start(0, Subscription::topics(["t"]));
+        world.run(after);
+        assert_eq!(held(&world), [1, 1]);
+        world.add_partition(grown);
+        world.run(30_000);
+        assert_eq!(held(&world), expected, "{grown} after {after} ms");
+    }
+}
+
+#[test]
 fn only_what_was_read_can_be_committed_and_a_seek_goes_back() {
     let config = Config { auto_commit: None, ..grouped(GroupProtocol::Coordinator { assignor: None }) };
     let mut world = World::new(4, config, &[("t", 1)]);
