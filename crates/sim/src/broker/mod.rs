@@ -233,6 +233,8 @@ impl Broker {
             }
             Message::Acknowledge(id, member, said) => running.acknowledge(id, &member, &said, world),
             Message::TakeBack(call) => running.readers.forget(stream, Some(call)),
+            // A real broker serves no client before it has metadata.
+            Message::Describe(_) if running.controllers.session.image().brokers().next().is_none() => {}
             Message::Describe(call) => {
                 let image = Box::new(running.controllers.session.image().clone());
                 world.send(self.me, stream, Message::Described(call, image));

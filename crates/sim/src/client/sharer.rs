@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_group::share::{self, progress::Request};
-use semel_model::{LeaderEpoch, TopicPartition};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use semel_share::{Acknowledgement, Verdict};
 
 use super::{TURN, asking::Asking, calls::Calls, leader};
@@ -20,6 +20,12 @@ pub(crate) fn share_question(request: Request) -> Question {
     Question { key: GROUP.into(), ask: Ask::Group(request) }
 }
 
+/// An offset makes the group. In a partition that the topic never has, it moves the group nowhere however often it is set.
+fn make_group(beside: TopicPartition) -> Question {
+    let unread = TopicPartition { partition: PartitionIndex(i32::MAX), ..beside };
+    share_question(Request::Reset(vec![(unread, Offset(0))]))
+}
+
 pub(super) struct Sharer {
     me: NodeId,
     member: Arc<str>,
@@ -33,8 +39,7 @@ pub(super) struct Sharer {
 impl Sharer {
     pub(super) fn new(me: NodeId, partitions: &[TopicPartition], world: &mut World) -> Self {
         let (member, mut asking) = (format!("{me}-{}", world.number()).into(), Asking::new(me));
-        // Makes the group, and moves it nowhere.
-        asking.ask(share_question(Request::Reset(Vec::new())), world);
+        asking.ask(make_group(partitions[0]), world);
         Self {
             me,
             member,
@@ -61,7 +66,7 @@ impl Sharer {
         match message {
             Message::Answer(call, answer) => {
                 if let Some(Err(_)) = self.asking.answered(call, *answer, world) {
-                    self.asking.ask(share_question(Request::Reset(Vec::new())), world);
+                    self.asking.ask(make_group(self.partitions[0]), world);
                 }
             }
             Message::Acquired(call, acquired) => {
