@@ -90,7 +90,7 @@ def ended_without_write(found: Difference, sent: list[Step]) -> bool:
         elif step.api == "Produce" and step.version >= 12 and any(batch.sequence < 0 for batch in values(step.body, "Records")):
             added |= {(step.actor, topic_of(topic), data["Index"]) for topic in step.body["TopicData"] for data in topic["PartitionData"]}
         elif step.api == "EndTxn" and step.version < 5 and any(actor == step.actor for actor, _, _ in added):
-            return found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel)
+            return found.semel == ABSENT or found.kafka == "now" or (isinstance(found.kafka, int) and found.kafka > found.semel)
     return False
 
 

@@ -220,6 +220,7 @@ RULES: dict[str, list[Rule]] = {
         Rule("ConsumerGroupHeartbeat", "(UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND|FENCED_INSTANCE_ID)/INVALID_REQUEST", lacks_member_id),
         Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/INVALID_TXN_STATE",
              both(follows_unwritten_batch, has_batch(lambda batch: not batch.transactional))),
+        Rule("ListTransactions", "INVALID_REGULAR_EXPRESSION/NONE", lambda found, _: bool(found.responses[1]["UnknownStateFilters"])),
         Rule("DeleteTopics", "INVALID_REQUEST/UNKNOWN_TOPIC_(OR_PARTITION|ID)", repeats),
         Rule("JoinGroup", "INCONSISTENT_GROUP_PROTOCOL/UNKNOWN_MEMBER_ID", either(has("Protocols", []), has("ProtocolType", ""))),
         Rule("JoinGroup", "UNKNOWN_MEMBER_ID/INCONSISTENT_GROUP_PROTOCOL",
@@ -351,6 +352,7 @@ RULES: dict[str, list[Rule]] = {
     ],
     "a transaction that adds a partition and writes nothing to it": [
         Rule("Produce|Fetch|ListOffsets", OFFSETS, ended_without_write, diverges=True),
+        Rule("DescribeProducers", r".*\.LastTimestamp", ended_without_write, diverges=True),
     ],
     "ListTransactions by duration": [
         Rule("ListTransactions", "TransactionStates",
