@@ -71,7 +71,8 @@ def linked(program: str) -> Graph:
     graph = dict(dependencies())
     if program != "semel":
         folder = ROOT / "crates/semel/src/bin"
-        source = "".join(path.read_text() for path in list(folder.glob(f"{program}/*.rs")) or [folder / f"{program}.rs"])
+        source = (folder / f"{program}.rs").read_text()
+        source += "".join((folder / module).read_text() for module in re.findall(r'#\[path = "(.+)"\]', source))
         named = {crate for crate in graph[Crate("semel", VERSION)] if re.search(rf"\b{crate.name.replace('-', '_')}::", source)}
         graph[root] = graph[root] | named - {root}
     found: Graph = {}
