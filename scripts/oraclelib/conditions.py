@@ -78,6 +78,11 @@ def lacks_member_id(found: Difference, sent: list[Step]) -> bool:
     return found.step.version == 0 and (found.step.body["MemberId"] == "" or not has_joined)
 
 
+def is_kafka_ahead(found: Difference) -> bool:
+    """It has a batch that Semel lacks, or a higher offset."""
+    return bool(found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel))
+
+
 def ended_without_write(found: Difference, sent: list[Step]) -> bool:
     """Kafka is ahead, and a transaction of the older protocol has had a partition to which it added no record."""
     added: set[tuple[str, str, int]] = set()
@@ -90,7 +95,7 @@ def ended_without_write(found: Difference, sent: list[Step]) -> bool:
         elif step.api == "Produce" and step.version >= 12 and any(batch.sequence < 0 for batch in values(step.body, "Records")):
             added |= {(step.actor, topic_of(topic), data["Index"]) for topic in step.body["TopicData"] for data in topic["PartitionData"]}
         elif step.api == "EndTxn" and step.version < 5 and any(actor == step.actor for actor, _, _ in added):
-            return found.semel == ABSENT or found.kafka == "now" or (isinstance(found.kafka, int) and found.kafka > found.semel)
+            return is_kafka_ahead(found) or bool(found.kafka == "now")
     return False
 
 
@@ -282,8 +287,7 @@ def repeats_marker(found: Difference, sent: list[Step]) -> bool:
     where = [key.removeprefix("id of ") for key in found.at[:2]]
     producers = [marker["ProducerId"] for marker in markers for topic in marker["Topics"] for index in topic["PartitionIndexes"]
                  if [topic["Name"], str(index)] == where]
-    is_ahead = found.semel == ABSENT or (isinstance(found.kafka, int) and found.kafka > found.semel)
-    return is_ahead and any(producers.count(one) > 1 for one in producers)
+    return is_kafka_ahead(found) and any(producers.count(one) > 1 for one in producers)
 
 
 def replaces_classic_member(found: Difference, sent: list[Step]) -> bool:
@@ -299,11 +303,14 @@ def is_entry_without_news(found: Difference, _: list[Step]) -> bool:
             and set(values(entry, "ErrorCode", "AcknowledgeErrorCode")) == {"NONE"})
 
 
+def acknowledgements(step: Step) -> list[Message]:
+    return [batch for batches in values(step.body, "AcknowledgementBatches") for batch in batches]
+
+
 def acknowledges_range_again(found: Difference, sent: list[Step]) -> bool:
     """The first of several offsets was acknowledged before."""
     def ranges(step: Step) -> list[range]:
-        batches = (batch for batches in values(step.body, "AcknowledgementBatches") for batch in batches)
-        return [range(batch["FirstOffset"], batch["LastOffset"] + 1) for batch in batches]
+        return [range(batch["FirstOffset"], batch["LastOffset"] + 1) for batch in acknowledgements(step)]
 
     earlier = [one for step in sent[:-1] for one in ranges(step)]
     return any(len(own) > 1 and any(own.start in one for one in earlier) for own in ranges(found.step))
@@ -321,4 +328,4 @@ def has_sound_acknowledgements(found: Difference, _: list[Step]) -> bool:
         count, kinds = batch["LastOffset"] - batch["FirstOffset"] + 1, batch["AcknowledgeTypes"]
         return count > 0 and len(kinds) in (1, count) and all(0 <= kind <= RENEW for kind in kinds)
 
-    return all(is_sound(batch) for batches in values(found.step.body, "AcknowledgementBatches") for batch in batches)
+    return all(map(is_sound, acknowledgements(found.step)))

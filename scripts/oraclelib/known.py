@@ -163,9 +163,9 @@ RULES: dict[str, list[Rule]] = {
         Rule("Produce", "connection closed/NONE", both(has("Acks", 0), has_batch(lambda batch: batch.codec == "zstd", before=7)),
              diverges=True),
         Rule("Fetch", f"UNSUPPORTED_COMPRESSION_TYPE/{ANY}", lambda found, _: found.step.version < 10, diverges=True),
-        Rule("Metadata", rf"Brokers|ControllerId|Topics|ClusterAuthorizedOperations|INVALID_REQUEST/{ANY}", has("Name", None, before=12)),
-        Rule("Metadata", rf"Brokers|ControllerId|Topics|ClusterAuthorizedOperations|INVALID_REQUEST/{ANY}",
-             lambda found, _: found.step.version < 12 and any(isinstance(one, Ref) for one in values(found.step.body, "TopicId"))),
+        Rule("Metadata", rf"Brokers|ControllerId|Topics|ClusterAuthorizedOperations|INVALID_REQUEST/{ANY}", either(
+            has("Name", None, before=12),
+            lambda found, _: found.step.version < 12 and any(isinstance(one, Ref) for one in values(found.step.body, "TopicId")))),
         Rule("OffsetCommit", f"UNSUPPORTED_VERSION/{ANY}", lambda found, _: found.step.version < 9 and found.step.actor == "w1",
              diverges=True),
     ],
