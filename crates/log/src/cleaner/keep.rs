@@ -39,8 +39,8 @@ impl Transactions {
 
     fn meet(&mut self, offset: Offset) {
         while let Some(transaction) = self.coming.pop_front_if(|next| next.first_offset <= offset) {
-            let met = Aborted { transaction, has_records: false };
-            self.aborted.entry(transaction.producer_id).or_insert(met);
+            // A producer has one transaction at a time, so an earlier one of it has ended.
+            self.aborted.insert(transaction.producer_id, Aborted { transaction, has_records: false });
         }
     }
 
@@ -50,7 +50,9 @@ impl Transactions {
         if !header.attributes.is_transactional() {
             return false;
         }
-        match self.aborted.get_mut(&header.producer_id) {
+        // Its offsets decide, not whether its marker was met: a pass skips what is clean, and markers are removed.
+        let covers = |aborted: &&mut Aborted| header.base_offset <= aborted.transaction.last_offset;
+        match self.aborted.get_mut(&header.producer_id).filter(covers) {
             Some(aborted) => {
                 aborted.has_records = true;
                 true

@@ -384,6 +384,37 @@ fn aborted_records_go_and_markers_follow_later() {
 }
 
 #[test]
+fn an_abort_that_was_compacted_earlier_does_not_cover_later_commits() {
+    let disk = disk(1);
+    let mut log = fresh(&disk, config());
+    let pass = |log: &mut PartitionLog<SimDisk>, now: Timestamp| {
+        append(log, &keyed(&[("other", Some("1"))], Codec::None)).unwrap();
+        log.roll(now, &no_producers).unwrap();
+        log.flush().unwrap();
+        let asked = request(log, now);
+        assert!(clean(log, asked));
+    };
+    append(&mut log, &transactional(7, 0, "k")).unwrap();
+    append(&mut log, &marker(7, Outcome::Commit)).unwrap();
+    append(&mut log, &transactional(7, 1, "x")).unwrap();
+    append(&mut log, &marker(7, Outcome::Abort)).unwrap();
+    let (first_offset, last_offset, last_stable_offset) = (Offset(2), Offset(3), Offset(4));
+    let entry = AbortedTransaction { producer_id: ProducerId(7), first_offset, last_offset, last_stable_offset };
+    log.append_aborted(&entry).unwrap();
+    pass(&mut log, NOW);
+
+    let mut tombstone = BatchBuilder::new().producer(ProducerId(7), ProducerEpoch(0), Sequence(2)).transactional();
+    tombstone.push(NOW, Some(b"k"), None, &[]);
+    append(&mut log, &tombstone.build().unwrap()).unwrap();
+    append(&mut log, &marker(7, Outcome::Commit)).unwrap();
+    for later in [1, 2, 2000, 4000] {
+        pass(&mut log, NOW.plus(Millis(later)));
+        let value = latest(&records(&log)).remove("k").and_then(|(_, value)| value);
+        assert_eq!(value, None, "after {later} ms");
+    }
+}
+
+#[test]
 fn the_last_batch_of_a_living_producer_stays_as_an_empty_one() {
     let disk = disk(1);
     let mut log = fresh(&disk, config());
