@@ -1,0 +1,145 @@
+"""Does to a file what a case says."""
+import errno
+import random
+import shutil
+from pathlib import Path
+
+from . import disks
+from .cases import Case
+from .cluster import Node, SweepError
+from .history import DELETED, Snapshot
+from .kinds import DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, TRUNCATED, ZEROED
+
+SECTOR = 512
+# A flip falls within so many bytes of its place.
+WINDOW = 24
+# Room for a journal, and for whatever a node reserves.
+DISK_MIB = 128
+
+
+class Fault:
+    """One fault on one node."""
+
+    def __init__(self, case: Case, partition: str | None, node: Node, snapshot: Snapshot) -> None:
+        self.case, self.partition, self.node, self.snapshot = case, partition, node, snapshot
+        self.rules = node.log.with_suffix(".rules")
+        self.volume: disks.Volume | None = None
+
+    def prepare(self, launcher: Path) -> None:
+        """Before the node's data is put in place."""
+        if self.case.fault == ENOSPC and not self.case.kind.pattern:
+            self.volume = disks.Volume(self.node.disk, DISK_MIB)
+        elif self.case.fault in (EIO, ENOSPC):
+            self.rules.write_text("")
+            self.node.launcher = [str(launcher), str(self.rules)]
+
+    def folder(self) -> Path:
+        if self.case.kind.topic == DELETED:
+            return next(self.node.data.glob(f"{self.partition}.*"))
+        return self.node.data / (self.partition or "")
+
+    def target(self) -> Path:
+        kind, files = self.case.kind, self.case.kind.files(self.folder())
+        if self.case.fault == OLDER and not files:
+            files = [self.folder() / old.name for copy in self.snapshot.earlier for old in kind.files(self.in_copy(copy, self.folder()))]
+        if not files:
+            raise SweepError(f"{self.folder()} has no {kind.pattern}")
+        if kind.is_last:
+            # The active segment may have just begun.
+            return ([one for one in files if one.stat().st_size] or files)[-1]
+        closed = files[:-1] or files
+        changed = [one for one in closed if self.case.fault == OLDER and self.older(one) is not None]
+        return changed[-1] if changed else closed[min(2, len(closed) - 1)]
+
+    def in_copy(self, copy: Path, path: Path) -> Path:
+        found = copy / path.relative_to(self.node.disk.parent)
+        # The directory of a deleted topic had another name then.
+        is_renamed = self.case.kind.topic == DELETED and path != self.folder() and not found.parent.exists()
+        return found.parent.with_name(str(self.partition)) / path.name if is_renamed else found
+
+    def older(self, path: Path) -> bytes | None:
+        now = path.read_bytes() if path.exists() else None
+        versions = (old.read_bytes() for copy in self.snapshot.earlier if (old := self.in_copy(copy, path)).exists())
+        return next((version for version in versions if version != now), None)
+
+    def inject(self, seed: int) -> str:
+        """Returns what was done."""
+        fault, kind = self.case.fault, self.case.kind
+        if self.volume:
+            self.volume.fill()
+            return f"filled {self.node.disk}"
+        if fault in (EIO, ENOSPC):
+            # Also the files of that kind that are made later, and the temporary file by which one is replaced.
+            pattern = f"{self.target()}" if kind.pattern.endswith(("*.log", "[01]")) else f"{self.folder() / kind.pattern}*"
+            with self.rules.open("a") as rules:
+                print(errno.EIO if fault == EIO else errno.ENOSPC, pattern, file=rules)
+            return f"{fault} for {pattern}"
+        path = self.target()
+        if not kind.pattern:
+            self.replace_directory(path)
+        elif fault == DELETE:
+            path.unlink()
+        elif fault == OLDER and "seal" in kind.name:
+            self.put_names_back()
+        else:
+            return f"{fault} {path}: {self.change(path, random.Random(f'{seed} {self.case.name}'))}"
+        return f"{fault} {path}"
+
+    def replace_directory(self, path: Path) -> None:
+        # By a rename, as a running node goes on writing there.
+        gone = path.rename(self.node.disk / f"gone-{path.name}")
+        shutil.rmtree(gone, ignore_errors=True)
+        if self.case.fault == EMPTY:
+            path.mkdir(exist_ok=True)
+        elif self.case.fault == OLDER:
+            disks.copy(self.in_copy(self.snapshot.earlier[0], path), path)
+
+    def put_names_back(self) -> None:
+        for path in self.case.kind.files(self.folder()):
+            path.unlink()
+        for old in self.case.kind.files(self.in_copy(self.snapshot.earlier[0], self.folder())):
+            (self.folder() / old.name).touch()
+
+    def change(self, path: Path, draw: random.Random) -> str:
+        """In place, so that a node which has the file open sees it."""
+        fault = self.case.fault
+        if fault == OLDER:
+            # A file that no copy has was empty once.
+            old = self.older(path) or b""
+            path.write_bytes(old)
+            return f"{len(old)} bytes"
+        if not path.stat().st_size:
+            # The power cut has emptied it, as it was never synced. The kernel might as well have written it before.
+            versions = (old.read_bytes() for copy in reversed(self.snapshot.earlier) if (old := self.in_copy(copy, path)).exists())
+            path.write_bytes(next(filter(None, versions), b""))
+        with path.open("r+b", buffering=0) as file:
+            content = file.read()
+            # Space that is only allocated holds nothing.
+            used = len(content.rstrip(b"\0\n")) if content.endswith((bytes(WINDOW), b"\n")) else len(content)
+            if not (used := used or len(content)):
+                raise SweepError(f"{path} is empty")
+            if fault == TRUNCATED:
+                file.truncate(used // 2)
+                return f"to {used // 2} of {used} bytes"
+            if fault == ZEROED:
+                at = file.seek(used // 2 // SECTOR * SECTOR)
+                file.write(bytes(min(SECTOR, len(content) - at)))
+                return f"the sector at {at} of {used} bytes"
+            window = max(1, min(WINDOW, used // 3))
+            at = file.seek(FLIPS.index(fault) * (used - window) // 2 + draw.randrange(window))
+            # A low bit leaves a digit a digit, so that a text still parses.
+            bit = draw.randrange(3)
+            file.write(bytes([content[at] ^ 1 << bit]))
+            return f"bit {bit} of byte {at} of {used}"
+
+    def repair(self) -> None:
+        """The disk works again, and has room."""
+        if self.volume:
+            self.volume.relieve()
+        elif self.node.launcher:
+            self.rules.write_text("")
+
+    def remove(self) -> None:
+        self.node.launcher = []
+        if self.volume:
+            self.volume.remove()
