@@ -2,6 +2,7 @@
 //! that read from the replica in their own rack.
 
 use std::fs;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -10,6 +11,7 @@ use semel_tests::batch::Batch;
 use semel_tests::clock;
 use semel_tests::cluster::Cluster;
 use semel_tests::load::set;
+use semel_tests::node::{Process, binary};
 use semel_tests::tools::{self, kafka_tool};
 use semel_tests::typed::Client;
 use semel_tests::wait;
@@ -67,6 +69,33 @@ fn brokers_come_and_go_under_load() -> Result<()> {
     let records = record.check(&cluster.addresses()[1..])?;
     println!("{records} records; met on the way: {:?}", record.met());
     cluster.stop()
+}
+
+/// The move that an earlier command began is still on its way, and its target is down.
+#[test]
+fn a_drain_says_what_it_waits_for_and_ends_when_the_broker_is_empty() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2,3"])?.ok()?;
+    cluster.stop_broker(2)?;
+    cluster.await_in_sync("t", 2)?;
+    let spawn = |cluster: &Cluster, name: &str, words: &str| {
+        let mut command = Command::new(binary("semel")?);
+        command.args(words.split(' ')).arg("--server").arg(cluster.grpc_of(0).to_string());
+        Process::spawn(name, command, &cluster.path(name))
+    };
+    let await_text = |cluster: &Cluster, name: &str, text: &str| {
+        wait::until(text, LIMIT, || Ok(fs::read_to_string(cluster.path(name))?.contains(text).then_some(())))
+    };
+    let _earlier = spawn(&cluster, "reassign", "topic reassign t --partition 0 --replicas 2,3")?;
+    wait::until("the move to begin", LIMIT, || {
+        Ok((cluster.partitions("t")?[0]["replicas"] == json!([2, 3, 1])).then_some(()))
+    })?;
+    let mut drain = spawn(&cluster, "drain", "cluster drain 1")?;
+    await_text(&cluster, "drain", "t-0 keeps its old replicas until broker 3 is back")?;
+    cluster.start_broker(2)?;
+    drain.line("its end", LIMIT, |line| line.contains("has no replicas left").then_some(()))?;
+    ensure!(cluster.partitions("t")?[0]["replicas"] == json!([2, 3]));
+    Ok(())
 }
 
 /// A copy that is held to a rate takes its time, and nothing is held back afterwards.

@@ -60,16 +60,30 @@ pub(crate) async fn empty(
     io: &mut Io,
 ) -> Result<Vec<Move>, Failure> {
     let mut all = Vec::new();
-    for round in 0..ROUNDS_MAX {
+    for round in 0.. {
+        if round > 0 && !pace.dry_run {
+            moves::await_removals(cluster, broker, io).await?;
+        }
         let layout = moves::layout(cluster).await?.without(leaving);
         if !layout.brokers.iter().any(|one| one.id == broker) {
             return Err(unknown(broker));
         }
         let planned = layout.drain(broker).map_err(|error| not_drained(broker, &error))?;
-        if planned.is_empty() {
+        // The layout shows targets: what an earlier command began may still be on its way.
+        if planned.is_empty() && round > 0 {
             break;
         }
-        if !json && round == 0 {
+        if round == ROUNDS_MAX {
+            return Err(Failure::Other {
+                what: format!(
+                    "broker {broker} keeps getting new replicas, as topics or partitions are being created"
+                ),
+                next: Some(format!(
+                    "stop it, so that it gets none, and run this again: semel cluster drain {broker}"
+                )),
+            });
+        }
+        if !json && round == 0 && !planned.is_empty() {
             moves::show(&layout, &planned, io)?;
             io.flush()?;
         }

@@ -20,6 +20,10 @@ use crate::{
 const LOOK: Duration = Duration::from_millis(250);
 /// For how many looks, 10 s, a partition may seem not to move: the broker that is asked may hear of it a little later.
 const STILL_MAX: u32 = 40;
+/// After how many looks, 2 s, it is said what holds a partition up.
+const HELD_UP_QUIET: u32 = 8;
+/// For how many looks, 30 s, a partition may lack a leader to copy from.
+const LEADERLESS_MAX: u32 = 120;
 
 /// How planned moves are carried out.
 #[derive(Args, Clone, Copy, Debug)]
@@ -135,11 +139,46 @@ struct Moving<'a> {
     planned: &'a Move,
     /// For how many looks it has seemed not to move.
     still: u32,
+    /// What holds it up, and for how many looks it has.
+    held_up: Option<(Obstacle, u32)>,
+}
+
+/// Why a reassignment makes no progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Obstacle {
+    /// There is nobody to copy from. These brokers have every committed record.
+    NoLeader(Vec<i32>),
+    /// These replicas of the target must catch up, and are offline.
+    Offline(Vec<i32>),
+}
+
+impl Obstacle {
+    fn of(partition: &v1::Partition) -> Option<Self> {
+        if partition.leader < 0 {
+            return Some(Self::NoLeader([&partition.isr[..], &partition.eligible_leader_replicas].concat()));
+        }
+        let is_offline = |id: &i32| partition.offline_replicas.contains(id);
+        let (offline, copying): (Vec<i32>, Vec<i32>) =
+            target(partition).into_iter().filter(|id| !partition.isr.contains(id)).partition(is_offline);
+        (copying.is_empty() && !offline.is_empty()).then_some(Self::Offline(offline))
+    }
+
+    fn describe(&self, planned: &Move) -> String {
+        let name = format!("{}-{}", planned.topic, planned.index);
+        match self {
+            Self::NoLeader(holders) => {
+                format!("{name} has no leader to copy from; its records are on broker {}", list(holders))
+            }
+            Self::Offline(brokers) => {
+                format!("{name} keeps its old replicas until broker {} is back and in sync", list(brokers))
+            }
+        }
+    }
 }
 
 /// Moves partitions at that pace, and lets the preferred replicas lead them in the end.
 ///
-/// Errors: [`Failure::Partly`] with the first that was refused; what had begun before it is waited for.
+/// Errors: [`Failure::Partly`] with the first that was refused, or that stayed without a leader; what had begun is waited for.
 pub(crate) async fn carry_out(
     cluster: &Cluster,
     moves: &[Move],
@@ -155,21 +194,34 @@ pub(crate) async fn carry_out(
     copied.and(lifted)
 }
 
+/// Waits for the reassignments that were begun earlier and take a replica off this broker.
+pub(crate) async fn await_removals(cluster: &Cluster, broker: i32, io: &mut Io) -> Result<(), Failure> {
+    let mut begun = Vec::new();
+    for topic in cluster.admin().list_topics().await? {
+        for one in topic.partitions.iter().filter(|one| one.removing_replicas.contains(&broker)) {
+            let (topic, to) = (topic.name.clone(), target(one));
+            begun.push(Move { topic, index: one.partition, from: to.clone(), to, bytes: 0 });
+        }
+    }
+    copy(cluster, &begun, u32::MAX, io).await
+}
+
 async fn copy(cluster: &Cluster, moves: &[Move], at_once: u32, io: &mut Io) -> Result<(), Failure> {
     let bar = progress(moves, io);
     let mut waiting = moves.iter();
     let mut under_way: Vec<Moving<'_>> = Vec::new();
-    let mut refused = None;
+    let (mut refused, mut leaderless) = (None, None);
     let mut done = 0_usize;
     loop {
-        let room = usize::try_from(at_once).unwrap_or(usize::MAX).saturating_sub(under_way.len());
+        let copying = under_way.iter().filter(|one| one.looks_without_leader() == 0).count();
+        let room = usize::try_from(at_once).unwrap_or(usize::MAX).saturating_sub(copying);
         let next: Vec<&Move> =
             if refused.is_none() { waiting.by_ref().take(room).collect() } else { Vec::new() };
         if !next.is_empty() {
             let begun = begin(cluster, &next).await?;
             for (planned, result) in next.into_iter().zip(begun) {
                 match result {
-                    Ok(()) => under_way.push(Moving { planned, still: 0 }),
+                    Ok(()) => under_way.push(Moving { planned, still: 0, held_up: None }),
                     Err(failure) => refused = refused.or(Some(failure)),
                 }
             }
@@ -192,9 +244,25 @@ async fn copy(cluster: &Cluster, moves: &[Move], at_once: u32, io: &mut Io) -> R
         let arrived = before - under_way.len();
         done += arrived;
         bar.inc(arrived as u64);
+        under_way.retain(|one| {
+            let Some((obstacle, looks)) = &one.held_up else { return true };
+            if *looks == HELD_UP_QUIET {
+                bar.suspend(|| io.tell(&format!("waiting: {}\n", obstacle.describe(one.planned))));
+            }
+            let is_over = one.looks_without_leader() > LEADERLESS_MAX;
+            if is_over {
+                let next = format!(
+                    "start that broker, and the reassignment goes on; if it is gone for good: semel topic elect-leaders {} \
+                     --unclean, or delete the topic",
+                    one.planned.topic
+                );
+                leaderless.get_or_insert(Failure::Other { what: obstacle.describe(one.planned), next: Some(next) });
+            }
+            !is_over
+        });
     }
     bar.finish_and_clear();
-    if let Some(cause) = refused {
+    if let Some(cause) = refused.or(leaderless) {
         let done = format!("{done} of {} moved", many(moves.len() as i64, "partition"));
         return Err(Failure::Partly { done, cause: Box::new(cause) });
     }
@@ -232,13 +300,24 @@ pub(crate) fn refusal(topic: &str, partition: i32, error: Option<&v1::Error>) ->
 }
 
 impl Moving<'_> {
+    fn looks_without_leader(&self) -> u32 {
+        if let Some((Obstacle::NoLeader(_), looks)) = self.held_up { looks } else { 0 }
+    }
+
     /// Whether it has arrived. Errors: somebody else has moved it elsewhere or cancelled it.
     fn look(&mut self, topics: &[v1::Topic]) -> Result<bool, Failure> {
         let topic = topics.iter().find(|topic| topic.name == self.planned.topic && topic.error.is_none());
         let found =
             topic.and_then(|topic| topic.partitions.iter().find(|one| one.partition == self.planned.index));
         match found {
-            Some(one) if is_moving(one) => self.still = 0,
+            Some(one) if is_moving(one) => {
+                self.still = 0;
+                let before = self.held_up.take();
+                self.held_up = Obstacle::of(one).map(|now| {
+                    let looks = before.filter(|(before, _)| *before == now).map_or(0, |(_, looks)| looks);
+                    (now, looks.saturating_add(1))
+                });
+            }
             Some(one) if one.replicas == self.planned.to => return Ok(true),
             // Also a topic that was deleted: it may as well be one that this broker has yet to hear of.
             Some(_) | None => {

@@ -88,29 +88,34 @@ fn check(image: &ClusterImage, asked: &Reassignment) -> Result<(), Error> {
     }
 }
 
-/// A partition on its way to `target`. Whoever has it and shall not goes at the end; one that an earlier move was still
-/// adding goes at once, unless nobody else is in sync.
+/// A partition on its way to `target`. Whoever has it and shall not goes at the end. One that an earlier move was still
+/// adding goes at once, unless it has every committed record and too few others are in sync.
 pub(crate) fn moving_to(current: &Partition, target: &[BrokerId]) -> Partition {
     let is_adding = |broker: &BrokerId| current.adding_replicas.contains(broker);
     let is_forsaken = |broker: &BrokerId| is_adding(broker) && !target.contains(broker);
-    let isr: Vec<BrokerId> = current.isr.iter().copied().filter(|broker| !is_forsaken(broker)).collect();
-    let keeps_all = isr.is_empty();
+    let others_in_sync = current.isr.iter().filter(|broker| !is_forsaken(broker)).count();
+    let is_short = others_in_sync < target.len() || current.leader.is_none();
+    let is_complete = |broker: &BrokerId| current.isr.contains(broker) || current.elr.contains(broker);
+    let is_needed = |broker: &BrokerId| others_in_sync == 0 || (is_short && is_complete(broker));
+    let remains = |broker: &BrokerId| !is_forsaken(broker) || is_needed(broker);
     let removing: Vec<BrokerId> = current
         .replicas
         .iter()
         .copied()
-        .filter(|broker| !target.contains(broker) && (keeps_all || !is_forsaken(broker)))
+        .filter(|broker| !target.contains(broker) && remains(broker))
         .collect();
     let is_new = |broker: &BrokerId| !current.replicas.contains(broker) || is_adding(broker);
     Partition {
         replicas: target.iter().chain(&removing).copied().collect(),
-        isr: if keeps_all { current.isr.clone() } else { isr.into() },
+        isr: current.isr.iter().copied().filter(remains).collect(),
         adding_replicas: target.iter().copied().filter(is_new).collect(),
         removing_replicas: removing.into(),
         ..current.clone()
     }
 }
 
+/// A partition on its way back to the replicas that it had.
+///
 /// Errors: [`Error::NoReassignmentInProgress`]; [`Error::InvalidReplicaAssignment`] if only replicas that would go are in
 /// sync.
 fn cancelled(id: TopicPartition, current: &Partition) -> Result<Partition, Error> {
@@ -118,17 +123,11 @@ fn cancelled(id: TopicPartition, current: &Partition) -> Result<Partition, Error
         return Err(Error::NoReassignmentInProgress(format!("{id} is not being moved")));
     }
     let stays = |broker: &BrokerId| !current.adding_replicas.contains(broker);
-    let isr: Vec<BrokerId> = current.isr.iter().copied().filter(stays).collect();
-    if isr.is_empty() {
+    if !current.isr.iter().any(stays) {
         return Err(Error::InvalidReplicaAssignment(format!(
             "only the new replicas of {id} are in sync: without them records would be lost"
         )));
     }
-    Ok(Partition {
-        replicas: current.replicas.iter().copied().filter(stays).collect(),
-        isr: isr.into(),
-        adding_replicas: [].into(),
-        removing_replicas: [].into(),
-        ..current.clone()
-    })
+    let original: Vec<BrokerId> = current.replicas.iter().copied().filter(stays).collect();
+    Ok(moving_to(current, &original))
 }

@@ -86,7 +86,9 @@ fn widen(
         .topic_by_name(name)
         .ok_or_else(|| Error::UnknownTopicOrPartition(format!("there is no topic '{name}'")))?;
     let (id, now) = (topic.id, topic.partitions.len());
-    let factor = topic.partitions.front().map_or(1, |partition| partition.replicas.len());
+    // A partition that is being moved has its old and its new replicas: only the target counts.
+    let factor =
+        topic.partitions.front().map_or(1, |first| first.replicas.len() - first.removing_replicas.len());
     let wanted = usize::try_from(request.count).unwrap_or(0);
     if wanted <= now {
         return Err(Error::InvalidPartitions(if wanted == now {

@@ -3,7 +3,10 @@
 use expect_test::expect;
 use semel_control::{
     Request,
-    ops::alter_reassignments::{AlterPartitionReassignments, Reassignment},
+    ops::{
+        alter_reassignments::{AlterPartitionReassignments, Reassignment},
+        create_partitions::{CreatePartitions, WiderTopic},
+    },
 };
 use semel_model::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 
@@ -140,6 +143,81 @@ fn enough_replicas_stay_in_sync() {
             isr [2, 3]: 2 2 [2, 3] of [2, 3, 4] +[3, 4] -[]
             isr [2, 3, 4]: 2 2 [2, 3, 4] of [2, 3, 4]"#]],
     );
+}
+
+#[test]
+fn a_lower_replication_factor_keeps_the_copies_that_it_needs() {
+    let mut bench = Bench::with_brokers(3);
+    bench.topic_on("t", &[1, 2, 3]);
+    let steps: &[(&str, &[i32])] =
+        &[("fence", &[3]), ("resize", &[2, 3]), ("live", &[3]), ("isr", &[1, 2, 3])];
+    check(
+        &script(&mut bench, steps),
+        &expect![[r#"
+            1 0 [1, 2, 3] of [1, 2, 3]
+            fence [3]: 1 0 [1, 2] of [1, 2, 3]
+            resize [2, 3]: 1 0 [1, 2] of [2, 3, 1] +[] -[1]
+            live [3]: 1 0 [1, 2] of [2, 3, 1] +[] -[1]
+            isr [1, 2, 3]: 2 1 [2, 3] of [2, 3]"#]],
+    );
+}
+
+#[test]
+fn an_eligible_copy_stays_until_the_target_has_caught_up() {
+    let mut bench = Bench::with_brokers(3);
+    bench.topic_on("t", &[1, 2, 3]);
+    bench.set("t", "min.insync.replicas", "2");
+    let steps: &[(&str, &[i32])] =
+        &[("isr", &[1, 2]), ("fence", &[2]), ("resize", &[1, 3]), ("isr", &[1, 3])];
+    check(
+        &script(&mut bench, steps),
+        &expect![[r#"
+            1 0 [1, 2, 3] of [1, 2, 3]
+            isr [1, 2]: 1 0 [1, 2] of [1, 2, 3]
+            fence [2]: 1 0 [1] elr [2] of [1, 2, 3]
+            resize [1, 3]: 1 0 [1] elr [2] of [1, 3, 2] +[] -[2]
+            isr [1, 3]: 1 1 [1, 3] of [1, 3]"#]],
+    );
+}
+
+#[test]
+fn a_cancelled_or_replaced_move_keeps_a_new_copy_that_is_needed() {
+    let mut bench = Bench::with_brokers(5);
+    bench.topic_on("t", &[1, 2]);
+    let steps: &[(&str, &[i32])] = &[
+        ("move", &[3, 4]),
+        ("isr", &[1, 3]),
+        ("move", &[]),
+        ("isr", &[1, 2, 3]),
+        ("move", &[3, 4]),
+        ("isr", &[1, 3]),
+        ("move", &[4, 5]),
+        ("isr", &[1, 3, 4, 5]),
+    ];
+    check(
+        &script(&mut bench, steps),
+        &expect![[r#"
+            1 0 [1, 2] of [1, 2]
+            move [3, 4]: 1 0 [1, 2] of [3, 4, 1, 2] +[3, 4] -[1, 2]
+            isr [1, 3]: 1 0 [1, 3] of [3, 4, 1, 2] +[3, 4] -[1, 2]
+            move []: 1 1 [1, 3] of [1, 2, 3] +[] -[3]
+            isr [1, 2, 3]: 1 2 [1, 2] of [1, 2]
+            move [3, 4]: 1 2 [1, 2] of [3, 4, 1, 2] +[3, 4] -[1, 2]
+            isr [1, 3]: 1 2 [1, 3] of [3, 4, 1, 2] +[3, 4] -[1, 2]
+            move [4, 5]: 1 2 [1, 3] of [4, 5, 3, 1, 2] +[4, 5] -[3, 1, 2]
+            isr [1, 3, 4, 5]: 4 3 [4, 5] of [4, 5]"#]],
+    );
+}
+
+#[test]
+fn partitions_added_during_a_move_get_the_replication_factor_of_its_target() {
+    let mut bench = Bench::with_brokers(4);
+    bench.topic_on("t", &[1, 2]);
+    assert_eq!(moves(&mut bench, "t", &[3, 4], false), "ok");
+    let topics = vec![WiderTopic { name: "t".to_owned(), count: 2, assignments: Vec::new() }];
+    bench.ask(Request::CreatePartitions(CreatePartitions { topics, validate_only: false })).unwrap();
+    let added = TopicPartition { partition: PartitionIndex(1), ..bench.first("t") };
+    assert_eq!(bench.image().partition(added).unwrap().replicas.len(), 2);
 }
 
 #[test]
