@@ -109,6 +109,10 @@ impl<S: LogStore> RaftLog<S> {
         Self::open(store, &[])
     }
 
+    pub(crate) fn store_mut(&mut self) -> &mut S {
+        &mut self.store
+    }
+
     pub(crate) fn current_term(&self) -> u64 {
         self.hard_state.term
     }

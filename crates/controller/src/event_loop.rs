@@ -167,6 +167,8 @@ impl EventLoop {
                 if now >= next_census {
                     next_census = now + CENSUS;
                     self.metrics.show_absent(status.leadership.is_active.then(|| self.node.image()));
+                    self.metrics.disk_full.set(self.node.store_mut().refill_reserve().into());
+                    self.scrub()?;
                 }
                 // A process that was held up makes up for no more than one tick: Raft counts them as silence.
                 next_tick = (next_tick + self.tick).max(now);
@@ -176,10 +178,20 @@ impl EventLoop {
                 let status = self.node.status();
                 let leads = status.leadership.leader == Some(self.own_id);
                 if !leads || status.voters.len() == 1 || now >= deadline {
+                    // The rest of this pass and a whole one: after the stop, nothing can be repaired from memory.
+                    for _ in 0..2 {
+                        while !self.scrub()? {}
+                    }
                     return Ok(());
                 }
             }
         }
+    }
+
+    /// Checks a part of the stored log; whether that completed a pass.
+    fn scrub(&mut self) -> Result<bool, NodeError> {
+        let scrubbed = self.node.store_mut().scrub();
+        scrubbed.map_err(|cause| NodeError::Store { doing: "repair the log", cause: Box::new(cause) })
     }
 
     fn take(&mut self, event: Event) -> Result<(), NodeError> {

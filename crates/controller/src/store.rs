@@ -3,7 +3,9 @@
 //! ```text
 //!   .lock      held while a controller runs
 //!   conf       marks format version 2; a controller of version 1 takes it for sled's, and does not start
-//!   raft.log   see semel_raft_store
+//!   semel-reserve   space for when the disk is full
+//!   raft.log, raft.synced   see semel_raft_store
+//!   raft.log.N-damaged      a log that did not open, and that the other controllers replaced; empty if it was missing
 //! ```
 
 mod format_v1;
@@ -19,12 +21,16 @@ use std::{
 
 use bytes::Bytes;
 use semel_control::log_store::{Batch, Key, LogStore};
-use semel_env::{Clock, Disk, RealDisk};
+use semel_env::{Clock, Disk, RealDisk, Reserve};
+use semel_model::causes;
 use semel_raft_store::RaftStore;
 use semel_service::metrics::Histogram;
 
 const LOCK: &str = ".lock";
 const MARK: &str = "conf";
+const DAMAGED: &str = "-damaged";
+/// For appends on a full disk. The reserve also has space to write the log anew, which every start does.
+const RESERVE_BYTES: u64 = 4 << 20;
 /// In the syntax of sled's settings, of which it reads all but the last four bytes, and with a version that it refuses.
 const MARK_TEXT: &[u8] = b"semel: controller store format 2, in raft.log\n\
     segment_size: 524288\nuse_compression: false\nversion: 2.0\nend\n";
@@ -79,9 +85,24 @@ pub enum StoreError {
     Key,
 }
 
+/// What to do about a log that is damaged, or lacks what was synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnDamage {
+    /// There is no other copy.
+    Refuse,
+    /// Set it aside and begin an empty one, which the other controllers refill.
+    SetAside,
+    /// Take one that has lost its end: the operator recovers from it.
+    TakeIfShort,
+}
+
 /// An open data directory.
 pub(crate) struct Store {
     log: RaftStore<RealDisk>,
+    dir: PathBuf,
+    reserve: Reserve,
+    /// As last logged.
+    is_full: bool,
     clock: Arc<dyn Clock>,
     sync_seconds: Histogram,
     _lock: <RealDisk as Disk>::Lock,
@@ -96,14 +117,45 @@ impl Store {
     /// Makes the directory if it is missing, and migrates it if it is of format version 1.
     pub(crate) fn open(
         dir: &Path,
+        on_damage: OnDamage,
         cache_bytes: u64,
         clock: Arc<dyn Clock>,
         sync_seconds: Histogram,
     ) -> Result<Self, StoreError> {
         RealDisk.create_dir_durably(dir).map_err(in_directory(dir))?;
-        let lock = lock(&RealDisk, dir, LOCK)?;
-        let log = open_log(&RealDisk, dir, || format_v1::read(dir, cache_bytes))?;
-        Ok(Self { log, clock, sync_seconds, _lock: lock })
+        let reserve = Reserve::of(dir);
+        let lock = reserve.cover(|| lock(&RealDisk, dir, LOCK))?;
+        let log =
+            reserve.cover(|| open_log(&RealDisk, dir, on_damage, || format_v1::read(dir, cache_bytes)))?;
+        let mut store =
+            Self { log, dir: dir.to_owned(), reserve, is_full: false, clock, sync_seconds, _lock: lock };
+        store.refill_reserve();
+        Ok(store)
+    }
+
+    /// Returns whether the disk is too full for that.
+    pub(crate) fn refill_reserve(&mut self) -> bool {
+        let log_bytes = RealDisk.file_len(&self.dir.join(semel_raft_store::FILE_NAME)).unwrap_or(0);
+        let (refilled, directory) = (self.reserve.refill(RESERVE_BYTES + 2 * log_bytes), self.dir.display());
+        match (std::mem::replace(&mut self.is_full, self.reserve.is_short()), self.is_full, refilled) {
+            (false, true, _) => tracing::error!(
+                %directory, "disk is full; the controller works from its reserve, and stops when that is used up"
+            ),
+            (true, false, _) => tracing::info!(%directory, "disk has free space again"),
+            (_, _, Err(error)) => tracing::debug!(%directory, %error, "cannot refill the reserve"),
+            _ => {}
+        }
+        self.is_full
+    }
+
+    /// Whether a log was ever set aside in this directory: then a cluster exists, whatever the present log says.
+    pub(crate) fn has_set_aside(dir: &Path) -> bool {
+        RealDisk.read_dir(dir).is_ok_and(|names| names.iter().any(|entry| entry.name.ends_with(DAMAGED)))
+    }
+
+    /// See [`RaftStore::scrub`].
+    pub(crate) fn scrub(&mut self) -> Result<bool, semel_raft_store::Error> {
+        self.reserve.cover(|| self.log.scrub())
     }
 }
 
@@ -111,11 +163,17 @@ impl Store {
 fn open_log<D: Disk>(
     disk: &D,
     dir: &Path,
+    on_damage: OnDamage,
     read_v1: impl FnOnce() -> Result<BTreeMap<Key, Bytes>, StoreError>,
 ) -> Result<RaftStore<D>, StoreError> {
     let names = disk.read_dir(dir).map_err(in_directory(dir))?;
     let has = |name: &str| names.iter().any(|entry| entry.name == name);
-    let is_marked = has(MARK) && disk.read(&dir.join(MARK), 1 << 20).map_err(in_directory(dir))? == MARK_TEXT;
+    let is_marked = match has(MARK).then(|| disk.read(&dir.join(MARK), 1 << 20)) {
+        Some(Ok(text)) => text == MARK_TEXT,
+        // It says which of two stores counts. With only one it is written again.
+        Some(Err(cause)) if has(format_v1::DATABASE) => return Err(in_directory(dir)(cause)),
+        Some(Err(_)) | None => false,
+    };
     let is_v1 = !is_marked && has(format_v1::DATABASE);
     // Held until the old store is gone: a controller of version 1 knows no other lock.
     let _old_lock = is_v1.then(|| lock(disk, dir, format_v1::DATABASE)).transpose()?;
@@ -124,7 +182,23 @@ fn open_log<D: Disk>(
         tracing::info!(directory = %dir.display(), values = values.len(), "migrating the store to format version 2");
         RaftStore::create(disk.clone(), dir, values)?
     } else if is_marked || has(semel_raft_store::FILE_NAME) {
-        RaftStore::open(disk.clone(), dir)?
+        let opened = if on_damage == OnDamage::TakeIfShort {
+            RaftStore::open_to_recover(disk.clone(), dir)
+        } else {
+            RaftStore::open(disk.clone(), dir)
+        };
+        match opened {
+            Err(error) if on_damage == OnDamage::SetAside && is_damage(&error) => {
+                let aside = set_aside(disk, dir, has).map_err(in_directory(dir))?;
+                tracing::error!(
+                    error = causes::one_line(&error), kept_as = %aside.display(),
+                    "the Raft log is damaged or missing, and is set aside; the other controllers refill this one, which does not \
+                     vote until then"
+                );
+                RaftStore::create(disk.clone(), dir, BTreeMap::<Key, Bytes>::new())?
+            }
+            opened => opened?,
+        }
     } else {
         RaftStore::create(disk.clone(), dir, BTreeMap::<Key, Bytes>::new())?
     };
@@ -133,6 +207,30 @@ fn open_log<D: Disk>(
     }
     format_v1::remove(disk, dir).map_err(in_directory(dir))?;
     Ok(log)
+}
+
+fn is_damage(error: &semel_raft_store::Error) -> bool {
+    const EIO: i32 = 5;
+    match error {
+        semel_raft_store::Error::Damaged { .. } => true,
+        semel_raft_store::Error::Io { doing, cause, .. } => {
+            *doing == "read" && (cause.kind() == io::ErrorKind::NotFound || cause.raw_os_error() == Some(EIO))
+        }
+        semel_raft_store::Error::Version { .. } | semel_raft_store::Error::Failed => false,
+    }
+}
+
+fn set_aside<D: Disk>(disk: &D, dir: &Path, has: impl Fn(&str) -> bool) -> io::Result<PathBuf> {
+    let log = semel_raft_store::FILE_NAME;
+    let name = (1..u32::MAX).map(|number| format!("{log}.{number}{DAMAGED}")).find(|name| !has(name));
+    let aside = dir.join(name.unwrap_or_default());
+    if has(log) {
+        disk.rename(&dir.join(log), &aside)?;
+        disk.sync_dir(dir)?;
+    } else {
+        disk.write_atomic(&aside, b"")?;
+    }
+    Ok(aside)
 }
 
 fn lock<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<D::Lock, StoreError> {
@@ -163,7 +261,12 @@ impl LogStore for Store {
 
     fn write(&mut self, batch: Batch) -> Result<(), Self::Error> {
         let start = batch.sync.then(|| self.clock.monotonic());
-        self.log.write(batch)?;
+        let is_rewrite = batch.put.iter().any(|(key, _)| *key == Key::Snapshot);
+        self.reserve.cover(|| self.log.write(batch))?;
+        // Before anybody else takes the space of the old file.
+        if is_rewrite {
+            self.refill_reserve();
+        }
         if let Some(start) = start {
             self.sync_seconds.observe(self.clock.monotonic().saturating_sub(start).as_secs_f64());
         }
@@ -182,7 +285,7 @@ mod tests {
 
     fn open(dir: &Path) -> Result<Store, StoreError> {
         let seconds = Registry::new().histogram("test_seconds", "test", LATENCY_BUCKETS);
-        Store::open(dir, 1 << 20, Arc::new(RealClock::new()), seconds)
+        Store::open(dir, OnDamage::Refuse, 1 << 20, Arc::new(RealClock::new()), seconds)
     }
 
     /// As format version 1 has it, with a value that sled keeps in a file of its own.
@@ -231,7 +334,8 @@ mod tests {
             assert_eq!(store.get(Key::HardState).unwrap().as_deref(), Some(&b"h"[..]));
             assert_eq!(store.get(Key::Snapshot).unwrap().unwrap(), vec![9; 1 << 20]);
             let names = RealDisk.read_dir(dir.path()).unwrap();
-            assert!(names.iter().map(|entry| &entry.name).eq([".lock", "conf", "raft.log"]), "{names:?}");
+            let left = names.iter().map(|entry| &entry.name).filter(|name| *name != Reserve::FILE_NAME);
+            assert!(left.eq([".lock", "conf", "raft.log"]), "{names:?}");
             assert!(matches!(sled::open(dir.path()), Err(sled::Error::Unsupported(_))));
         }
     }
@@ -263,7 +367,7 @@ mod tests {
             disk.write_atomic(&dir.join("conf"), b"sled's").unwrap();
             disk.write_atomic(&dir.join("db"), b"state").unwrap();
             let migrate = || {
-                open_log(&disk, dir, || {
+                open_log(&disk, dir, OnDamage::Refuse, || {
                     assert_eq!(disk.read(&dir.join("conf"), 99).unwrap(), b"sled's");
                     Ok([(Key::HardState, disk.read(&dir.join("db"), 99).unwrap().into())].into())
                 })

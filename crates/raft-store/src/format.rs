@@ -4,11 +4,16 @@
 //!   file    "SEMELRFT"  version u32  base end u64  CRC of these u32, then frames
 //!   frame   position u64  synced end u64  length u64  CRC of the changes u32  CRC of these u32, then changes
 //!   change  0  first index u64  end index u64            removes entries
+//!           0  2^64 - 1     number u64                   numbers the frame; earlier releases take it for an empty removal
 //!           kind u8  index u64  length u64  the value    sets a value; the index is 0 unless it is an entry
+//!
+//!   raft.synced   number of the last synced frame u64  CRC of it u32
 //! ```
 //!
 //! A frame is one atomic batch. Everything before the *base end* was synced before the file got its name, and everything before
 //! a frame's *synced end* before that frame was written: that is how damage is told from a write that a power cut tore.
+//! The last frames have nothing behind them to say so, and a file that was cut short or replaced by an older one looks intact.
+//! `raft.synced` speaks for those.
 
 use std::ops::Range;
 
@@ -32,8 +37,19 @@ pub(crate) fn read_file_header(file: &[u8]) -> Option<(u32, u64)> {
     Some((fields.get_u32(), fields.get_u64()))
 }
 
+/// The bytes of `raft.synced`.
+pub(crate) fn synced_mark(number: u64) -> Vec<u8> {
+    sealed(number.to_be_bytes().to_vec())
+}
+
+/// `None` if it is damaged.
+pub(crate) fn read_synced_mark(file: &[u8]) -> Option<u64> {
+    checked(file)?.try_into().ok().map(u64::from_be_bytes)
+}
+
 /// One change of a batch.
 pub(crate) enum Change<'a> {
+    Number(u64),
     Remove(Range<u64>),
     Put(Key, &'a [u8]),
 }
@@ -45,9 +61,11 @@ pub(crate) struct FrameWriter {
 }
 
 impl FrameWriter {
-    /// For this position in the file.
-    pub(crate) fn at(position: u64) -> Self {
-        Self { position, bytes: vec![0; FRAME_HEADER_BYTES] }
+    /// For this position in the file. Numbers never fall, also from one file to the next.
+    pub(crate) fn at(position: u64, number: u64) -> Self {
+        let mut frame = Self { position, bytes: vec![0; FRAME_HEADER_BYTES] };
+        frame.remove(&Range { start: u64::MAX, end: number });
+        frame
     }
 
     pub(crate) fn remove(&mut self, entries: &Range<u64>) {
@@ -56,8 +74,7 @@ impl FrameWriter {
         self.bytes.put_u64(entries.end);
     }
 
-    /// Returns the value's position in the file.
-    pub(crate) fn put(&mut self, key: Key, value: &[u8]) -> u64 {
+    pub(crate) fn put(&mut self, key: Key, value: &[u8]) {
         let (kind, index) = match key {
             Key::Entry(index) => (1, index),
             Key::HardState => (2, 0),
@@ -69,9 +86,7 @@ impl FrameWriter {
         self.bytes.put_u8(kind);
         self.bytes.put_u64(index);
         self.bytes.put_u64(value.len() as u64);
-        let position = self.end();
         self.bytes.put_slice(value);
-        position
     }
 
     pub(crate) fn position(&self) -> u64 {
@@ -115,6 +130,7 @@ pub(crate) fn read_change<'a>(changes: &mut &'a [u8]) -> Option<Change<'a>> {
     let (kind, first, second) =
         (changes.try_get_u8().ok()?, changes.try_get_u64().ok()?, changes.try_get_u64().ok()?);
     let key = match kind {
+        REMOVE if first == u64::MAX => return Some(Change::Number(second)),
         REMOVE => return Some(Change::Remove(first..second)),
         1 => Key::Entry(first),
         2 => Key::HardState,

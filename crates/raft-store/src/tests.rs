@@ -111,14 +111,13 @@ proptest! {
 }
 
 #[test]
-fn damage_before_the_last_batch_is_refused_and_left_as_it_is() {
+fn damage_to_any_synced_batch_is_refused_and_left_as_it_is() {
     let (disk, mut store) = fresh(1);
     put(&mut store, Key::Snapshot, b"snapshot");
     put(&mut store, Key::Entry(1), b"one");
     put(&mut store, Key::Entry(2), b"two");
-    let last = disk.file_len(&path()).unwrap();
     put(&mut store, Key::HardState, b"commit");
-    for position in 0..last {
+    for position in 0..disk.file_len(&path()).unwrap() {
         disk.rot(&path(), position, 0x10).unwrap();
         let error = open(&disk).unwrap_err();
         assert!(
@@ -141,11 +140,55 @@ fn a_file_that_ends_inside_its_snapshot_is_refused() {
 }
 
 #[test]
-fn a_value_that_rots_while_the_store_is_open_is_not_served() {
+fn a_file_that_was_cut_short_or_put_back_is_refused_until_it_is_recovered() {
     let (disk, mut store) = fresh(1);
     put(&mut store, Key::Entry(1), b"one");
-    disk.rot(&path(), disk.file_len(&path()).unwrap() - 1, 1).unwrap();
-    assert!(matches!(store.entries(1..2, 100), Err(Error::Damaged { .. })));
+    let older = disk.read(&path(), u64::MAX).unwrap();
+    store = open(&disk).unwrap();
+    put(&mut store, Key::Entry(2), b"two");
+    disk.crash_losing_all();
+    for length in (0..disk.file_len(&path()).unwrap()).rev() {
+        disk.open(&path(), Open::Write).unwrap().set_len(length).unwrap();
+        assert!(matches!(open(&disk), Err(Error::Damaged { .. })), "{length}");
+    }
+    disk.write_atomic(&path(), &older).unwrap();
+    let mut store = RaftStore::open_to_recover(disk.clone(), Path::new(DIR)).unwrap();
+    assert!(matches!(open(&disk), Err(Error::Damaged { .. })), "a look at it accepts nothing");
+    put(&mut store, Key::Snapshot, b"recovered");
+    assert_eq!(contents(&open(&disk).unwrap()).len(), 2);
+}
+
+#[test]
+fn damage_to_either_file_of_an_open_store_is_repaired() {
+    let faults: [fn(&SimDisk, &Path, &[u8]); 4] = [
+        |disk, path, _| disk.rot(path, disk.file_len(path).unwrap() - 1, 1).unwrap(),
+        |disk, path, _| disk.open(path, Open::Write).unwrap().set_len(5).unwrap(),
+        |disk, path, _| disk.remove_file(path).unwrap(),
+        |disk, path, older| disk.write_atomic(path, older).unwrap(),
+    ];
+    for (fault, name) in faults.iter().flat_map(|fault| [FILE_NAME, "raft.synced"].map(|name| (fault, name)))
+    {
+        let ((disk, mut store), hurt) = (fresh(1), Path::new(DIR).join(name));
+        put(&mut store, Key::Entry(1), &vec![7; 1_500_000]);
+        let older = disk.read(&hurt, u64::MAX).unwrap();
+        put(&mut store, Key::Entry(2), b"two");
+        fault(&disk, &hurt, &older);
+        while !store.scrub().unwrap() {}
+        assert_eq!(SyncedMark::read(disk.clone(), Path::new(DIR)).number(), 2);
+        put(&mut store, Key::Entry(3), b"three");
+        disk.crash_losing_all();
+        assert_eq!(contents(&open(&disk).unwrap()).len(), 3);
+    }
+}
+
+#[test]
+fn a_failed_append_goes_to_a_new_file() {
+    let (disk, mut store) = fresh(1);
+    put(&mut store, Key::Entry(1), b"one");
+    disk.fail_after(1);
+    put(&mut store, Key::Entry(2), b"two");
+    disk.crash_losing_all();
+    assert_eq!(contents(&open(&disk).unwrap()).len(), 2);
 }
 
 #[test]

@@ -13,6 +13,20 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.readmission.is_none()
     }
 
+    /// This controller had another log once. While it is not admitted it founds no cluster, even with others that are as empty.
+    #[doc(hidden)]
+    pub fn has_lost_a_log(&mut self) {
+        if self.readmission.is_some() {
+            self.readmission = Some(Readmission::new(&self.raw.raft, true));
+        }
+    }
+
+    /// The store, for upkeep that changes none of its values.
+    #[doc(hidden)]
+    pub fn store_mut(&mut self) -> &mut S {
+        self.raw.mut_store().store_mut()
+    }
+
     /// Whether raft-rs may have a message, which is first rid of a commit index that this log does not reach.
     pub(super) fn screen(&mut self, message: &mut pb::Message) -> bool {
         let claimed = lost_log::distrust_commit(&self.raw.raft, message);

@@ -124,6 +124,18 @@ fn a_controller_that_lost_its_disk_elects_nobody() {
     }
 }
 
+#[test]
+fn controllers_that_have_set_their_logs_aside_found_no_second_cluster() {
+    let mut cluster = Cluster::new(3, 37);
+    cluster.elect();
+    (0..3).for_each(|at| cluster.lose_disk(at));
+    for at in 0..3 {
+        cluster.start(at);
+        cluster.nodes[at].as_mut().unwrap().has_lost_a_log();
+    }
+    run_without_a_leader(&mut cluster);
+}
+
 /// The old leader does not know of its successor, whose one follower forgets that too.
 #[test]
 fn a_controller_that_lost_its_disk_helps_no_deposed_leader() {
