@@ -3,11 +3,12 @@
 //! ```text
 //!   key                                                    value
 //!   version (1)  shard (4)  0                              topic id (16)  leader epoch (4)  position (8)
-//!                                                          written at (8)  generation (8)  parts (4)
+//!                                                          written at (8)  generation (8)  parts (4)  checksum (4)
 //!   version (1)  shard (4)  1  generation (8)  part (4)    whole record batches
 //! ```
 //!
-//! All numbers are big-endian. Everything here blocks.
+//! The checksum is the CRC-32C of the shard's number, the fields before it and all parts. sled recovers each of its pages by itself, so
+//! after damage a header may meet parts that were not written with it. All numbers are big-endian. Everything here blocks.
 
 use std::{
     fs, io,
@@ -49,14 +50,14 @@ struct Store {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) position: Offset,
+    pub(crate) written: Timestamp,
     pub(crate) batches: Vec<Bytes>,
 }
 
 impl Checkpoints {
-    /// In `folder`, which is made if it is not there.
-    pub(crate) fn new(folder: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(&folder)?;
-        Ok(Self { inner: Arc::new(Inner { folder, store: OnceLock::new() }) })
+    /// In `folder`, which is made at the first use if it is not there.
+    pub(crate) fn new(folder: PathBuf) -> Self {
+        Self { inner: Arc::new(Inner { folder, store: OnceLock::new() }) }
     }
 
     /// The last one of a shard, if it is of this log and at most `age_max` old.
@@ -69,7 +70,8 @@ impl Checkpoints {
     ) -> Option<Checkpoint> {
         let store = self.store()?;
         let header = store.get(header_key(shard)).ok()??;
-        let mut header = &header[..];
+        let (fields, stored) = header.split_last_chunk()?;
+        let mut header = fields;
         let topic = TopicId::from_bytes(take(&mut header)?);
         let leader_epoch = LeaderEpoch(i32::from_be_bytes(take(&mut header)?));
         let position = Offset(i64::from_be_bytes(take(&mut header)?));
@@ -80,37 +82,26 @@ impl Checkpoints {
         if (Origin { topic, leader_epoch }) != origin || age > age_max || age < Millis(0) {
             return None;
         }
-        let batches = (0..parts)
+        let batches: Vec<Bytes> = (0..parts)
             .map(|part| Some(Bytes::copy_from_slice(&store.get(part_key(shard, generation, part)).ok()??)))
             .collect::<Option<_>>()?;
-        Some(Checkpoint { position, batches })
+        if checksum(shard, fields, &batches) != u32::from_be_bytes(*stored) {
+            tracing::warn!(%shard, "the checkpoint is damaged, and is not used");
+            return None;
+        }
+        Some(Checkpoint { position, written, batches })
     }
 
     /// Replaces the last one of a shard. What goes wrong is logged.
-    pub(crate) fn write(
-        &self,
-        shard: PartitionIndex,
-        origin: Origin,
-        now: Timestamp,
-        checkpoint: &Checkpoint,
-    ) {
+    pub(crate) fn write(&self, shard: PartitionIndex, origin: Origin, checkpoint: &Checkpoint) {
         let size: usize = checkpoint.batches.iter().map(Bytes::len).sum();
         let Some(store) = self.store() else { return };
         if size > STATE_BYTES_MAX {
             tracing::info!(%shard, size, "too large for a checkpoint");
             return;
         }
-        if let Err(error) = replace(store, shard, origin, now, checkpoint) {
+        if let Err(error) = replace(store, shard, origin, checkpoint) {
             tracing::warn!(%error, %shard, "cannot write a checkpoint");
-        }
-    }
-
-    /// Forgets that of a shard.
-    pub(crate) fn remove(&self, shard: PartitionIndex) {
-        if let Some(store) = self.store()
-            && let Err(error) = store.remove(header_key(shard))
-        {
-            tracing::warn!(%error, %shard, "cannot remove a checkpoint");
         }
     }
 
@@ -129,8 +120,16 @@ impl Checkpoints {
 
 /// Opens the store; deletes what can't be opened, once it is certain that nobody else uses it.
 fn open(folder: &Path) -> io::Result<Store> {
+    folder.parent().map_or(Ok(()), fs::create_dir_all)?;
     let lock = patiently(|| RealDisk.try_lock(&folder.with_extension("lock")).transpose())
         .unwrap_or_else(|| Err(io::Error::new(io::ErrorKind::WouldBlock, "in use by another coordinator")))?;
+    // A damaged length can make sled end the process, or never return. The next start then finds this file, and does not try again.
+    let opening = folder.with_extension("opening");
+    if opening.exists() {
+        tracing::warn!(folder = %folder.display(), "deleting checkpoints that the last start did not finish opening");
+        discard(folder)?;
+    }
+    fs::write(&opening, [])?;
     // The threads of a store that was closed in this process may hold its files for a moment longer.
     let opened = patiently(|| match open_db(folder) {
         Err(sled::Error::Io(_)) => None,
@@ -138,10 +137,18 @@ fn open(folder: &Path) -> io::Result<Store> {
     });
     let db = opened.unwrap_or_else(|| open_db(folder)).or_else(|error| {
         tracing::info!(%error, folder = %folder.display(), "deleting checkpoints that can't be opened");
-        fs::remove_dir_all(folder)?;
+        discard(folder)?;
         open_db(folder)
     })?;
+    fs::remove_file(opening)?;
     Ok(Store { db, _lock: lock })
+}
+
+fn discard(folder: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 /// Asks until there is an answer, for half a second.
@@ -169,7 +176,6 @@ fn replace(
     store: &sled::Db,
     shard: PartitionIndex,
     origin: Origin,
-    now: Timestamp,
     checkpoint: &Checkpoint,
 ) -> sled::Result<()> {
     let last = store.get(header_key(shard))?;
@@ -180,13 +186,14 @@ fn replace(
         store.insert(part_key(shard, generation, parts), &batch[..])?;
         parts += 1;
     }
-    let mut header = Vec::with_capacity(48);
+    let mut header = Vec::with_capacity(52);
     header.extend_from_slice(&origin.topic.to_bytes());
     header.extend_from_slice(&origin.leader_epoch.get().to_be_bytes());
     header.extend_from_slice(&checkpoint.position.get().to_be_bytes());
-    header.extend_from_slice(&now.get().to_be_bytes());
+    header.extend_from_slice(&checkpoint.written.get().to_be_bytes());
     header.extend_from_slice(&generation.to_be_bytes());
     header.extend_from_slice(&parts.to_be_bytes());
+    header.extend(checksum(shard, &header, &checkpoint.batches).to_be_bytes());
     store.insert(header_key(shard), header)?;
     // Everything of other generations, also what a crash left behind.
     let own = part_key(shard, generation, 0)[..14].to_vec();
@@ -197,6 +204,11 @@ fn replace(
         }
     }
     Ok(())
+}
+
+fn checksum(shard: PartitionIndex, fields: &[u8], parts: &[Bytes]) -> u32 {
+    let head = crc32c::crc32c_append(crc32c::crc32c(&shard.get().to_be_bytes()), fields);
+    parts.iter().fold(head, |sum, part| crc32c::crc32c_append(sum, part))
 }
 
 fn header_key(shard: PartitionIndex) -> Vec<u8> {
@@ -224,47 +236,106 @@ fn take<const N: usize>(from: &mut &[u8]) -> Option<[u8; N]> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_checkpoint_is_found_unless_it_is_of_no_use() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = Origin { topic: TopicId::from_bytes([7; 16]), leader_epoch: LeaderEpoch(4) };
-        let hour = Millis::from_secs(3600);
-        let shard = PartitionIndex(3);
-        let now = Timestamp(1_000_000);
-        let checkpoint = |position, parts: &[&'static [u8]]| Checkpoint {
-            position: Offset(position),
-            batches: parts.iter().map(|part| Bytes::from_static(part)).collect(),
-        };
-        {
-            let store = Checkpoints::new(folder.path().join("c")).unwrap();
-            assert_eq!(store.read(shard, log, now, hour), None);
-            store.write(shard, log, now, &checkpoint(5, &[b"a", b"b", b"c"]));
-            store.write(PartitionIndex(4), log, now, &checkpoint(1, &[b"x"]));
-            store.write(shard, log, now, &checkpoint(9, &[b"d"]));
-        }
-        let store = Checkpoints::new(folder.path().join("c")).unwrap();
-        assert_eq!(store.read(shard, log, now, hour), Some(checkpoint(9, &[b"d"])));
-        assert_eq!(store.read(PartitionIndex(4), log, now, hour), Some(checkpoint(1, &[b"x"])));
-        assert_eq!(store.store().unwrap().len(), 4, "two headers with one part each");
-        let other = Origin { leader_epoch: LeaderEpoch(5), ..log };
-        assert_eq!(store.read(shard, other, now, hour), None, "of a log that may have lost its end");
-        assert_eq!(store.read(shard, log, now.plus(Millis(hour.0 + 1)), hour), None, "too old");
-        store.remove(shard);
-        assert_eq!(store.read(shard, log, now, hour), None);
+    const LOG: Origin = Origin { topic: TopicId::from_bytes([7; 16]), leader_epoch: LeaderEpoch(4) };
+    const SHARD: PartitionIndex = PartitionIndex(3);
+    const NOW: Timestamp = Timestamp(1_000_000);
+    const HOUR: Millis = Millis::from_secs(3600);
+
+    fn checkpoint(position: i64, parts: &[&[u8]]) -> Checkpoint {
+        let batches = parts.iter().map(|part| Bytes::copy_from_slice(part)).collect();
+        Checkpoint { position: Offset(position), written: NOW, batches }
     }
 
     #[test]
-    fn damage_costs_the_checkpoints_and_nothing_else() {
+    fn a_checkpoint_is_found_unless_it_is_of_no_use() {
         let folder = tempfile::tempdir().unwrap();
-        let log = Origin { topic: TopicId::from_bytes([7; 16]), leader_epoch: LeaderEpoch(4) };
-        let (shard, hour) = (PartitionIndex(3), Millis::from_secs(3600));
-        let path = folder.path().join("c");
-        fs::create_dir_all(&path).unwrap();
-        fs::write(path.join("conf"), b"not sled's").unwrap();
-        let store = Checkpoints::new(path).unwrap();
-        assert_eq!(store.read(shard, log, Timestamp(5), hour), None);
-        let checkpoint = Checkpoint { position: Offset(1), batches: vec![Bytes::from_static(b"a")] };
-        store.write(shard, log, Timestamp(5), &checkpoint);
-        assert_eq!(store.read(shard, log, Timestamp(5), hour), Some(checkpoint));
+        {
+            let store = Checkpoints::new(folder.path().join("c"));
+            assert_eq!(store.read(SHARD, LOG, NOW, HOUR), None);
+            store.write(SHARD, LOG, &checkpoint(5, &[b"a", b"b", b"c"]));
+            store.write(PartitionIndex(4), LOG, &checkpoint(1, &[b"x"]));
+            store.write(SHARD, LOG, &checkpoint(9, &[b"d"]));
+        }
+        let store = Checkpoints::new(folder.path().join("c"));
+        assert_eq!(store.read(SHARD, LOG, NOW, HOUR), Some(checkpoint(9, &[b"d"])));
+        assert_eq!(store.read(PartitionIndex(4), LOG, NOW, HOUR), Some(checkpoint(1, &[b"x"])));
+        assert_eq!(store.store().unwrap().len(), 4, "two headers with one part each");
+        let other = Origin { leader_epoch: LeaderEpoch(5), ..LOG };
+        assert_eq!(store.read(SHARD, other, NOW, HOUR), None, "of a log that may have lost its end");
+        assert_eq!(store.read(SHARD, LOG, NOW.plus(Millis(HOUR.0 + 1)), HOUR), None, "too old");
+        store.store().unwrap().insert(part_key(SHARD, 2, 0), b"a").unwrap();
+        assert_eq!(store.read(SHARD, LOG, NOW, HOUR), None, "with a part of another checkpoint");
+    }
+
+    #[test]
+    fn a_store_whose_opening_did_not_end_is_not_opened_again() {
+        let folder = tempfile::tempdir().unwrap();
+        Checkpoints::new(folder.path().join("c")).write(SHARD, LOG, &checkpoint(5, &[b"a"]));
+        fs::write(folder.path().join("c.opening"), []).unwrap();
+        assert_eq!(Checkpoints::new(folder.path().join("c")).read(SHARD, LOG, NOW, HOUR), None);
+        assert!(!folder.path().join("c.opening").exists());
+    }
+
+    #[test]
+    fn a_folder_that_cannot_be_made_costs_only_the_checkpoints() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let store = Checkpoints::new(file.path().join("c"));
+        store.write(SHARD, LOG, &checkpoint(5, &[b"a"]));
+        assert_eq!(store.read(SHARD, LOG, NOW, HOUR), None);
+    }
+
+    /// The files below `root`, by their paths from there.
+    fn files(root: &Path, below: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+        let of_entry = |entry: io::Result<fs::DirEntry>| {
+            let path = below.join(entry.unwrap().file_name());
+            fs::read(root.join(&path))
+                .map_or_else(|_| files(root, &path), |bytes| vec![(path.clone(), bytes)])
+        };
+        fs::read_dir(root.join(below)).unwrap().flat_map(of_entry).collect()
+    }
+
+    #[test]
+    fn a_damaged_file_gives_a_checkpoint_that_was_written_or_none() {
+        let folder = tempfile::tempdir().unwrap();
+        let original = folder.path().join("original");
+        // sled keeps a large value in a file of its own.
+        let written = [checkpoint(5, &[b"a", b"b"]), checkpoint(9, &[b"c", &[7; 200_000]])];
+        let mut versions = Vec::new();
+        for one in &written {
+            Checkpoints::new(original.clone()).write(SHARD, LOG, one);
+            versions.push(files(&original, Path::new("")));
+        }
+        let (older, stored) = (&versions[0], &versions[1]);
+        for (number, (path, bytes)) in stored.iter().enumerate() {
+            let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+            let changed = |change: &dyn Fn(&mut Vec<u8>)| {
+                let mut bytes = bytes.clone();
+                change(&mut bytes);
+                Some(bytes)
+            };
+            let cases = [
+                changed(&|bytes| bytes[0] ^= 64),
+                changed(&|bytes| bytes[used / 2] ^= 64),
+                changed(&|bytes| bytes[used] ^= 64),
+                changed(&|bytes| bytes.iter_mut().take(4096).for_each(|byte| *byte = 0)),
+                changed(&|bytes| bytes.truncate(used / 2)),
+                older.iter().find(|(other, _)| other == path).map(|(_, bytes)| bytes.clone()),
+                None,
+            ];
+            for (case, damaged) in cases.iter().enumerate() {
+                let copy = folder.path().join(format!("{number}-{case}"));
+                for (name, intact) in stored {
+                    fs::create_dir_all(copy.join(name).parent().unwrap()).unwrap();
+                    if let Some(bytes) = if name == path { damaged.as_ref() } else { Some(intact) } {
+                        fs::write(copy.join(name), bytes).unwrap();
+                    }
+                }
+                let store = Checkpoints::new(copy);
+                let found = store.read(SHARD, LOG, NOW, HOUR);
+                assert!(found.is_none_or(|found| written.contains(&found)), "{path:?} {case}");
+                store.write(SHARD, LOG, &written[0]);
+                assert_eq!(store.read(SHARD, LOG, NOW, HOUR).as_ref(), Some(&written[0]), "{path:?} {case}");
+            }
+        }
     }
 }

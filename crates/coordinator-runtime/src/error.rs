@@ -25,7 +25,7 @@ pub enum StartError {
     /// A setting's value is out of its range, or there is no such setting.
     #[error("settings: {0}")]
     Setting(String),
-    /// The folder for checkpoints can't be made.
+    /// The folder for checkpoints can't be made. No longer returned: a coordinator then runs without checkpoints.
     #[error("cannot make the folder for checkpoints {path}")]
     Checkpoints {
         /// As configured.

@@ -4,11 +4,16 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::RwLock;
 use semel_env::{Clock, Entropy};
-use semel_metadata::{ClusterImage, CoordinatorId, Shard as ShardId};
-use semel_model::{PartitionIndex, Timestamp};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, Shard as ShardId};
+use semel_model::{CoordinatorEpoch, PartitionIndex, Timestamp};
+use semel_proto::internal::v1::{
+    group_probe_service_server::GroupProbeServiceServer,
+    transaction_probe_service_server::TransactionProbeServiceServer,
+};
 use semel_service::{
     controllers::{ControllerClient, MetadataWatcher, Proofs},
-    grpc::LoginVerifier,
+    critical,
+    grpc::{LoginVerifier, Server},
     shutdown::ShutdownTracker,
 };
 use semel_shard::{
@@ -27,6 +32,7 @@ use crate::{
     metrics::{self, Gauge, Metrics},
     nodes::Nodes,
     perform::Perform,
+    probe::{ShardProbe, ShardStatus},
     worker::{Asked, Worker},
 };
 
@@ -62,6 +68,7 @@ type Shards<R> = RwLock<BTreeMap<PartitionIndex, Handle<R>>>;
 struct Handle<R: Role> {
     inbox: mpsc::Sender<Asked<R>>,
     gauge: Arc<Gauge>,
+    status: Arc<ShardStatus>,
     ended: CancellationToken,
 }
 
@@ -85,11 +92,7 @@ impl<R: Role> Host<R> {
         let limits = config.limits;
         let kind = R::KIND;
         let name = metrics::name(kind);
-        let checkpoints = config.checkpoints.map(|folder| {
-            let path = folder.join(name);
-            Checkpoints::new(path.clone()).map_err(|cause| StartError::Checkpoints { path, cause })
-        });
-        let checkpoints = checkpoints.transpose()?;
+        let checkpoints = config.checkpoints.map(|folder| Checkpoints::new(folder.join(name)));
         let ready = surroundings.health.component(&format!("{name}-coordinator"));
         let controllers = ControllerClient::new(config.controllers);
         let (wish, wishes) = watch::channel(Wish::Serve);
@@ -148,8 +151,14 @@ impl<R: Role> Host<R> {
             metrics: Metrics::new(&surroundings.registry, kind),
         };
         let stop = inner.stop.clone();
-        inner.tasks.spawn("coordinator metadata", stop.clone().run_until_cancelled_owned(supervisor.run()));
-        inner.tasks.spawn("coordinator session", stop.run_until_cancelled_owned(keep_up(membership)));
+        inner.tasks.spawn(
+            "coordinator metadata",
+            stop.clone().run_until_cancelled_owned(critical::task("coordinator metadata", supervisor.run())),
+        );
+        inner.tasks.spawn(
+            "coordinator session",
+            stop.run_until_cancelled_owned(critical::task("coordinator session", keep_up(membership))),
+        );
         Ok(Self { inner })
     }
 
@@ -157,6 +166,29 @@ impl<R: Role> Host<R> {
     #[must_use]
     pub fn login_verifier(&self) -> Arc<dyn LoginVerifier> {
         Arc::new(BrokerLogins::new(self.follow(), self.nodes().clone()))
+    }
+
+    /// Adds the service by which a health check asks which shards are served.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn add_probe_to(&self, server: Server) -> Server {
+        let probe = ShardProbe(self.clone());
+        match R::KIND {
+            CoordinatorKind::Group => server.add_service(GroupProbeServiceServer::new(probe)),
+            CoordinatorKind::Transaction => server.add_service(TransactionProbeServiceServer::new(probe)),
+        }
+    }
+
+    /// Why a shard is not served here under that lease; `None` if it is, or if a later lease has replaced that one.
+    pub(crate) fn obstacle(&self, index: PartitionIndex, lease_epoch: CoordinatorEpoch) -> Option<String> {
+        let known = self.image().lease(ShardId { kind: R::KIND, index }).map(|lease| lease.lease_epoch);
+        match self.inner.shards.read().get(&index) {
+            _ if known > Some(lease_epoch) => None,
+            _ if known < Some(lease_epoch) => Some("the coordinator has not received its lease".to_owned()),
+            None => Some("the coordinator at this address does not hold it".to_owned()),
+            Some(shard) if shard.inbox.is_closed() => Some("its task has ended".to_owned()),
+            Some(shard) => shard.status.obstacle(shard.gauge.phase(), self.inner.clock.monotonic()),
+        }
     }
 
     /// Asks a shard, and waits for the answer as long as it takes: a parked request until another one wakes it.
@@ -342,7 +374,7 @@ impl<R: Role> Supervisor<R> {
         let (to, inbox) = mpsc::channel(self.limits.queued);
         let (gauge, ended) = (Arc::new(Gauge::default()), CancellationToken::new());
         let inner = &self.inner;
-        let entropy = self.entropy.clone();
+        let (entropy, status) = (self.entropy.clone(), Arc::new(ShardStatus::default()));
         // Every request draws: one system call serves many.
         let mut drawn = Vec::new();
         let draw = Box::new(move || {
@@ -361,6 +393,7 @@ impl<R: Role> Supervisor<R> {
                 image: inner.image.subscribe(),
                 checkpoints: self.checkpoints.clone(),
                 clock: self.clock.clone(),
+                status: status.clone(),
             },
             image: inner.image.subscribe(),
             settings: self.settings.clone(),
@@ -374,7 +407,7 @@ impl<R: Role> Supervisor<R> {
             running: inner.workers.clone(),
             ended: ended.clone(),
         };
-        inner.workers.spawn("shard", worker.run());
-        Handle { inbox: to, gauge, ended }
+        inner.workers.spawn("shard", critical::task("shard", worker.run()));
+        Handle { inbox: to, gauge, status, ended }
     }
 }

@@ -9,7 +9,8 @@
 //! - one append of a shard is under way at a time, and a retry sends the same bytes for the same place: nothing is doubled;
 //! - an owner that lost its lease is refused by the partition's leader, and answers nobody any more;
 //! - queues, parked requests, appends and connections are bounded; at the bound the caller gets [`Unavailable::Busy`];
-//! - a checkpoint is a cache: deleting it costs time at the next load, nothing else.
+//! - a shard that cannot be loaded is tried again without end, and a health check is told why;
+//! - a checkpoint is a cache: deleting or damaging it costs time at the next load, nothing else.
 //!
 //! Start with [`host`], then `worker.rs`; a role's `main.rs` is [`process::main`].
 
@@ -25,6 +26,7 @@ mod membership;
 mod metrics;
 pub mod nodes;
 pub mod perform;
+mod probe;
 pub mod process;
 pub mod settings;
 mod worker;

@@ -16,17 +16,25 @@ use semel_proto::{
 };
 use semel_shard::{
     Append, AppendError, Appended,
-    location::{Origin, leader},
+    location::{Origin, confirms_checkpoint, end_of_skipped, leader},
     reading::Read,
 };
 use tokio::sync::{mpsc, watch};
 
-use crate::{checkpoints::Checkpoints, nodes::Nodes};
+use crate::{
+    checkpoints::{Checkpoint, Checkpoints},
+    nodes::Nodes,
+    probe::ShardStatus,
+};
 
 /// No older checkpoint is used, whatever the topic's retention is.
 const AGE_MAX: Millis = Millis::from_secs(3600);
 /// Before a stream that ended is opened again.
 const PAUSE: Duration = Duration::from_millis(20);
+/// Before a leader that has reported damage is asked again.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(1);
+/// How long a checkpoint may take to be read and confirmed; then the log is read from its start.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of log in one message.
 const READ_BYTES: i32 = 4 << 20;
 
@@ -38,6 +46,7 @@ pub(crate) struct ShardLog {
     pub(crate) image: watch::Receiver<ClusterImage>,
     pub(crate) checkpoints: Option<Checkpoints>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) status: Arc<ShardStatus>,
 }
 
 impl ShardLog {
@@ -46,10 +55,7 @@ impl ShardLog {
     /// Errors: the leader's own; any other means that nobody knows whether it was appended.
     pub(crate) async fn append(mut self, append: Append) -> Result<Appended, AppendError> {
         let Append { pause, lease, place, batches } = append;
-        if !pause.is_zero() {
-            let leader = self.leader();
-            let _ = tokio::time::timeout(pause, self.not_led_by(leader)).await;
-        }
+        self.pause(pause).await;
         let leader = self.leader();
         let broker = leader.ok_or_else(|| AppendError::no_leader(self.shard))?;
         let appends = {
@@ -76,14 +82,22 @@ impl ShardLog {
         }
     }
 
-    /// Reads from the last checkpoint on, without end; looks for another leader where one fails.
-    pub(crate) async fn read(mut self, to: mpsc::Sender<Read>) {
+    /// After `pause`, reads from the last checkpoint or the start on, without end; looks for another leader where one fails.
+    pub(crate) async fn read(mut self, pause: Duration, trusts_checkpoint: bool, to: mpsc::Sender<Read>) {
+        self.pause(pause).await;
         let origin = self.origin();
-        let (mut position, checkpoint) = self.recall(origin).await;
+        let recalled =
+            tokio::time::timeout(RECALL_TIMEOUT, self.recall(origin.filter(|_| trusts_checkpoint)));
+        let (mut position, checkpoint) = recalled
+            .await
+            .ok()
+            .flatten()
+            .map_or((Offset::ZERO, Vec::new()), |one| (one.position, one.batches));
         if to.send(Read::From { position, checkpoint, origin }).await.is_err() {
             return;
         }
         loop {
+            let mut pause = PAUSE;
             match self.read_on(&mut position, &to).await {
                 Ok(()) => {}
                 Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
@@ -101,26 +115,69 @@ impl ShardLog {
                         }
                     }
                 }
-                Err(error) => tracing::debug!(%error, shard = %self.shard.index, "reading ended"),
+                Err(error) => {
+                    tracing::debug!(%error, shard = %self.shard.index, "reading ended");
+                    self.status.load_failed(format!("cannot read its log at offset {position}: {error}"));
+                    if error.error_code() == ErrorCode::CorruptMessage {
+                        match end_of_skipped(&self.image.borrow(), self.shard, position) {
+                            Some(end) => {
+                                tracing::error!(topic = self.shard.kind.topic(), shard = %self.shard.index, from = %position, to = %end, "skipping damaged offsets, whose changes are lost");
+                                position = end;
+                            }
+                            None => pause = DAMAGE_PAUSE,
+                        }
+                    }
+                }
             }
             if to.is_closed() {
                 return;
             }
-            let leader = self.leader();
-            let _ = tokio::time::timeout(PAUSE, self.not_led_by(leader)).await;
+            self.pause(pause).await;
         }
     }
 
-    async fn recall(&self, origin: Option<Origin>) -> (Offset, Vec<Bytes>) {
-        if let (Some(checkpoints), Some(origin)) = (self.checkpoints.clone(), origin) {
-            let (shard, now, age_max) = (self.shard.index, self.clock.now(), self.age_max());
-            let found =
-                tokio::task::spawn_blocking(move || checkpoints.read(shard, origin, now, age_max)).await;
-            if let Ok(Some(found)) = found {
-                return (found.position, found.batches);
-            }
+    /// Waits so long, or until the partition has another leader.
+    async fn pause(&mut self, pause: Duration) {
+        if !pause.is_zero() {
+            let leader = self.leader();
+            let _ = tokio::time::timeout(pause, self.not_led_by(leader)).await;
         }
-        (Offset::ZERO, Vec::new())
+    }
+
+    /// The last checkpoint of that log, if the log confirms it.
+    async fn recall(&self, origin: Option<Origin>) -> Option<Checkpoint> {
+        let (checkpoints, origin) = (self.checkpoints.clone()?, origin?);
+        let (shard, now, age_max) = (self.shard.index, self.clock.now(), self.age_max());
+        let found = tokio::task::spawn_blocking(move || checkpoints.read(shard, origin, now, age_max));
+        let found = found.await.ok()??;
+        let last = self.batch_at(found.position.plus(-1)).await;
+        if !last.is_some_and(|batches| confirms_checkpoint(&batches, found.position, found.written)) {
+            tracing::info!(%shard, position = %found.position, "the log does not confirm the checkpoint, reading it from its start");
+            return None;
+        }
+        Some(found)
+    }
+
+    /// The batch that holds `offset`, or the next one; empty at the log's end.
+    async fn batch_at(&self, offset: Offset) -> Option<Bytes> {
+        let broker = self.leader()?;
+        let mut client = self.nodes.log(&self.image.borrow(), broker).ok()?;
+        let request = FetchRequest { max_bytes: 1, ..self.fetch_request(offset, true) };
+        Some(client.fetch(request).await.ok()?.into_inner().message().await.ok()??.batches)
+    }
+
+    fn fetch_request(&self, offset: Offset, stop_at_end: bool) -> FetchRequest {
+        FetchRequest {
+            topic: self.shard.kind.topic().to_owned(),
+            partition: self.shard.index.get(),
+            offset: offset.get(),
+            // Whether a transaction's records count is the machine's to say.
+            isolation: Isolation::ReadUncommitted.into(),
+            encoding: Encoding::Batches.into(),
+            end_offset: None,
+            max_bytes: READ_BYTES,
+            stop_at_end,
+        }
     }
 
     /// Reads at one leader: first to the end of the moment, then as the log grows.
@@ -132,17 +189,7 @@ impl ShardLog {
             self.nodes.log(&image, broker)?
         };
         for stop_at_end in [true, false] {
-            let request = FetchRequest {
-                topic: self.shard.kind.topic().to_owned(),
-                partition: self.shard.index.get(),
-                offset: position.get(),
-                // Whether a transaction's records count is the machine's to say.
-                isolation: Isolation::ReadUncommitted.into(),
-                encoding: Encoding::Batches.into(),
-                end_offset: None,
-                max_bytes: READ_BYTES,
-                stop_at_end,
-            };
+            let request = self.fetch_request(*position, stop_at_end);
             let mut stream =
                 client.fetch(request).await.map_err(|status| Error::from_status(&status))?.into_inner();
             loop {

@@ -6,8 +6,8 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use semel_metadata::config::Role;
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry,
-    tls,
+    config, critical, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown,
+    telemetry, tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -119,15 +119,19 @@ async fn serve<C: Coordinator>(file: &File, telemetry: &telemetry::Guard) -> any
     let grpc = bind("gRPC", &file.grpc, C::GRPC_PORT).await?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
     let stop_servers = CancellationToken::new();
-    let http =
-        tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
+    let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
+    let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
 
     let config = config_of(file, grpc_address);
     let surroundings = Surroundings::real(registry.clone(), health.clone());
     let coordinator = C::start(config, &surroundings)?;
     let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
     let server = coordinator.add_to(server.verify_logins_by(coordinator.login_verifier()));
-    let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
+    let grpc = tokio::spawn(critical::server(
+        "gRPC server",
+        &stop_servers,
+        server.serve(grpc, stop_servers.clone()),
+    ));
 
     let mut state = health.subscribe();
     // What `wait_for` gives locks the state for as long as it lives, and an arm's value lives as long as the arm.

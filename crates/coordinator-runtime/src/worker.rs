@@ -8,8 +8,9 @@ use futures::{
 };
 use semel_env::Clock;
 use semel_metadata::ClusterImage;
-use semel_model::CoordinatorEpoch;
+use semel_model::{CoordinatorEpoch, causes::one_line};
 use semel_service::controllers::Proofs;
+use semel_service::critical;
 use semel_service::shutdown::{ShutdownTracker, Watcher};
 use semel_shard::{
     Action, Answer, Append, AppendError, Appended, Effect, Moment, Phase, Request, Role, Shard, Standing,
@@ -33,8 +34,8 @@ use crate::{
 
 /// Messages of the log that wait for the shard.
 const READS: usize = 2;
-/// After a log that can't be read, before it is tried again.
-const READ_AGAIN: Duration = Duration::from_secs(5);
+/// After a log that can't be read, before it is tried again at the same leader.
+const READ_AGAIN: Duration = Duration::from_secs(2);
 /// Between two checkpoints of a shard.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
 /// How far the log must have gone on for another one.
@@ -96,6 +97,8 @@ struct Errands<R: Role> {
     /// When the lease came.
     load_began: Option<Duration>,
     reader: Reader,
+    /// False once a load has failed, until one succeeds: the checkpoint may be to blame.
+    trusts_checkpoint: bool,
     standing: Standing,
     /// These are waited for at every turn. They are kept, as to begin and end a wait takes locks that all shards share.
     stop: Watcher,
@@ -124,6 +127,7 @@ impl<R: Role> Worker<R> {
             proof: None,
             load_began: None,
             reader: Reader::new(now),
+            trusts_checkpoint: true,
             standing: Standing::Silent,
             stop: Watcher::new(self.ended.clone()),
             images: stream::unfold(self.image.clone(), |mut image| async {
@@ -142,8 +146,12 @@ impl<R: Role> Worker<R> {
                 self.inbox.close();
                 while self.inbox.try_recv().is_ok() {}
             }
+            let has_failed = matches!(event, Event::Appended(Err(_)));
             self.tell(at, event, &mut errands);
             self.act(at, &mut errands);
+            if has_failed && errands.append.is_none() {
+                self.log.status.append_ended();
+            }
             if !ended {
                 self.show(at, &mut errands);
             } else if !self.shard.is_draining() {
@@ -245,8 +253,12 @@ impl<R: Role> Worker<R> {
                 self.metrics
                     .append_seconds
                     .observe(at.monotonic.saturating_sub(errands.append_began).as_secs_f64());
-                if answer.is_err() {
-                    self.metrics.appends_failed.inc();
+                match &answer {
+                    Ok(_) => self.log.status.append_ended(),
+                    Err(error) => {
+                        self.metrics.appends_failed.inc();
+                        self.log.status.append_failed(error);
+                    }
                 }
                 self.shard.appended(at, answer);
             }
@@ -263,35 +275,31 @@ impl<R: Role> Worker<R> {
     }
 
     fn read(&mut self, at: Moment, read: Read, errands: &mut Errands<R>) {
-        let index = self.log.shard.index;
-        let is_start = matches!(read, Read::From { .. });
         if let Err(error) = errands.reader.tell(&mut self.shard, at, read) {
-            if is_start && let Some(checkpoints) = self.log.checkpoints.clone() {
-                tokio::task::spawn_blocking(move || checkpoints.remove(index));
+            let error = one_line(&error);
+            if self.log.status.load_failed(error.clone()) {
+                tracing::error!(error, shard = %self.log.shard.index, topic = self.log.shard.kind.topic(), "cannot read the shard's log");
             }
-
-            tracing::error!(%error, shard = %index, topic = self.log.shard.kind.topic(), "cannot read the shard's log");
-            errands.reads = Some(self.reader(READ_AGAIN));
+            errands.trusts_checkpoint = false;
+            errands.reads = Some(self.reader(READ_AGAIN, false));
         }
     }
 
-    fn reader(&self, pause: Duration) -> (mpsc::Receiver<Read>, Aborting) {
+    fn reader(&self, pause: Duration, trusts_checkpoint: bool) -> (mpsc::Receiver<Read>, Aborting) {
         let (to, reads) = mpsc::channel(READS);
-        let log = self.log.clone();
-        let task = tokio::spawn(async move {
-            tokio::time::sleep(pause).await;
-            log.read(to).await;
-        });
+        let task =
+            tokio::spawn(critical::task("shard reader", self.log.clone().read(pause, trusts_checkpoint, to)));
         (reads, Aborting(task.abort_handle()))
     }
 
     fn act(&mut self, at: Moment, errands: &mut Errands<R>) {
         for action in self.shard.actions() {
             match action {
-                Action::Read => errands.reads = Some(self.reader(Duration::ZERO)),
+                Action::Read => errands.reads = Some(self.reader(Duration::ZERO, errands.trusts_checkpoint)),
                 Action::StopReading => errands.reads = None,
                 Action::Append(append) => self.append(at, append, errands),
                 Action::ForgetAppend => {
+                    self.log.status.append_ended();
                     errands.append = None;
                     errands.performs = JoinSet::new();
                 }
@@ -315,6 +323,7 @@ impl<R: Role> Worker<R> {
 
     fn append(&self, at: Moment, append: Append, errands: &mut Errands<R>) {
         self.metrics.append_bytes.observe(append.batches.len() as f64);
+        self.log.status.append_sent(at.monotonic);
         errands.append_began = at.monotonic + append.pause;
         errands.append = Some(Box::pin(self.log.clone().append(append)));
     }
@@ -355,11 +364,19 @@ impl<R: Role> Worker<R> {
             match phase {
                 Phase::Loading => errands.load_began = Some(at.monotonic),
                 Phase::Active => {
+                    self.log.status.loaded();
+                    errands.trusts_checkpoint = true;
                     if let Some(began) = errands.load_began.take() {
                         self.metrics.load_seconds.observe(at.monotonic.saturating_sub(began).as_secs_f64());
                     }
                 }
-                Phase::Idle | Phase::Following | Phase::Draining | Phase::Over => {}
+                Phase::Over => {
+                    if let Some(broken) = self.shard.broken_invariant() {
+                        self.log.status.load_failed(format!("invariant violated: {broken}"));
+                        errands.trusts_checkpoint = false;
+                    }
+                }
+                Phase::Idle | Phase::Following | Phase::Draining => {}
             }
         }
         let standing = self.shard.standing();
@@ -393,7 +410,9 @@ impl<R: Role> Worker<R> {
             use semel_rsm::Stored as _;
             let _running = running;
             match snapshot::<R::Machine>(&state.snapshot(), CHECKPOINT_BATCH_BYTES, at.now) {
-                Ok(batches) => checkpoints.write(index, origin, at.now, &Checkpoint { position, batches }),
+                Ok(batches) => {
+                    checkpoints.write(index, origin, &Checkpoint { position, written: at.now, batches })
+                }
                 Err(error) => tracing::warn!(%error, shard = %index, "cannot make a checkpoint"),
             }
             drop(checkpoints);

@@ -24,6 +24,7 @@ mod transactions;
 
 use semel_metadata::access::AccessControl;
 use semel_service::access::Authorizer;
+use semel_service::critical;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, NothingOwed, StartError, Surroundings};
@@ -72,9 +73,10 @@ impl Coordinator for GroupCoordinator {
         let authorizer = Authorizer::new(&surroundings.registry, AccessControl::of_file(&config.settings));
         let host = Host::start(role, NothingOwed, config, surroundings)?;
         // It ends with the host.
-        tokio::spawn(semel_coordinator_runtime::settings::report_conflicts(derived, host.follow()));
+        let conflicts = semel_coordinator_runtime::settings::report_conflicts(derived, host.follow());
+        tokio::spawn(critical::task("setting conflicts", conflicts));
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
-        let counting = tokio::spawn(count(host.clone(), metrics));
+        let counting = tokio::spawn(critical::task("coordinator metrics", count(host.clone(), metrics)));
         Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
@@ -88,10 +90,14 @@ impl Coordinator for GroupCoordinator {
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let inspection = Inspection { host: self.host.clone(), authorizer: self.authorizer.clone() };
-        server.add_service(calls).add_service(GroupInspectionServiceServer::new(inspection)).add_service(
-            GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))
-                .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
-        )
+        self.host
+            .add_probe_to(server)
+            .add_service(calls)
+            .add_service(GroupInspectionServiceServer::new(inspection))
+            .add_service(
+                GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))
+                    .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
+            )
     }
 
     fn login_verifier(&self) -> Arc<dyn LoginVerifier> {

@@ -4,9 +4,15 @@ use std::collections::BTreeSet;
 
 use semel_metadata::{
     ClusterImage, CoordinatorId, CoordinatorKind, Shard,
-    config::{FileOwner, broker::MESSAGE_MAX_BYTES, resolve::given, topic::MAX_MESSAGE_BYTES},
+    config::{
+        FileOwner,
+        broker::MESSAGE_MAX_BYTES,
+        resolve::given,
+        topic::{MAX_MESSAGE_BYTES, SEMEL_COORDINATOR_SKIP_DAMAGED},
+    },
 };
-use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use semel_record::BatchHeader;
 
 /// The shards that a coordinator owns or is to take over.
 #[must_use]
@@ -33,6 +39,24 @@ pub(crate) fn batch_bytes_max(image: &ClusterImage, shard: Shard) -> Option<usiz
     })
 }
 
+/// Where a load goes on that has met damage at `offset`, if `semel.coordinator.skip.damaged` gives up that offset.
+#[doc(hidden)]
+#[must_use]
+pub fn end_of_skipped(image: &ClusterImage, shard: Shard, offset: Offset) -> Option<Offset> {
+    let skipped =
+        image.topic_by_name(shard.kind.topic())?.configs.get(SEMEL_COORDINATOR_SKIP_DAMAGED.name())?;
+    end_of_range(skipped, shard.index, offset)
+}
+
+fn end_of_range(ranges: &str, shard: PartitionIndex, offset: Offset) -> Option<Offset> {
+    ranges.split(',').find_map(|entry| {
+        let (partition, range) = entry.split_once(':')?;
+        let (from, to) = range.split_once('-')?;
+        let [partition, from, to] = [partition, from, to].map(|number| number.trim().parse::<i64>().ok());
+        (partition? == i64::from(shard.get()) && (from?..to?).contains(&offset.get())).then_some(Offset(to?))
+    })
+}
+
 /// The log that a state was read from. A log may lose its end with its leader, so another leadership's is another log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
@@ -49,6 +73,17 @@ impl Origin {
         let topic = image.topic_by_name(shard.kind.topic())?;
         Some(Self { topic: topic.id, leader_epoch: topic.partition(shard.index)?.leader_epoch })
     }
+}
+
+/// Whether `batches`, which the log has from the offset before `position`, begin with the last batch that a checkpoint has seen.
+///
+/// [`Origin`] alone cannot tell: a cluster that is restored from a copy reaches the same leader epochs again, with other records. Those
+/// were `written` after the checkpoint was.
+#[doc(hidden)]
+#[must_use]
+pub fn confirms_checkpoint(batches: &[u8], position: Offset, written: Timestamp) -> bool {
+    BatchHeader::parse(batches)
+        .is_ok_and(|last| last.next_offset() == position && last.max_timestamp <= written)
 }
 
 /// The last checkpoint of a shard's state, or where the reading of its log began.
@@ -81,6 +116,24 @@ impl LastCheckpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_listed_offsets_of_a_shard_are_skipped() {
+        let ends = [9, 10, 11, 12, 40]
+            .map(|at| end_of_range("2:0-99, 3:10-12,all,3:40-50", PartitionIndex(3), Offset(at)));
+        assert_eq!(ends, [None, Some(Offset(12)), Some(Offset(12)), None, Some(Offset(50))]);
+    }
+
+    #[test]
+    fn a_log_that_went_another_way_does_not_confirm_a_checkpoint() {
+        let mut batch = semel_record::BatchBuilder::new();
+        batch.push(Timestamp(50), None, None, &[]);
+        let last = batch.build().unwrap().stamped(Offset(9), LeaderEpoch(3)).bytes;
+        assert!(confirms_checkpoint(&last, Offset(10), Timestamp(50)));
+        assert!(!confirms_checkpoint(&last, Offset(10), Timestamp(49)), "appended after the checkpoint");
+        assert!(!confirms_checkpoint(&last, Offset(9), Timestamp(50)), "no batch ends there");
+        assert!(!confirms_checkpoint(&[], Offset(10), Timestamp(50)), "the log is shorter");
+    }
 
     #[test]
     fn a_checkpoint_needs_new_records_of_the_same_leadership() {

@@ -61,9 +61,9 @@ impl Reader {
                 shard.restarted(position, checkpoint)
             }
             Read::Batches { batches, high_watermark } => {
-                let read = shard.read(at, batches);
+                shard.read_below(at, batches, high_watermark)?;
                 shard.log_end(at, high_watermark);
-                read
+                Ok(())
             }
             Read::End(end) => {
                 shard.log_end(at, end);

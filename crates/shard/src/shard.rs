@@ -14,7 +14,7 @@
 mod appends;
 mod invariants;
 
-use crate::location::batch_bytes_max;
+use crate::location::{Origin, batch_bytes_max};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -40,6 +40,8 @@ const DRAIN: Duration = Duration::from_secs(2);
 const LOADED_SOON: Duration = Duration::from_millis(500);
 /// How long nobody may say whether the shard is still held here. Requests that need to know are refused then.
 const PROVEN_WITHIN: Duration = Duration::from_secs(2);
+/// How long a shard stays offline before it is loaded again.
+const OFFLINE: Duration = Duration::from_secs(2);
 /// How often callers that have gone are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
 /// Kafka's `max.message.bytes`, where neither the topic nor its leader says anything.
@@ -156,6 +158,8 @@ enum Stage {
     Offline {
         lease: Arc<ShardLease>,
         broken: BrokenInvariant,
+        /// When it is loaded again.
+        until: Duration,
     },
 }
 
@@ -183,7 +187,7 @@ pub enum Phase {
     Active,
     /// Is another's, and waits for the end of the last append.
     Draining,
-    /// Waits for another lease: a newer one has begun, or an invariant is broken.
+    /// Waits for another lease, as a newer one has begun; or to be loaded again, as an invariant is broken.
     Over,
 }
 
@@ -203,6 +207,8 @@ pub struct Shard<R: Role, T> {
     position: Offset,
     /// Exclusive: as far as the log is known to go; `None` until the reader says so.
     log_end: Option<Offset>,
+    /// The log by the last metadata.
+    origin: Option<Origin>,
     timers: Timers<Timer<R>>,
     errands: Errands<Effect<R>>,
     own: VecDeque<Own<R, T>>,
@@ -240,6 +246,7 @@ impl<R: Role, T> Shard<R, T> {
             stage: Stage::Idle,
             position: Offset::ZERO,
             log_end: None,
+            origin: None,
             timers: Timers::new(),
             errands: Errands::new(),
             own: VecDeque::new(),
@@ -321,9 +328,8 @@ impl<R: Role, T> Shard<R, T> {
             Stage::Active(hold) => hold.lingers_until,
             Stage::Draining(_) => return Some(self.drained_by),
             Stage::Loading { soon, .. } => return *soon,
-            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } | Stage::Offline { .. } => {
-                return None;
-            }
+            Stage::Offline { until, .. } => return Some(*until),
+            Stage::Idle | Stage::Following { .. } | Stage::Over { .. } => return None,
         };
         let sweep = (self.driver.parked() > 0).then_some(self.sweep_at);
         let timers = if self.has_room() { self.timers.next_at() } else { None };
@@ -344,6 +350,13 @@ impl<R: Role, T> Shard<R, T> {
         let lease = image.lease(self.id);
         if lease.is_some_and(|lease| self.is_offline_under(lease)) {
             return;
+        }
+        // After an unclean election the log may have other records where this one has read, and nothing behind them would show it.
+        let origin = Origin::of(image, self.id);
+        if std::mem::replace(&mut self.origin, origin) != origin
+            && matches!(self.stage, Stage::Following { .. } | Stage::Loading { .. })
+        {
+            self.end();
         }
         let mine = lease.filter(|lease| lease.owner == Some(self.me));
         if let Some(lease) = mine {
@@ -413,14 +426,9 @@ impl<R: Role, T> Shard<R, T> {
     ///
     /// Errors: the checkpoint can't be read; the state is empty again.
     pub fn restarted(&mut self, position: Offset, checkpoint: Vec<Bytes>) -> Result<(), codec::ReadError> {
-        self.driver = Self::driver(&self.role, self.id.index, &self.limits);
-        (self.position, self.log_end) = (Offset::ZERO, None);
+        self.clear();
         for batches in checkpoint {
-            if let Err(error) = self.replay(batches, |_| ()) {
-                self.driver = Self::driver(&self.role, self.id.index, &self.limits);
-                self.position = Offset::ZERO;
-                return Err(error);
-            }
+            self.replay(batches, |_| ())?;
         }
         self.position = position;
         Ok(())
@@ -428,18 +436,28 @@ impl<R: Role, T> Shard<R, T> {
 
     /// What the log has next: whole batches.
     ///
-    /// Errors: it can't be read, and so can't the shard. It is begun anew when the log is read again.
+    /// Errors: it can't be read; the state is empty again, and the log has to be read anew.
     pub fn read(&mut self, at: Moment, batches: Bytes) -> Result<(), codec::ReadError> {
+        self.read_below(at, batches, Offset(i64::MAX))
+    }
+
+    /// As [`read`](Self::read), of batches that must end at or before `high_watermark`.
+    pub(crate) fn read_below(
+        &mut self,
+        at: Moment,
+        batches: Bytes,
+        high_watermark: Offset,
+    ) -> Result<(), codec::ReadError> {
         if matches!(self.stage, Stage::Following { .. } | Stage::Loading { .. }) {
             let (mut position, mut checked) = (self.position, Ok(()));
             self.replay(batches, |batch_end| {
-                checked = checked.and(invariants::check_after_read(position, batch_end));
+                checked = checked.and(invariants::check_after_read(position, batch_end, high_watermark));
                 position = batch_end;
             })?;
             self.position = position;
             match checked {
                 Ok(()) => self.activate_if_loaded(at),
-                Err(broken) => self.go_offline(broken),
+                Err(broken) => self.go_offline(at, broken),
             }
         }
         Ok(())
@@ -451,7 +469,7 @@ impl<R: Role, T> Shard<R, T> {
         self.activate_if_loaded(at);
     }
 
-    /// Applies whole batches, and tells where each ends.
+    /// Applies whole batches, and tells where each ends. An error clears the state, which no position describes any more.
     fn replay(&mut self, batches: Bytes, mut batch_end: impl FnMut(Offset)) -> Result<(), codec::ReadError> {
         let driver = &mut self.driver;
         codec::read::<R::Machine>(
@@ -462,6 +480,13 @@ impl<R: Role, T> Shard<R, T> {
             },
             |batch| batch_end(batch.header.next_offset()),
         )
+        .inspect_err(|_| self.clear())
+    }
+
+    /// Forgets all that was read.
+    fn clear(&mut self) {
+        self.driver = Self::driver(&self.role, self.id.index, &self.limits);
+        (self.position, self.log_end) = (Offset::ZERO, None);
     }
 
     fn has_caught_up(&self) -> bool {
@@ -469,8 +494,7 @@ impl<R: Role, T> Shard<R, T> {
     }
 
     fn read_again(&mut self) {
-        self.driver = Self::driver(&self.role, self.id.index, &self.limits);
-        (self.position, self.log_end) = (Offset::ZERO, None);
+        self.clear();
         self.actions.push(Action::Read);
     }
 
@@ -645,6 +669,10 @@ impl<R: Role, T> Shard<R, T> {
     pub fn wake(&mut self, at: Moment, image: &ClusterImage, has_gone: impl Fn(&T) -> bool) {
         if matches!(self.stage, Stage::Draining(_)) && self.drained_by <= at.monotonic {
             self.drained(at);
+        }
+        if matches!(self.stage, Stage::Offline { until, .. } if until <= at.monotonic) {
+            self.stage = Stage::Idle;
+            self.cluster(at, image);
         }
         if let Stage::Loading { soon, .. } = &mut self.stage {
             soon.take_if(|until| *until <= at.monotonic);

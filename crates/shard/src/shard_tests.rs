@@ -20,6 +20,7 @@ use crate::{
     codec,
     error::{AppendError, CallError, Unavailable},
     limits::Limits,
+    reading::{Read, Reader},
     shard::{Action, Append, Appended, Moment, Phase, Shard, Standing},
     testing::{Ask, Counters, Counting},
 };
@@ -311,6 +312,72 @@ fn a_broken_invariant_takes_the_shard_offline_until_its_next_lease() {
         rig.settle(&mut log);
         assert_eq!((rig.answers[&2], rig.shard.broken_invariant()), (Ok(2), None));
     }
+}
+
+/// A log in which `x` was counted up three times, and the shard of its next owner, whose marker is in the log.
+fn loading_three_changes() -> (Log, Rig) {
+    let (mut log, mut first, mut rig) = (Log::new(), Rig::new(A), Rig::new(B));
+    first.cluster(&cluster(A, 1, None));
+    for caller in 0..3 {
+        first.settle(&mut log);
+        first.ask(caller, Ask::Add(name("x"), 1));
+    }
+    first.settle(&mut log);
+    rig.cluster(&cluster(B, 2, None));
+    rig.append(&mut log, false);
+    (log, rig)
+}
+
+#[test]
+fn a_damaged_offset_does_not_end_the_load_and_the_shard_is_loaded_again_by_itself() {
+    let (mut log, mut rig) = loading_three_changes();
+    let mut batches = log.batches[1].1.to_vec();
+    batches[6] ^= 1;
+    let read = Read::Batches { batches: batches.into(), high_watermark: log.end };
+    Reader::new(Duration::ZERO).tell(&mut rig.shard, rig.at, read).unwrap();
+    rig.obey();
+    assert_eq!(rig.shard.phase(), Phase::Over);
+
+    rig.at.monotonic = rig.shard.wake_at().unwrap();
+    rig.shard.wake(rig.at, &cluster(B, 2, None), |_| false);
+    rig.obey();
+    rig.settle(&mut log);
+    rig.ask(1, Ask::Get(name("x")));
+    assert_eq!(rig.answers[&1], Ok(3));
+}
+
+#[test]
+fn a_successor_forgets_what_it_read_before_the_partition_changed_its_leader() {
+    let logs = [1, 7].map(|amount| {
+        let (mut log, mut owner) = (Log::new(), Rig::new(A));
+        owner.cluster(&cluster(A, 1, None));
+        owner.settle(&mut log);
+        owner.ask(0, Ask::Add(name("x"), amount));
+        owner.settle(&mut log);
+        log
+    });
+    let ([lost, mut diverged], mut rig) = (logs, Rig::new(B));
+    rig.cluster(&cluster(A, 1, Some(B)));
+    rig.read(&lost);
+
+    let mut image = cluster(B, 2, None);
+    let (id, state) = image.topics().flat_map(|topic| topic.iter()).next().unwrap();
+    let elected = PartitionState { leader_epoch: LeaderEpoch(1), ..state.to_state(id) };
+    image.apply(MetadataIndex(3), &Metadata::PartitionState(elected));
+    rig.cluster(&image);
+    rig.settle(&mut diverged);
+    rig.ask(1, Ask::Get(name("x")));
+    assert_eq!(rig.answers[&1], Ok(7));
+}
+
+#[test]
+fn what_was_read_before_a_damaged_batch_is_not_checkpointed() {
+    let (log, mut rig) = loading_three_changes();
+    rig.shard.read(rig.at, log.batches[0].1.clone()).unwrap();
+    let mut batches = [&log.batches[1].1[..], &log.batches[2].1].concat();
+    *batches.last_mut().unwrap() ^= 1;
+    assert!(rig.shard.read(rig.at, batches.into()).is_err());
+    assert!(rig.shard.committed().is_none());
 }
 
 #[test]

@@ -23,6 +23,7 @@ mod settings;
 
 use semel_metadata::access::AccessControl;
 use semel_service::access::Authorizer;
+use semel_service::critical;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{Config, Coordinator, Host, StartError, Surroundings};
@@ -72,7 +73,7 @@ impl Coordinator for TransactionCoordinator {
         let authorizer = Authorizer::new(&surroundings.registry, AccessControl::of_file(&config.settings));
         let host = Host::start(role, MarkerWriter::new(metrics.clone()), config, surroundings)?;
         let front = Arc::new(Front::new(role::Hosted::new(host.clone())));
-        let counting = tokio::spawn(count(host.clone(), metrics));
+        let counting = tokio::spawn(critical::task("coordinator metrics", count(host.clone(), metrics)));
         Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
@@ -91,7 +92,8 @@ impl Coordinator for TransactionCoordinator {
             front: self.front.clone(),
             authorizer: self.authorizer.clone(),
         };
-        server
+        self.host
+            .add_probe_to(server)
             .add_service(calls)
             .add_service(TransactionInspectionServiceServer::new(inspection))
             .add_service(

@@ -121,6 +121,9 @@ settings! {
     /// stops every reader, and the header `semel-expected-offset` is not seen in them unless the topic checks idempotency keys.
     SEMEL_COMPRESSED_VALIDATION: bool =
         plain("semel.compressed.validation", "true").live().or_broker(&[("semel.compressed.validation", 1)]);
+    /// For `__consumer_offsets` and `__transaction_state`: damaged offsets that coordinators skip when they load a shard, as
+    /// partition:from-to, where `to` is exclusive. The changes that those records made are lost.
+    SEMEL_COORDINATOR_SKIP_DAMAGED: Vec<String> = plain("semel.coordinator.skip.damaged", UNSET).live().or_broker(&[]);
     /// When a record counts as stored: `fsync` on stable storage, `interval` after flush.messages or flush.ms, `os` in the page cache
     /// (Kafka's way).
     SEMEL_DURABILITY: String =

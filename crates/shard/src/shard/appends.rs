@@ -20,7 +20,7 @@ impl<R: Role, T> Shard<R, T> {
     pub(super) fn append(&mut self, at: Moment) {
         let (Stage::Active(hold) | Stage::Draining(hold)) = &mut self.stage else { return };
         if let Err(broken) = hold.check_before_append() {
-            return self.go_offline(broken);
+            return self.go_offline(at, broken);
         }
         if !self.limits.linger.is_zero() && hold.outbox.is_ready() {
             let until = *hold.lingers_until.get_or_insert(at.monotonic + self.limits.linger);

@@ -1,15 +1,22 @@
 //! The invariants of a shard's offsets, checked before each append and after each read, in production and in the simulator.
 //!
-//! A broken one is logged once, as an ERROR, and takes the shard offline at this coordinator until it has another lease.
+//! A broken one is logged as an ERROR, and takes the shard offline. After a pause, or under another lease, it is loaded again from an empty
+//! state: the cause may be a damaged replica, whose partition has another leader by then.
 
 use semel_model::{BrokenInvariant, Offset};
 
-use super::{Hold, Shard, Stage, is_same};
+use super::{Hold, Moment, OFFLINE, Shard, Stage, is_same};
 use crate::role::Role;
 
-/// Checks that a batch is not one that the state has already: its records would undo later ones.
-pub(super) fn check_after_read(position: Offset, batch_end: Offset) -> Result<(), BrokenInvariant> {
-    BrokenInvariant::check("loaded offset < end of next batch", position, Offset::lt, batch_end)
+/// Checks a batch's offsets, which no checksum covers. One that the state has already would undo later records, and one beyond the
+/// high watermark would end the load before the log does.
+pub(super) fn check_after_read(
+    position: Offset,
+    batch_end: Offset,
+    high_watermark: Offset,
+) -> Result<(), BrokenInvariant> {
+    BrokenInvariant::check("loaded offset < end of next batch", position, Offset::lt, batch_end)?;
+    BrokenInvariant::check("end of batch <= high watermark", batch_end, Offset::le, high_watermark)
 }
 
 impl Hold {
@@ -39,7 +46,7 @@ impl<R: Role, T> Shard<R, T> {
         matches!(&self.stage, Stage::Offline { lease: known, .. } if is_same(known, lease))
     }
 
-    pub(super) fn go_offline(&mut self, broken: BrokenInvariant) {
+    pub(super) fn go_offline(&mut self, at: Moment, broken: BrokenInvariant) {
         let lease = match &self.stage {
             Stage::Following { lease } | Stage::Loading { lease, .. } => lease.clone(),
             Stage::Active(hold) | Stage::Draining(hold) => hold.lease.clone(),
@@ -47,9 +54,9 @@ impl<R: Role, T> Shard<R, T> {
         };
         tracing::error!(
             topic = self.id.kind.topic(), shard = %self.id.index, invariant = %broken,
-            "invariant violated, the shard is offline until it moves or this coordinator restarts"
+            "invariant violated, the shard is offline until it is loaded again"
         );
         self.end();
-        self.stage = Stage::Offline { lease, broken };
+        self.stage = Stage::Offline { lease, broken, until: at.monotonic + OFFLINE };
     }
 }
