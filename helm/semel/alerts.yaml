@@ -105,12 +105,14 @@ groups:
           description: 'A transaction has been open for 20 minutes. See whose: semel txn list --open-for 1200; end it: semel txn abort.'
           runbook: docs/runbooks.md#semeltransactionhangs
       - alert: SemelShardsNotServed
-        expr: sum by (namespace, coordinator) (semel_coordinator_shards{phase="loading"}) > 0
+        expr: |
+          sum by (namespace, coordinator) (semel_coordinator_shards{phase="loading"}) > 0
+            or max by (namespace) (semel_health_causes{cause="shards_not_served"}) > 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.coordinator }} shards have been loading for 2 minutes'
-          description: 'Their groups or transactions wait. See the coordinators'' logs, and whether __consumer_offsets and __transaction_state have leaders.'
+          summary: Shards of a coordinator have not been served for 2 minutes
+          description: 'Their groups or transactions wait. See why: semel cluster health.'
           runbook: docs/runbooks.md#semelshardsnotserved
       - alert: SemelClientsAreRefused
         expr: sum by (namespace) (rate(semel_kafka_connections_refused_total[5m])) > 1
@@ -129,6 +131,45 @@ groups:
           summary: '{{ $value }} controllers do not take part in the quorum: {{ $labels.cause }}'
           description: 'One more failure may cost the quorum. See which: semel cluster health.'
           runbook: docs/runbooks.md#semelcontrollerimpaired
+      - alert: SemelMetadataStalled
+        expr: max by (namespace, cause) (semel_health_causes{cause=~"quorum_stalled|metadata_stale"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'Changes of the metadata are not committed, or not applied: {{ $labels.cause }}'
+          description: 'Failures are not handled. See which node: semel cluster health.'
+          runbook: docs/runbooks.md#semelmetadatastalled
+      - alert: SemelPartitionsNotServed
+        expr: semel_health_causes{cause=~"partitions_not_served|partitions_stalled"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: '{{ $labels.instance }} leads partitions that cannot be written or read: {{ $labels.cause }}'
+          description: 'See which, and why: semel cluster health.'
+          runbook: docs/runbooks.md#semelpartitionsnotserved
+      - alert: SemelElectionNeeded
+        expr: max by (namespace) (semel_health_causes{cause="election_needed"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: 'Partitions of {{ $value }} topics get no leader, as acknowledged records may be lost'
+          description: 'See what each replica has: semel topic elect-leaders --unclean --dry-run.'
+          runbook: docs/runbooks.md#semelelectionneeded
+      - alert: SemelTruncationRefused
+        expr: max by (namespace) (semel_health_causes{cause="truncation_refused"}) > 0
+        labels: {severity: page}
+        annotations:
+          summary: 'Leaders of {{ $value }} topics lack committed records that their followers have'
+          description: 'The followers keep them, and stay out of sync. See how many: semel topic elect-leaders --unclean --dry-run.'
+          runbook: docs/runbooks.md#semeltruncationrefused
+      - alert: SemelReplicationFails
+        expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: 'Replicas on running brokers do not copy their partitions: {{ $labels.cause }}'
+          description: 'See which, and why: semel cluster health.'
+          runbook: docs/runbooks.md#semelreplicationfails
       - alert: SemelMetadataRefused
         expr: semel_health_causes{cause="metadata_refused"} > 0
         for: 1m
@@ -138,7 +179,7 @@ groups:
           description: 'Their metadata is older than its own, or unreadable for it. See why: semel cluster health.'
           runbook: docs/runbooks.md#semelmetadatarefused
       - alert: SemelDiskFull
-        expr: semel_health_causes{cause="disk_full"} > 0
+        expr: semel_health_causes{cause="disk_full"} > 0 or semel_controller_disk_full > 0
         labels: {severity: page}
         annotations:
           summary: 'A disk of {{ $labels.instance }} is full and refuses appends'

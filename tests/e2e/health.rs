@@ -311,6 +311,101 @@ fn a_coordinator_that_hangs_and_dies() -> Result<()> {
 }
 
 #[test]
+fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up() -> Result<()> {
+    let mut cluster = Cluster::start_with(1, &[("offsets.topic.num.partitions", "1")])?;
+    let (cli, number) = (Cli::of(&cluster), cluster.add(Kind::Group)?);
+    cli.text("topic create t")?;
+    for group in ["first", "second"] {
+        cli.text(&format!("group reset-offsets {group} --topic t --to beginning"))?;
+    }
+    cluster.kill(number)?;
+    let path = cluster.path("b1/__consumer_offsets-0/00000000000000000000.log");
+    let at = fs::read(&path)?.windows(5).position(|bytes| bytes == b"first").context("the group's record")?;
+    fs::File::options().write(true).open(path)?.write_all_at(b"g", at as u64)?;
+    cluster.revive(number)?;
+    let reason =
+        "__consumer_offsets-0: it cannot be loaded: cannot read its log at offset 1: CORRUPT_MESSAGE";
+    cli.await_causes("the shard, with the reason", LIMIT, |causes| {
+        let cause = causes.iter().find(|one| one["cause"] == "shards_not_served")?;
+        cause["message"].as_str()?.contains(reason).then_some(())
+    })?;
+    await_page(&cluster, Node::Broker(0), "/metrics", "semel_health_causes{cause=\"shards_not_served\"} 1")?;
+
+    cli.text("topic alter __consumer_offsets --set semel.coordinator.skip.damaged=0:1-2")?;
+    cli.await_causes("only the damage", LIMIT, |causes| {
+        causes.iter().all(|one| one["cause"] == "logs_damaged").then_some(())
+    })?;
+    let groups = cli.text("group list")?;
+    ensure!(groups.contains("second") && !groups.contains("irst"), "{groups}");
+    cluster.stop()
+}
+
+#[test]
+fn appends_that_wait_for_a_follower() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[("broker.session.timeout.ms", "60000")])?;
+    let cli = Cli::of(&cluster);
+    cli.text("topic create t --assign 0=1,2")?;
+    ensure!(produce(cluster.kafka(), "t", 10)? == code::NONE);
+    cluster.broker(1)?.pause()?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]);
+    Client::open(cluster.kafka())?.produce_acked(9, 1, None, "t", 0, &batch)?;
+    let cause = cli.await_causes("the stall", LIMIT, |causes| {
+        causes.iter().find(|one| one["cause"] == "partitions_stalled").cloned()
+    })?;
+    ensure!(cause["message"].as_str().is_some_and(|text| text.ends_with("waits for broker 2")), "{cause}");
+    cluster.broker(1)?.resume()?;
+    cli.await_healthy()?;
+    cluster.stop()
+}
+
+#[test]
+fn an_unclean_election_is_shown_first_and_what_it_cuts_off_is_produced_again() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    Cli::of(&cluster).text("topic create t --assign 0=3,1,2 --set min.insync.replicas=1")?;
+    // Brokers 1, 2 and 3 stop with 10, 100 and 105 records.
+    for (stopping, (count, value)) in [(10, "early"), (90, "early"), (5, "late")].into_iter().enumerate() {
+        let batch = Batch::of(clock::unix_ms(), &vec![(None, Some(value.as_bytes())); count]);
+        let mut conn = Conn::open(cluster.kafka_of(2))?;
+        conn.await_topic("t", 1)?;
+        ensure!(conn.produce("t", 0, &batch.encode())?.code == code::NONE);
+        cluster.stop_broker(stopping)?;
+    }
+    cluster.start_nodes(&[Node::Broker(0), Node::Broker(1)])?;
+    let cli = Cli::of(&cluster);
+    let remedy = cli.names("election_needed", "topic t")?["remedy"].clone();
+    ensure!(
+        remedy.as_str().is_some_and(|text| text.ends_with("semel topic elect-leaders t --unclean")),
+        "{remedy}"
+    );
+
+    let planned = &cli.json("topic elect-leaders t --unclean --dry-run")?["partitions"][0];
+    let ends: Value = (0..3).map(|at| planned["replicas"][at]["log_end_offset"].clone()).collect();
+    ensure!(planned["candidate"] == 2 && ends == json!([null, 10, 100]), "{planned}");
+    ensure!(
+        planned["replicas"][0]["state"] == "unreported" && planned["uncertainty"].is_string(),
+        "{planned}"
+    );
+    let shown = cli.text("topic elect-leaders t --unclean --dry-run")?;
+    ensure!(
+        shown.starts_with("would elect broker 2 as leader of t-0, which loses an unknown number"),
+        "{shown}"
+    );
+    let done = cli.text("topic elect-leaders t --unclean")?;
+    ensure!(done == format!("{}1 partition got another leader\n", &shown["would ".len()..]), "{done}");
+
+    cluster.start_broker(2)?;
+    cli.await_healthy()?;
+    let directories = cli.json("cluster log-dirs -b 3")?;
+    let kept = directories[0]["truncated"][0].as_str().with_context(|| directories.to_string())?;
+    ensure!(cli.text("cluster log-dirs")?.contains(kept));
+    let file = cluster.path("kept.jsonl");
+    fs::write(&file, cli.text(&format!("log read {kept} --json"))?)?;
+    cli.text(&format!("produce t --json --file {}", file.display()))?;
+    ensure!(cli.text("consume t --exit-at-end")? == "early\n".repeat(100) + &"late\n".repeat(5));
+    cluster.stop()
+}
+
+#[test]
 fn a_transaction_that_blocks_a_group() -> Result<()> {
     let mut cluster = Cluster::start_with(1, &SHARDS)?;
     for kind in Kind::ALL {

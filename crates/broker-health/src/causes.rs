@@ -1,20 +1,26 @@
 //! Decides the causes of ill health from the facts of one check. Pure: no clock, socket or disk.
 
+mod recoveries;
 #[cfg(test)]
 mod tests;
 
 use semel_broker_replicas::SLOW_OPERATION;
-use semel_metadata::{Broker, ClusterImage, CoordinatorKind, Partition};
+use semel_metadata::{Broker, ClusterImage, CoordinatorId, CoordinatorKind, Partition};
 use semel_model::{BrokerId, Timestamp};
 use semel_proto::{
     internal::v1::{
-        DescribeQuorumResponse, NameSample, ProbeBrokerResponse, ProbeProcessResponse,
-        probe_broker_response::{Directory, WaitingLetters},
+        DescribeQuorumResponse, NameSample, ProbeBrokerResponse, ProbeProcessResponse, ProbeShardsResponse,
+        probe_broker_response::{Directory, Faults, WaitingLetters},
     },
     v1::{self, ControllerState, ErrorCode},
 };
 use semel_shard::route::Owner;
-use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use crate::{
     kind::{self, Kind},
@@ -41,6 +47,9 @@ pub(crate) struct Facts {
     pub(super) image: Arc<ClusterImage>,
     /// By address: the metadata's and the configured ones.
     pub(super) quorum: BTreeMap<String, Probed<DescribeQuorumResponse>>,
+    /// The controllers that had appended records, and committed none while they were watched.
+    pub(super) stalled_controllers: BTreeSet<u64>,
+    pub(super) shards: BTreeMap<CoordinatorId, Probed<ProbeShardsResponse>>,
     /// By address.
     pub(super) processes: BTreeMap<String, Probed<ProbeProcessResponse>>,
     pub(super) brokers: BTreeMap<BrokerId, Probed<ProbeBrokerResponse>>,
@@ -71,6 +80,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     let controllers = diagnosis.controllers();
     facts.image.brokers().for_each(|broker| diagnosis.broker(broker));
     diagnosis.partitions();
+    diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
     diagnosis.certificates();
     let mut causes = diagnosis.causes;
@@ -176,6 +186,10 @@ impl Diagnosis<'_> {
         }
         let Some(leader) = leader else { return ControllerState::Leaderless };
         if own.controller_id == leader.controller_id {
+            if self.facts.stalled_controllers.contains(&own.controller_id) {
+                let message = "it leads, but a majority does not store its records: no failure is handled and no metadata can change";
+                self.add(kind::QUORUM_STALLED, subject, message.to_owned(), None);
+            }
             return ControllerState::Leader;
         }
         if own.leader_id != leader.controller_id {
@@ -218,6 +232,9 @@ impl Diagnosis<'_> {
         if !report.metadata_error.is_empty() {
             self.add(kind::METADATA_REFUSED, &subject, report.metadata_error.clone(), None);
         }
+        if !broker.fenced {
+            self.replicas(&subject, broker.id, report);
+        }
         let message = "partitions that it leads have fewer in-sync replicas than min.insync.replicas, and refuse acks=all";
         self.add_if_any(kind::PARTITIONS_UNDER_MIN_ISR, &subject, message, report.under_min_isr.clone());
         for directory in &report.directories {
@@ -244,6 +261,47 @@ impl Diagnosis<'_> {
             );
             self.add(kind::TRANSACTION_OPEN_TOO_LONG, &open.partition, message, None);
         }
+    }
+
+    /// What a broker that is in service has observed of its replicas.
+    fn replicas(&mut self, subject: &str, broker: BrokerId, report: &ProbeBrokerResponse) {
+        if report.metadata_stale && report.metadata_error.is_empty() {
+            let message = "it has not applied the latest metadata, so it may not serve the partitions that it was given";
+            self.add(kind::METADATA_STALE, subject, message.to_owned(), None);
+        }
+        for (kind, what, faults) in [
+            (
+                kind::PARTITIONS_NOT_SERVED,
+                "partitions that it leads refuse writes or reads",
+                &report.unserved,
+            ),
+            (
+                kind::PARTITIONS_STALLED,
+                "appends are not committed, so producers and readers wait",
+                &report.stalled,
+            ),
+            (
+                kind::REPLICATION_FAILING,
+                "followers keep failing to copy from their leaders",
+                &report.failing_followers,
+            ),
+            (
+                kind::REASSIGNMENT_STALLED,
+                "replicas that a reassignment adds make no progress",
+                &report.stalled_copies,
+            ),
+        ] {
+            if let Some(Faults { partitions, reason }) = faults {
+                self.add(kind, subject, format!("{what}; {reason}"), partitions.clone());
+            }
+        }
+        let image = &self.facts.image;
+        let offline = image
+            .offline_replicas_of(broker)
+            .filter_map(|id| Some((&image.topic(id.topic)?.name, id.partition)));
+        let offline = sample(offline, |(topic, index)| format!("{topic}-{index}"));
+        let message = "replicas are marked offline: they neither lead nor count as in sync";
+        self.add_if_any(kind::REPLICAS_OFFLINE, subject, message, Some(offline));
     }
 
     fn directory(&mut self, subject: &str, directory: &Directory) {
@@ -297,7 +355,7 @@ impl Diagnosis<'_> {
     }
 
     fn coordinators(&mut self, role: CoordinatorKind) {
-        let Facts { image, processes, .. } = self.facts;
+        let Facts { image, processes, shards, .. } = self.facts;
         let shards_of = |address: Option<&str>| {
             let shards = image.shards(role);
             let owned =
@@ -312,14 +370,27 @@ impl Diagnosis<'_> {
             &message,
             shards_of(None),
         );
-        for address in image.coordinators(role).map(|one| &*one.grpc_address) {
-            if let Some(Err(error)) = processes.get(address)
-                && error.error_code() != ErrorCode::UnsupportedVersion
+        for coordinator in image.coordinators(role) {
+            let (address, probed) = (&*coordinator.grpc_address, shards.get(&coordinator.id));
+            let subject = format!("{name} coordinator {address}");
+            let errors = [
+                processes.get(address).and_then(|one| one.as_ref().err()),
+                probed.and_then(|one| one.as_ref().err()),
+            ];
+            if let Some(error) =
+                errors.into_iter().flatten().find(|error| error.error_code() != ErrorCode::UnsupportedVersion)
             {
                 let message =
                     format!("unreachable: {}; the {name}s of its shards are not served", error.message);
-                let subject = format!("{name} coordinator {address}");
                 self.add_if_any(kind::COORDINATOR_UNREACHABLE, &subject, &message, shards_of(Some(address)));
+            } else if let Some(Ok(ProbeShardsResponse { unserved })) = probed
+                && let Some((first, reason)) = unserved.first_key_value()
+            {
+                let topic = role.topic();
+                let message =
+                    format!("it owns shards whose {name}s it does not serve; {topic}-{first}: {reason}");
+                let affected = sample(unserved.keys(), |index| format!("{topic}-{index}"));
+                self.add(kind::SHARDS_NOT_SERVED, &subject, message, Some(affected));
             }
         }
     }

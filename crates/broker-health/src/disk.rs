@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_broker_replicas::{Directory, Partition};
+use semel_metadata::ClusterImage;
 use semel_model::{Offset, TopicPartition, causes::one_line};
 use semel_proto::internal::v1::{
     NameSample,
@@ -11,7 +12,10 @@ use semel_proto::internal::v1::{
 };
 use tokio::time::Instant;
 
-use crate::sample::sample;
+use crate::{
+    replicas::{Fault, ReplicaState, Standstill},
+    sample::sample,
+};
 
 /// How long a report waits for an inspection; then it has the results of the one before.
 const INSPECTION_TIMEOUT: Duration = Duration::from_millis(500);
@@ -34,6 +38,15 @@ struct Inspection {
     damaged: NameSample,
     /// Followers' too, so that a change of leader does not reset the age.
     open: BTreeMap<TopicPartition, FirstOpen>,
+    standstills: BTreeMap<TopicPartition, Standstill>,
+    faults: Vec<Fault>,
+}
+
+impl Inspector {
+    /// Of the directory's replicas, as the last inspection found them.
+    pub(crate) fn faults(&self) -> Vec<Fault> {
+        self.inspected.lock().faults.clone()
+    }
 }
 
 /// The first open transaction of a log.
@@ -51,17 +64,18 @@ pub(super) async fn report(
     inspector: &Arc<Inspector>,
     directory: &Arc<Directory>,
     partitions: Vec<Arc<Partition>>,
+    image: &Arc<ClusterImage>,
     leads: impl Fn(TopicPartition) -> bool,
 ) -> (wire::Directory, Vec<OpenTransaction>) {
     let has_failed = directory.dir.has_failed();
     if !has_failed {
         let inspection = async {
             let running = inspector.inspecting.clone().lock_owned().await;
-            let (inspector, directory, partitions) =
-                (inspector.clone(), directory.clone(), partitions.clone());
+            let (inspector, directory, partitions, image) =
+                (inspector.clone(), directory.clone(), partitions.clone(), image.clone());
             let inspected = tokio::task::spawn_blocking(move || {
                 let before = inspector.inspected.lock().clone();
-                let inspection = Arc::new(inspect(&directory, &partitions, &before));
+                let inspection = Arc::new(inspect(&directory, &partitions, &image, &before));
                 *inspector.inspected.lock() = inspection;
                 drop(running);
             });
@@ -90,7 +104,7 @@ pub(super) async fn report(
         failure: if has_failed { "an I/O error took it offline" } else { &inspection.space_error }.to_owned(),
         total_bytes: inspection.total_bytes,
         usable_bytes: inspection.usable_bytes,
-        refuses_writes: directory.is_full() && disk.refused_a_write,
+        refuses_writes: directory.is_full(),
         pending_ms: millis(disk.pending),
         slowest_ms: millis(disk.slowest),
         logs_set_aside: directory.dir.stray_count() as u64,
@@ -101,22 +115,48 @@ pub(super) async fn report(
 }
 
 /// Blocks. A write that hangs holds its partition's lock, so the wait for each lock counts as a disk operation.
-fn inspect(directory: &Directory, partitions: &[Arc<Partition>], before: &Inspection) -> Inspection {
+fn inspect(
+    directory: &Directory,
+    partitions: &[Arc<Partition>],
+    image: &ClusterImage,
+    before: &Inspection,
+) -> Inspection {
     let health = &directory.health;
 
     let (mut damaged, mut open) = (Vec::new(), BTreeMap::new());
+    let (mut standstills, mut faults) = (BTreeMap::new(), Vec::new());
     for partition in partitions {
         health.timed(|| {
             if !partition.damaged().is_empty() || partition.has_damaged_keys() {
                 damaged.push(partition);
             }
             open.extend(first_open(partition, before.open.get(&partition.id)).map(|one| (partition.id, one)));
+            if let (Some(state), Some(assignment)) =
+                (ReplicaState::of(partition), image.partition(partition.id))
+            {
+                let mut standstill = before.standstills.get(&partition.id).copied();
+                let fault = state.fault(assignment, &mut standstill, Instant::now());
+                faults.extend(fault.map(|(kind, reason)| Fault {
+                    kind,
+                    partition: partition.name(),
+                    reason,
+                }));
+                standstills.extend(standstill.map(|one| (partition.id, one)));
+            }
         });
     }
     let space = health.timed(|| directory.dir.space());
     let space_error = space.as_ref().err().map(|error| one_line(error)).unwrap_or_default();
     let (total_bytes, usable_bytes) = space.map_or((0, 0), |space| (space.total, space.free));
-    Inspection { total_bytes, usable_bytes, space_error, damaged: sample(damaged, |one| one.name()), open }
+    Inspection {
+        total_bytes,
+        usable_bytes,
+        space_error,
+        damaged: sample(damaged, |one| one.name()),
+        open,
+        standstills,
+        faults,
+    }
 }
 
 /// Its age is measured here: the timestamps of records are their producers', and may be of any time.

@@ -20,6 +20,8 @@ macro_rules! kinds {
 kinds! {
     NO_QUORUM = "no_quorum", Critical,
         "start a majority of the voters and let them reach each other; if their disks are lost, see docs/recovery.md";
+    QUORUM_STALLED = "quorum_stalled", Critical,
+        "check the controllers' disks and the network between them: semel cluster quorum";
     CONTROLLER_UNREACHABLE = "controller_unreachable", Warning,
         "start it, or check its log, disk and network; if it is gone for good: semel cluster remove-controller ID";
     CONTROLLER_REFILLING = "controller_refilling", Warning,
@@ -34,12 +36,30 @@ kinds! {
         "finish the upgrade; until then see semel cluster log-dirs";
     METADATA_REFUSED = "metadata_refused", Critical,
         "see docs/recovery.md";
+    METADATA_STALE = "metadata_stale", Critical,
+        "wait while it opens many logs; otherwise check its disks and its network to the controllers, or restart it";
+    PARTITIONS_NOT_SERVED = "partitions_not_served", Critical,
+        "the broker's log has the error; if it lasts, restart the broker so that other replicas lead";
+    PARTITIONS_STALLED = "partitions_stalled", Critical,
+        "check the disks and the network of the brokers that it waits for; stop one that hangs, so that it leaves the ISR";
     PARTITIONS_OFFLINE = "partitions_offline", Critical,
-        "bring back a broker that was in the ISR: semel topic describe TOPIC";
+        "bring back a broker that was in the ISR; see what each replica has: semel topic elect-leaders --unclean --dry-run";
+    PARTITIONS_RECOVERING = "partitions_recovering", Critical,
+        "start the brokers that are down, or wait for semel.unclean.recovery.timeout.ms";
+    ELECTION_NEEDED = "election_needed", Critical,
+        "bring back a replica that has the records; or see the loss with --dry-run and accept it: semel topic elect-leaders TOPIC --unclean";
+    TRUNCATION_REFUSED = "truncation_refused", Critical,
+        "see the loss with --dry-run, and let the followers set those records aside: semel topic elect-leaders TOPIC --unclean";
     PARTITIONS_UNDER_MIN_ISR = "partitions_under_min_isr", Critical,
         "bring back the brokers that left the ISR: semel topic describe TOPIC";
     PARTITIONS_UNDER_REPLICATED = "partitions_under_replicated", Warning,
         "bring back the brokers that left the ISR, or wait until they have caught up: semel topic describe TOPIC";
+    REPLICAS_OFFLINE = "replicas_offline", Warning,
+        "the broker's log says why; repair its disk, or move the replicas: semel topic reassign";
+    REPLICATION_FAILING = "replication_failing", Warning,
+        "fix what the reason names, on this broker or on the leader; the follower tries again by itself";
+    REASSIGNMENT_STALLED = "reassignment_stalled", Warning,
+        "raise the throttle, or let this broker reach the leader; to give up: semel topic reassign TOPIC --partition N --cancel";
     DISK_FAILED = "disk_failed", Critical,
         "repair or replace the disk, then restart the broker";
     DISK_FULL = "disk_full", Critical,
@@ -58,6 +78,8 @@ kinds! {
         "start a coordinator of that kind, and check that it reaches the controllers";
     COORDINATOR_UNREACHABLE = "coordinator_unreachable", Critical,
         "check its process and network; its shards move when the controllers no longer hear of it";
+    SHARDS_NOT_SERVED = "shards_not_served", Critical,
+        "it tries again by itself; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/runbooks.md";
     TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,

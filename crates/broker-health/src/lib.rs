@@ -7,10 +7,14 @@ mod causes;
 mod dead_letters;
 mod disk;
 mod kind;
+mod metadata_lag;
 mod monitor;
 mod probe;
+mod recoveries;
+mod replicas;
 mod sample;
 
 pub use dead_letters::LetterFailure;
 pub use monitor::monitor;
 pub use probe::HealthCheck;
+pub use recoveries::describe_recoveries;

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use semel_proto::v1::{CheckHealthRequest, HealthCause, HealthSeverity};
 use semel_service::{
+    critical,
     health::{Component, Health, Reporter},
     metrics::{IntGaugeVec, Registry},
 };
@@ -41,7 +42,9 @@ pub fn monitor(
         let spawned = std::thread::Builder::new().name("health".to_owned()).spawn(move || {
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => {
-                    runtime.block_on(stop.run_until_cancelled(Box::pin(monitor.watch(check))));
+                    runtime.block_on(
+                        stop.run_until_cancelled(Box::pin(critical::task("health", monitor.watch(check)))),
+                    );
                     runtime.shutdown_timeout(STOP_GRACE);
                 }
                 Err(error) => tracing::error!(%error, "cannot start the health monitor"),

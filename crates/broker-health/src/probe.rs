@@ -10,29 +10,37 @@ use futures::future::join_all;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{Partition, Partitions};
 use semel_env::Clock;
-use semel_metadata::{ClusterImage, CoordinatorKind};
-use semel_model::causes::one_line;
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind};
+use semel_model::{MetadataIndex, causes::one_line};
 use semel_proto::{
     internal::v1::{
         self as internal, ProbeBrokerResponse, broker_probe_service_client::BrokerProbeServiceClient,
         controller_service_client::ControllerServiceClient,
+        group_probe_service_client::GroupProbeServiceClient,
         process_probe_service_client::ProcessProbeServiceClient,
+        transaction_probe_service_client::TransactionProbeServiceClient,
     },
     v1::{self, ErrorCode, transaction_service_client::TransactionServiceClient},
 };
 use semel_service::grpc::{Channel, ChannelConfig, channel, probe_process};
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tonic::{Response, Status};
 
 use crate::{
     causes::{Facts, Probed, diagnose},
     dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
+    metadata_lag::MetadataLag,
+    replicas::{Fault, FaultKind, of_kind},
     sample::{LISTED_MAX, sample},
 };
 
 /// How long a node may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the leading controller may take to commit what it has appended, and how often it is asked meanwhile.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
+const COMMIT_POLL: Duration = Duration::from_millis(50);
 
 /// Checks at a time, each with a connection to every node; further ones wait.
 const CHECKS_MAX: usize = 8;
@@ -46,6 +54,7 @@ pub struct HealthCheck {
     inspectors: Vec<Arc<Inspector>>,
     checks: Semaphore,
     letter_failures: LetterFailures,
+    metadata_lag: MetadataLag,
 }
 
 /// Which nodes are probed.
@@ -79,13 +88,15 @@ impl Prober {
         self.channels.lock().retain(|address, _| processes.contains(address));
 
         let quorum = join_all(controllers.into_iter().map(|address| async move {
-            let call = |channel| async {
-                ControllerServiceClient::new(channel)
-                    .describe_quorum(internal::DescribeQuorumRequest {})
-                    .await
+            let deadline = Instant::now() + COMMIT_TIMEOUT;
+            let probed = self.describe_quorum(&address).await;
+            let stalled = match &probed {
+                Ok(first) => {
+                    self.fails_to_commit(&address, first, deadline).await.then_some(first.controller_id)
+                }
+                Err(_) => None,
             };
-            let probed = self.call(&address, call).await;
-            (address, probed)
+            ((address, probed), stalled)
         }));
         let processes = join_all(processes.into_iter().map(|address| async move {
             let call = |channel| async {
@@ -106,25 +117,87 @@ impl Prober {
                 Scope::Monitor => BTreeMap::new(),
             }
         };
-        let (quorum, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
+        let (quorum, shards, processes, brokers, transactional_ids, own, own_process) = tokio::join!(
             quorum,
+            self.shards(&image),
             processes,
             brokers,
             transactional_ids,
             health.report(),
             within(probe_process())
         );
+        let responses = quorum.iter().filter_map(|((_, probed), _)| probed.as_ref().ok());
+        let ours = responses.filter(|one| Some(one.cluster_id.as_str()) == image.cluster_id());
+        if let Some(committed) = ours.map(|one| MetadataIndex(one.applied_index)).max() {
+            health.metadata_lag.observe(committed, membership.metadata.image().index(), Instant::now());
+        }
         let own_process = image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
         Facts {
             me: membership.id,
             now: health.clock.now(),
             // Again: a node that did not respond may have been fenced meanwhile.
             image: membership.metadata.image(),
-            quorum: quorum.into_iter().collect(),
+            stalled_controllers: quorum.iter().filter_map(|(_, stalled)| *stalled).collect(),
+            quorum: quorum.into_iter().map(|(probed, _)| probed).collect(),
+            shards,
             processes: processes.into_iter().chain(own_process).collect(),
             brokers: brokers.into_iter().chain([(membership.id, Ok(own))]).collect(),
             transactional_ids,
         }
+    }
+
+    async fn describe_quorum(&self, address: &str) -> Probed<internal::DescribeQuorumResponse> {
+        let call = |channel| async {
+            ControllerServiceClient::new(channel).describe_quorum(internal::DescribeQuorumRequest {}).await
+        };
+        self.call(address, call).await
+    }
+
+    /// Whether a controller that leads had uncommitted records in its `first` response, and commits none until `deadline`.
+    async fn fails_to_commit(
+        &self,
+        address: &str,
+        first: &internal::DescribeQuorumResponse,
+        deadline: Instant,
+    ) -> bool {
+        if first.voters.iter().all(|voter| voter.match_index <= first.committed_index) {
+            return false;
+        }
+        let progress = async {
+            loop {
+                let later = self.describe_quorum(address).await;
+                if later.is_ok_and(|later| later.committed_index > first.committed_index) {
+                    break;
+                }
+                tokio::time::sleep(COMMIT_POLL).await;
+            }
+        };
+        tokio::time::timeout_at(deadline, progress).await.is_err()
+    }
+
+    /// Asks each coordinator which of the shards that it owns by `image` it does not serve.
+    async fn shards(
+        &self,
+        image: &ClusterImage,
+    ) -> BTreeMap<CoordinatorId, Probed<internal::ProbeShardsResponse>> {
+        let coordinators = CoordinatorKind::ALL.into_iter().flat_map(|kind| image.coordinators(kind));
+        let probes = coordinators.map(|one| async move {
+            let owned = image.leases(one.kind).filter(|lease| lease.owner == Some(one.id));
+            let leases = owned.map(|lease| (lease.shard.index.get(), lease.lease_epoch.get())).collect();
+            let request = internal::ProbeShardsRequest { leases };
+            let call = |channel| async {
+                match one.kind {
+                    CoordinatorKind::Group => {
+                        GroupProbeServiceClient::new(channel).probe_shards(request).await
+                    }
+                    CoordinatorKind::Transaction => {
+                        TransactionProbeServiceClient::new(channel).probe_shards(request).await
+                    }
+                }
+            };
+            (one.id, self.call(&one.grpc_address, call).await)
+        });
+        join_all(probes).await.into_iter().collect()
     }
 
     /// Of open transactions, by producer id; without those of a coordinator that does not respond.
@@ -184,7 +257,15 @@ impl HealthCheck {
     pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
         let inspectors = partitions.directories().iter().map(|_| Arc::default()).collect();
         let (checks, letter_failures) = (Semaphore::new(CHECKS_MAX), LetterFailures::default());
-        Self { membership, partitions, clock, inspectors, checks, letter_failures }
+        Self {
+            membership,
+            partitions,
+            clock,
+            inspectors,
+            checks,
+            letter_failures,
+            metadata_lag: MetadataLag::default(),
+        }
     }
 
     /// Makes `failure` a cause of ill health for as long as the result is kept.
@@ -202,6 +283,23 @@ impl HealthCheck {
         tokio::task::spawn_blocking(move || diagnose(&facts, &request.into())).await.ok()
     }
 
+    /// The partitions that this broker leads by the metadata without an open log, and what the inspections have found.
+    fn faults(&self) -> Vec<Fault> {
+        let (image, mut faults) = (self.membership.metadata.image(), Vec::new());
+        for topic in image.topics() {
+            for (id, _) in topic.iter().filter(|(_, state)| state.leader == Some(self.membership.id)) {
+                if let Err(failure) = self.partitions.by_id(id) {
+                    let partition = format!("{}-{}", topic.name, id.partition);
+                    faults.push(Fault { kind: FaultKind::Unserved, partition, reason: failure.message });
+                }
+            }
+        }
+        let directories = self.partitions.directories().iter().zip(&self.inspectors);
+        let working = directories.filter(|(directory, _)| !directory.dir.has_failed());
+        faults.extend(working.flat_map(|(_, inspector)| inspector.faults()));
+        faults
+    }
+
     /// What only this broker knows. Takes no partition's lock on the caller's thread.
     pub async fn report(&self) -> ProbeBrokerResponse {
         let (image, partitions) = (self.membership.metadata.image(), self.partitions.all());
@@ -209,7 +307,7 @@ impl HealthCheck {
         let reports = join_all(self.partitions.directories().iter().zip(&self.inspectors).map(
             |(directory, inspector)| {
                 let here = partitions.iter().filter(|one| Arc::ptr_eq(&one.directory(), directory));
-                disk::report(inspector, directory, here.cloned().collect(), |id| led(id).is_some())
+                disk::report(inspector, directory, here.cloned().collect(), &image, |id| led(id).is_some())
             },
         ));
         let (mut directories, transactions): (Vec<_>, Vec<_>) = reports.await.into_iter().unzip();
@@ -227,6 +325,7 @@ impl HealthCheck {
             led(one.id)
                 .is_some_and(|state| state.isr.len() < one.min_insync_replicas().min(state.replicas.len()))
         };
+        let faults = self.faults();
 
         ProbeBrokerResponse {
             directories,
@@ -234,6 +333,13 @@ impl HealthCheck {
             transactions,
             metadata_error: self.membership.metadata_error().unwrap_or_default(),
             waiting_letters: self.letter_failures.report(),
+            unserved: of_kind(&faults, FaultKind::Unserved),
+            stalled: of_kind(&faults, FaultKind::Stalled),
+            failing_followers: of_kind(&faults, FaultKind::FailingFollower),
+            stalled_copies: of_kind(&faults, FaultKind::StalledCopy),
+            metadata_stale: self
+                .metadata_lag
+                .is_stale(self.membership.metadata.image().index(), Instant::now()),
         }
     }
 }

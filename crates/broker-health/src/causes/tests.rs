@@ -1,6 +1,11 @@
-use semel_metadata::{IncarnationId, PartitionState, Record, RegisterBroker};
+use semel_metadata::{
+    IncarnationId, PartitionState, Record, RegisterBroker,
+    recovery::{LogReport, Objection, PartitionRecovery, ReplicaLog},
+    version,
+};
 use semel_model::{
-    LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName, TopicPartition,
+    Completeness, EpochEnd, LeaderEpoch, MetadataIndex, Offset, PartitionEpoch, PartitionIndex, TopicId,
+    TopicName, TopicPartition,
 };
 use semel_proto::internal::v1::{
     describe_quorum_response::Voter, probe_broker_response::OpenTransaction,
@@ -46,6 +51,8 @@ fn healthy() -> Facts {
         now: Timestamp(NOW),
         image: Arc::new(image),
         quorum: (1..=3).map(controller).collect(),
+        stalled_controllers: BTreeSet::new(),
+        shards: BTreeMap::new(),
         processes: [("b1".to_owned(), Ok(ProbeProcessResponse::default()))].into(),
         brokers: [(ME, Ok(ProbeBrokerResponse { directories: vec![directory], ..Default::default() }))]
             .into(),
@@ -117,6 +124,67 @@ fn a_broker_that_does_not_report_is_never_healthy() {
     check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::RequestTimedOut))), "broker_unreachable");
     check(|facts| drop(facts.brokers.insert(ME, failed(ErrorCode::UnsupportedVersion))), "broker_unchecked");
     check(|facts| report(facts).metadata_error = "older".into(), "metadata_refused");
+}
+
+#[test]
+fn what_a_broker_observes_is_a_cause() {
+    let faults =
+        || Some(Faults { partitions: Some(sample(["t-0"], str::to_owned)), reason: "t-0: no".into() });
+    check(|facts| report(facts).unserved = faults(), "partitions_not_served");
+    check(|facts| report(facts).stalled = faults(), "partitions_stalled");
+    check(|facts| report(facts).failing_followers = faults(), "replication_failing");
+    check(|facts| report(facts).stalled_copies = faults(), "reassignment_stalled");
+    check(|facts| report(facts).metadata_stale = true, "metadata_stale");
+    check(|facts| facts.stalled_controllers = [1].into(), "quorum_stalled");
+    let offline = Record::ReplicaOffline { partition: partition().partition, broker: ME, offline: true };
+    check(|facts| Arc::make_mut(&mut facts.image).apply(MetadataIndex(5), &offline), "replicas_offline");
+}
+
+/// Gives `t-0` a second replica, on a broker that is down, and this leader and recovery.
+fn recovering(facts: &mut Facts, leader: Option<BrokerId>, recovery: PartitionRecovery) {
+    let state = PartitionState { replicas: [ME, BrokerId(2)].into(), leader, ..partition() };
+    let image = Arc::make_mut(&mut facts.image);
+    let id = state.partition;
+    for record in [
+        Record::FeatureLevel { name: "metadata.version".into(), level: version::RECOVERY },
+        Record::PartitionState(state),
+        Record::PartitionRecovery { partition: id, recovery },
+    ] {
+        image.apply(MetadataIndex(5), &record);
+    }
+}
+
+#[test]
+fn a_recovery_says_whom_it_waits_for_or_what_an_election_loses() {
+    let cause = |facts: &Facts, kind: &str| {
+        let causes = diagnose(facts, &v1::CheckHealthRequest::default().into()).causes;
+        causes.into_iter().find(|cause| cause.kind == kind).expect(kind)
+    };
+    let mut facts = healthy();
+    recovering(&mut facts, None, PartitionRecovery::default());
+    assert!(cause(&facts, "partitions_recovering").message.ends_with("t-0 waits for broker 1 and broker 2"));
+
+    let log = ReplicaLog {
+        completeness: Completeness::Incomplete { high_watermark: Offset(100), tip: None },
+        is_damaged: false,
+        high_watermark: Offset(10),
+        epochs_start: Offset(0),
+        epochs: [EpochEnd { leader_epoch: LeaderEpoch(0), end_offset: Offset(10) }].into(),
+    };
+    let broker_epoch = facts.image.broker(ME).unwrap().epoch;
+    let reports =
+        [(ME, LogReport { broker_epoch, leader_epoch: LeaderEpoch(0), log, has_timed_out: true })].into();
+    recovering(&mut facts, None, PartitionRecovery { reports, ..Default::default() });
+    let needed = cause(&facts, "election_needed");
+    assert!(needed.message.contains("would lose at least 90 committed offsets"), "{needed:?}");
+    assert!(needed.remedy.ends_with("semel topic elect-leaders t --unclean"), "{needed:?}");
+
+    let objection =
+        Objection { truncate_to: Offset(10), high_watermark: Offset(100), log_end_offset: Offset(101) };
+    let objections = [(BrokerId(2), objection)].into();
+    recovering(&mut facts, Some(ME), PartitionRecovery { objections, ..Default::default() });
+    let refused = cause(&facts, "truncation_refused").message;
+    assert!(refused.contains("90 committed offsets") && refused.ends_with("on broker 2"), "{refused}");
 }
 
 #[test]
