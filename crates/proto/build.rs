@@ -13,12 +13,14 @@ const PUBLIC: &[&str] = &[
     "semel/v1/security.proto",
     "semel/v1/inspection.proto",
     "semel/v1/messaging.proto",
+    "semel/recovery/v1/recovery.proto",
 ];
 
 const INTERNAL: &[&str] = &[
     "semel/internal/v1/probe.proto",
     "semel/internal/v1/metadata.proto",
     "semel/internal/v1/controller.proto",
+    "semel/internal/v1/history.proto",
     "semel/internal/v1/raft.proto",
     "semel/internal/v1/coordinator.proto",
     "semel/internal/v1/replication.proto",

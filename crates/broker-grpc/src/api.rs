@@ -8,6 +8,7 @@ use semel_proto::{
         broker_probe_service_server::BrokerProbeServiceServer,
         shard_log_service_server::ShardLogServiceServer,
     },
+    recovery_v1::recovery_service_server::RecoveryServiceServer,
     v1::{
         acl_service_server::AclServiceServer, admin_service_server::AdminServiceServer,
         broker_inspection_service_server::BrokerInspectionServiceServer,
@@ -20,7 +21,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
-    inspection::InspectionApi, log::LogApi, shard_log::ShardLogApi,
+    inspection::InspectionApi, log::LogApi, recovery::RecoveryApi, shard_log::ShardLogApi,
 };
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
@@ -74,6 +75,9 @@ impl GrpcApi {
             .add_service(
                 BrokerInspectionServiceServer::new(InspectionApi::new(gate()))
                     .max_decoding_message_size(bytes_max),
+            )
+            .add_service(
+                RecoveryServiceServer::new(RecoveryApi::new(gate())).max_decoding_message_size(bytes_max),
             )
             .add_service(AclServiceServer::new(AclApi { gate: gate() }).max_decoding_message_size(bytes_max))
             .add_service(

@@ -17,6 +17,7 @@ mod health;
 mod inspection;
 mod log;
 mod produce;
+mod recovery;
 mod shard_log;
 mod tickets;
 

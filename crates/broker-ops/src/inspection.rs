@@ -1,12 +1,16 @@
 //! The evidence that a broker has about the cluster and its clients.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use semel_acl::Operation;
+use semel_acl::{Operation, Resource};
+use semel_broker_health::describe_recoveries;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{Failure, PartitionMetrics};
 use semel_metadata::{CoordinatorId, CoordinatorKind};
-use semel_proto::v1::{self, list_shards_response as shards};
+use semel_proto::{
+    recovery_v1::PartitionRecovery,
+    v1::{self, list_shards_response as shards},
+};
 use semel_service::metrics::cumulative_buckets;
 
 use crate::{access::Access, context::RequestContext, quotas::Quotas};
@@ -47,6 +51,28 @@ impl Inspection {
             }));
         }
         Ok(listed)
+    }
+
+    /// The partitions that an unclean election is for, of these topics or of all that the client may describe. Looks at every partition.
+    ///
+    /// Errors: TOPIC_AUTHORIZATION_FAILED, UNKNOWN_TOPIC_OR_PARTITION.
+    #[doc(hidden)]
+    pub fn recoveries(
+        &self,
+        context: &RequestContext,
+        names: &[String],
+    ) -> Result<Vec<PartitionRecovery>, Failure> {
+        let image = self.membership.metadata.image();
+        let (rights, mut topics) = (self.access.by(&image, context), Vec::new());
+        for name in BTreeSet::from_iter(names) {
+            rights.require(Operation::Describe, Resource::topic(name))?;
+            topics.push(image.topic_by_name(name).ok_or_else(|| Failure::unknown_topic(name))?);
+        }
+        if names.is_empty() {
+            topics.extend(image.topics().filter(|topic| rights.sees(topic.name.as_str())));
+            topics.sort_by_key(|topic| &topic.name);
+        }
+        Ok(topics.into_iter().flat_map(|topic| describe_recoveries(&image, topic)).collect())
     }
 
     /// This broker's running totals. Errors: CLUSTER_AUTHORIZATION_FAILED.

@@ -24,6 +24,14 @@ impl LogDirAdmin {
         Ok(self.partitions.describe_directories())
     }
 
+    /// The `*-truncated` directories; without those of a log directory that cannot be listed. Blocks. Errors: CLUSTER_AUTHORIZATION_FAILED.
+    #[doc(hidden)]
+    pub fn truncated(&self, context: &RequestContext) -> Result<Vec<PathBuf>, Failure> {
+        self.access.require_on_cluster(context, Operation::Describe)?;
+        let listed = self.partitions.directories().iter().filter_map(|one| one.dir.truncated_logs().ok());
+        Ok(listed.flatten().collect())
+    }
+
     /// The replicas that are moving, each with the directory that it moves to; for a client that may [`describe`](Self::describe).
     #[must_use]
     pub fn moving(&self, _context: &RequestContext) -> Vec<(PathBuf, ReplicaInfo)> {

@@ -1,6 +1,6 @@
 //! `semel cluster …`
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
 use clap::Subcommand;
 use semel_client::{
@@ -426,8 +426,15 @@ async fn log_dirs(
     let mut rows = Vec::new();
     let mut table = Table::new(&[">BROKER", "DIRECTORY", ">REPLICAS", ">SIZE", ">FREE", ">TOTAL", "STATE"]);
     let mut replicas = Table::new(&[">BROKER", "PARTITION", ">SIZE", ">START", ">END", "DIRECTORY"]);
+    let mut truncated = Vec::new();
     for id in ids {
-        for directory in admin.describe_log_dirs(id).await? {
+        let directories = admin.describe_log_dirs(id).await?;
+        let kept = match admin.list_truncated_logs(id).await {
+            Err(error) if error.code() == Some(v1::ErrorCode::UnsupportedVersion) => None,
+            listed => Some(listed?),
+        };
+        truncated.extend(kept.iter().flatten().map(|path| [id.to_string(), path.clone()]));
+        for directory in directories {
             let bytes = directory.replicas.iter().map(|one| one.size_bytes).fold(0, i64::saturating_add);
             let causes = causes_at(checked.as_ref().ok(), &format!("broker {id} {}", directory.path));
             let state = match &directory.error {
@@ -456,6 +463,10 @@ async fn log_dirs(
             }
             let mut row = directory_json(id, &directory);
             row["causes"] = causes.into();
+            if let Some(kept) = &kept {
+                let is_here = |path: &&String| Path::new(path).parent() == Some(Path::new(&directory.path));
+                row["truncated"] = kept.iter().filter(is_here).cloned().collect();
+            }
             rows.push(row);
         }
     }
@@ -463,6 +474,11 @@ async fn log_dirs(
         return io.json(&Value::Array(rows));
     }
     io.print(&table.render())?;
+    if !truncated.is_empty() {
+        let mut table = Table::new(&[">BROKER", "TRUNCATED RECORDS"]);
+        truncated.into_iter().for_each(|row| table.row(row));
+        io.print(&format!("\n{}", table.render()))?;
+    }
     if verbose {
         io.print("\n")?;
         io.print(&replicas.render())?;

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::{
     ClusterCommand, Command, Global, GroupCommand, Output, TopicCommand, TxnCommand, UserCommand, balance,
+    election,
     failure::Failure,
     flags::setting_number,
     moves,
@@ -62,6 +63,11 @@ struct Actions {
 pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Result<bool, Failure> {
     let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)) | Command::Profile(_));
     if io.options.dry_run && !has_own_dry_run {
+        if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true }) = command
+            && let Some(planned) = election::plan(&global.connect().await?, topics).await?
+        {
+            return election::print_dry_run(&planned, global, io).map(|()| false);
+        }
         let actions = actions(command, global).await?;
         return print_dry_run(&actions.descriptions, global, io).map(|()| false);
     }
@@ -81,11 +87,15 @@ pub(crate) fn print_dry_run(actions: &[String], global: &Global, io: &mut Io) ->
     for action in actions {
         io.print(&format!("would {}\n", semel_input::escaped(action)))?;
     }
+    end_dry_run(!actions.is_empty(), io)
+}
+
+pub(crate) fn end_dry_run(has_actions: bool, io: &mut Io) -> Result<(), Failure> {
     io.flush()?;
-    io.tell(if actions.is_empty() {
-        "there is nothing to do (--dry-run)\n"
-    } else {
+    io.tell(if has_actions {
         "nothing was changed (--dry-run)\n"
+    } else {
+        "there is nothing to do (--dry-run)\n"
     });
     Ok(())
 }
@@ -311,6 +321,9 @@ async fn record_losses(
 }
 
 async fn elections(cluster: &Cluster, names: &[String], unclean: bool) -> Result<Vec<String>, Failure> {
+    if unclean && let Some(planned) = election::plan(cluster, names).await? {
+        return Ok(planned.iter().map(election::action).collect());
+    }
     let admin = cluster.admin();
     let mut topics = if names.is_empty() { admin.list_topics().await? } else { Vec::new() };
     for name in names {

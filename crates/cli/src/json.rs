@@ -109,6 +109,9 @@ struct Line<'a> {
     _topic: Option<String>,
     #[serde(default)]
     offset: Option<i64>,
+    /// What `log read` prints besides.
+    #[serde(default, rename = "transaction")]
+    _transaction: Option<String>,
 }
 
 #[derive(Deserialize)]

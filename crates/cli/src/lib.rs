@@ -27,6 +27,7 @@ mod copy;
 mod database;
 mod denial;
 mod dlq;
+mod election;
 mod examples;
 mod explain;
 mod failure;

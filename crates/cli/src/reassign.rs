@@ -1,4 +1,4 @@
-//! Who leads and who holds a topic's partitions: the part of `semel topic …` that moves them.
+//! Who holds a topic's partitions: the part of `semel topic …` that moves them.
 
 use clap::Args;
 use semel_client::{Cluster, v1};
@@ -25,40 +25,6 @@ pub struct ReassignArgs {
     /// Cancel the reassignment in progress
     #[arg(long, conflicts_with = "replicas")]
     pub(crate) cancel: bool,
-}
-
-/// Lets preferred replicas lead, or any that lives.
-pub(crate) async fn elect(
-    cluster: &Cluster,
-    names: Vec<String>,
-    unclean: bool,
-    json: bool,
-    io: &mut Io,
-) -> Result<(), Failure> {
-    let topic = |name| v1::elect_leaders_request::Topic { name, partitions: Vec::new() };
-    let results = cluster.admin().elect_leaders(names.into_iter().map(topic).collect(), unclean).await?;
-    let not_needed = |result: &v1::elect_leaders_response::Result| {
-        result.error.as_ref().is_some_and(|error| error.error_code() == v1::ErrorCode::ElectionNotNeeded)
-    };
-    let failed = results.iter().find(|one| one.error.is_some() && !not_needed(one));
-    let elected = results.iter().filter(|one| one.error.is_none()).count();
-    if json {
-        let one = |one: &v1::elect_leaders_response::Result| {
-            json!({
-                "topic": one.topic,
-                "partition": one.partition,
-                "elected": one.error.is_none(),
-                "error": one.error.as_ref().map(|error| &error.name),
-            })
-        };
-        io.json(&results.iter().map(one).collect())?;
-    } else {
-        io.print(&format!("{} got another leader\n", many(elected as i64, "partition")))?;
-    }
-    match failed {
-        Some(one) => Err(moves::refusal(&one.topic, one.partition, one.error.as_ref())),
-        None => Ok(()),
-    }
 }
 
 pub(crate) async fn reassign(

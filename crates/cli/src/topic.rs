@@ -67,7 +67,7 @@ pub enum TopicCommand {
         /// Only partitions of these topics
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Unclean election: where the whole ISR is offline, elect any live replica. RECORDS MAY BE LOST
+        /// Unclean election: where no replica leads, elect the most complete live one, and overrule followers that refuse to truncate. RECORDS MAY BE LOST; --dry-run shows how many
         #[arg(long)]
         unclean: bool,
     },
@@ -273,7 +273,7 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
         TopicCommand::Purge { topic, id } => trash::purge(&cluster, &topic, id.as_deref(), json, io).await,
         TopicCommand::Alter(args) => alter(&cluster, args, json, io).await,
         TopicCommand::ElectLeaders { topics, unclean } => {
-            reassign::elect(&cluster, topics, unclean, json, io).await
+            crate::election::elect(&cluster, topics, unclean, json, io).await
         }
         TopicCommand::Reassign(args) => reassign::reassign(&cluster, args, json, io).await,
         TopicCommand::Reassignments => reassign::reassignments(&cluster, json, io).await,

@@ -25,7 +25,7 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct Admin {
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
 }
 
 /// What a configuration belongs to.
@@ -73,7 +73,7 @@ impl Admin {
         Self { cluster }
     }
 
-    fn address_of(&self, broker: BrokerId, doing: &str) -> Result<String, Error> {
+    pub(crate) fn address_of(&self, broker: BrokerId, doing: &str) -> Result<String, Error> {
         let Some(view) = self.cluster.brokers().into_iter().find(|one| one.id == broker) else {
             let error =
                 v1::Error::new(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {broker}"));
@@ -473,8 +473,8 @@ impl Admin {
 
 /// Leaders, replicas, brokers and controllers.
 impl Admin {
-    /// Moves leaderships of these topics, of all if none is named: back to the preferred replicas or, `unclean`, to any
-    /// that lives where none in sync does, which may lose records.
+    /// Moves leaderships of these topics, of all if none is named: back to the preferred replicas or, `unclean`, to the
+    /// most complete one that lives where none leads, which may lose records: see [`describe_recoveries`](Self::describe_recoveries).
     ///
     /// The result of each partition whose leader was not the right one already, or that was asked for by its topic's name;
     /// errors in it are Kafka's of `ElectLeaders`.

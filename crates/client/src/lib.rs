@@ -45,6 +45,7 @@ mod offsets;
 mod partitioner;
 mod producer;
 mod reader;
+mod recovery;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -85,6 +86,7 @@ pub use producer::{
     Undelivered,
 };
 pub use reader::{Isolation, ReadOptions, Reader};
+pub use recovery::{PartitionRecovery, ReplicaRecovery};
 pub use semel_client_core::{
     Refusal,
     producer::{Acknowledged, Reason},

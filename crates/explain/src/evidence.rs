@@ -36,6 +36,8 @@ pub(crate) struct Evidence {
     pub(crate) now_ms: i64,
     /// By topic and index.
     pub(crate) partitions: Vec<Partition>,
+    /// By topic and index: the committed offsets that a follower has, its leader lacks, and it refuses to truncate.
+    pub(crate) contested: BTreeMap<(String, i32), i64>,
     pub(crate) missing_topics: Vec<String>,
     pub(crate) brokers_in_service: BTreeSet<i32>,
     /// As the coordinators list them, by producer id. Asked for only if a transaction is in the way.

@@ -123,6 +123,8 @@ causes! {
     IdleMembers = "idle_members",
     /// A partition has replicas that are not in sync.
     UnderReplicated = "under_replicated",
+    /// A follower refuses to truncate committed records that its leader lacks.
+    TruncationRefused = "truncation_refused",
 }
 
 impl Severity {

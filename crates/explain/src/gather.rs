@@ -245,7 +245,31 @@ impl<'a> Gathering<'a> {
     }
 
     /// Adds the clients that were throttled or denied.
+    /// A follower that refuses to truncate is out of sync, so only topics with such replicas are asked about.
+    async fn objections(&mut self) {
+        let is_short = |one: &&Partition| one.placement.isr.len() < one.placement.replicas.len();
+        let mut topics: Vec<String> =
+            self.evidence.partitions.iter().filter(is_short).map(|one| one.topic.clone()).collect();
+        topics.dedup();
+        if topics.is_empty() {
+            return;
+        }
+        let admin = self.cluster.admin();
+        let described = async {
+            match Box::pin(admin.describe_recoveries(topics)).await {
+                Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
+                described => described,
+            }
+        };
+        let recoveries =
+            self.optional("Followers that refuse to truncate", described).await.unwrap_or_default();
+        let contested = recoveries.into_iter().filter(|one| one.state == "contested");
+        self.evidence.contested =
+            contested.map(|one| ((one.topic, one.partition.get()), one.lost_offsets)).collect();
+    }
+
     async fn finish(mut self) -> Evidence {
+        self.objections().await;
         let inspector = self.cluster.inspector();
         let clients = async { tokio::join!(Box::pin(inspector.throttles()), Box::pin(inspector.denials())) };
         let (throttles, denials) = self

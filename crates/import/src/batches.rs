@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use semel_record::{Batch, BatchHeader};
 
 /// Larger than any that Kafka or Semel takes by default; a damaged length must not ask for gigabytes.
-const BATCH_BYTES_MAX: usize = 256 << 20;
+pub(crate) const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// Calls `each` with every batch, checked against its checksum.
 ///

@@ -8,14 +8,17 @@
 //! - What would be lost is named, and stops the import unless the operator accepts it.
 //! - No leader epoch, coordinator epoch or producer id that the source may have used is given out again.
 //!
-//! Start with [`run`], then `plan`.
+//! Start with [`run`], then `plan`. `read` is `semel log read`, the other command that reads logs without a broker.
 
 mod batches;
 mod in_sync;
 mod kraft;
 mod plan;
+#[doc(hidden)]
+pub mod read;
 mod rebuild;
 mod report;
+mod salvage;
 mod settings;
 mod source;
 mod target;

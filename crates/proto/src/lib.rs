@@ -12,9 +12,14 @@ pub mod error;
 #[cfg(feature = "internal")]
 pub mod files;
 #[cfg(feature = "internal")]
+mod history;
+#[cfg(feature = "internal")]
 pub mod metadata;
 #[cfg(feature = "internal")]
 pub mod pieces;
+#[cfg(feature = "internal")]
+#[doc(hidden)]
+pub mod recovery;
 #[cfg(feature = "internal")]
 pub mod version;
 
@@ -31,6 +36,11 @@ mod generated {
         pub mod v1 {
             tonic::include_proto!("semel.v1");
         }
+        pub mod recovery {
+            pub mod v1 {
+                tonic::include_proto!("semel.recovery.v1");
+            }
+        }
         #[cfg(feature = "internal")]
         pub mod internal {
             pub mod v1 {
@@ -40,6 +50,9 @@ mod generated {
     }
 }
 
+/// The public package `semel.recovery.v1`. Its messages may gain fields, so the client does not re-export them.
+#[doc(hidden)]
+pub use generated::semel::recovery::v1 as recovery_v1;
 pub use generated::semel::v1;
 
 /// Between Semel's own nodes: may change with each release.

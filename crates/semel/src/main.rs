@@ -37,10 +37,19 @@ enum Command {
     Demo(semel_demo::Demonstration),
     /// Adopt the log directories of a stopped Apache Kafka, or rebuild topics from Semel's when all controllers are gone
     Import(semel_import::Arguments),
+    /// Read a partition's files without a broker
+    #[command(subcommand)]
+    Log(LogCommand),
     #[command(flatten)]
     Client(semel_cli::Command),
     /// Write the man pages of Semel's programs into a directory
     Man(man::Arguments),
+}
+
+#[derive(Subcommand, Debug)]
+enum LogCommand {
+    /// Print the records in a partition's directory, such as those that an unclean election has set aside
+    Read(semel_import::read::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -59,6 +68,7 @@ fn main() -> ExitCode {
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),
         Command::Import(arguments) => import(&arguments, &global, &options),
+        Command::Log(LogCommand::Read(arguments)) => read_log(&arguments, &global),
         Command::Man(arguments) => {
             man::write(&arguments, semel_cli::refine(Cli::command())).map(|()| ExitCode::SUCCESS)
         }
@@ -94,6 +104,20 @@ fn import(
     let mut print = |text: &str| drop(std::io::stdout().write_all(text.as_bytes()));
     semel_import::run(arguments, global.output == semel_cli::Output::Json, &mut print)
         .map(|()| ExitCode::SUCCESS)
+}
+
+fn read_log(
+    arguments: &semel_import::read::Arguments,
+    global: &semel_cli::Global,
+) -> anyhow::Result<ExitCode> {
+    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    let mut note = |line| drop(writeln!(std::io::stderr(), "{line}"));
+    let is_broken_pipe = |error: &std::io::Error| error.kind() == std::io::ErrorKind::BrokenPipe;
+    match semel_import::read::run(arguments, global.output == semel_cli::Output::Json, &mut out, &mut note) {
+        // Whoever read the output has seen enough.
+        Err(error) if !error.downcast_ref().is_some_and(is_broken_pipe) => Err(error),
+        _ => Ok(ExitCode::SUCCESS),
+    }
 }
 
 fn demo(command: semel_demo::Demonstration, global: &semel_cli::Global) -> anyhow::Result<ExitCode> {

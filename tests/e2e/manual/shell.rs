@@ -50,6 +50,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("deploy/README/", "builds images"),
     ("docs/configuration/in-a-container.", "needs a container runtime"),
     ("docs/contributing/references.", "builds, and runs these tests"),
+    ("docs/elections/", "needs a loss; a test in health.rs brings one about, and runs these commands"),
     ("docs/explain/", "shows output; the tests of explain bring that cause about, and run its command"),
     ("docs/install/", "`scripts/test long install` runs them"),
     ("docs/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),

@@ -19,7 +19,10 @@ use super::login;
 use super::secured::{ADMIN, Nodes, Secured};
 use super::table::{Case, Table};
 
-const PUBLIC: &str = "semel.v1.";
+/// A public method as the table names it: only those of `semel.v1` lack their package. `None` for an internal one.
+fn public(method: &str) -> Option<&str> {
+    method.strip_prefix("semel.v1.").or_else(|| method.starts_with("semel.recovery.v1.").then_some(method))
+}
 
 #[test]
 fn semel_asks_every_call_for_its_rights() -> Result<()> {
@@ -50,7 +53,7 @@ impl Servers {
 
 fn judge(mut secured: Secured) -> Result<()> {
     let table = Table::read("grpc.txt")?;
-    for method in grpc::methods().filter_map(|method| method.strip_prefix(PUBLIC)) {
+    for method in grpc::methods().filter_map(public) {
         ensure!(table.cases.iter().any(|case| case.name == method), "grpc.txt has no case of {method}");
     }
     let (groups, transactions) = (secured.coordinator("GROUP")?, secured.coordinator("TRANSACTION")?);
@@ -137,14 +140,16 @@ fn check_each<T: Send>(
 fn refuses_callers_without_a_login(secured: &Secured, servers: &Servers) -> Result<()> {
     let impostor = Identity::Node(login::node_proof("another-clusters-secret"));
     let callers = [Identity::Unauthenticated, impostor, secured.identity("nobody")?];
-    let public = grpc::methods().filter_map(|method| method.strip_prefix(PUBLIC));
-    check_each(public.filter(|method| !method.ends_with("/Challenge")), |method| {
-        for who in &callers {
-            let code = status(servers.of(method), who, method)?;
-            ensure!(code == Code::Unauthenticated, "{method} by {who:?}: {code:?}");
-        }
-        Ok(())
-    })
+    check_each(
+        grpc::methods().filter_map(public).filter(|method| !method.ends_with("/Challenge")),
+        |method| {
+            for who in &callers {
+                let code = status(servers.of(method), who, method)?;
+                ensure!(code == Code::Unauthenticated, "{method} by {who:?}: {code:?}");
+            }
+            Ok(())
+        },
+    )
 }
 
 fn keeps_internal_calls_to_nodes(secured: &Secured, servers: Servers) -> Result<()> {
@@ -153,7 +158,7 @@ fn keeps_internal_calls_to_nodes(secured: &Secured, servers: Servers) -> Result<
         servers.push(Connection::open(cluster.controller_address(0))?);
     }
     let callers = [secured.identity(ADMIN)?, Identity::Unauthenticated];
-    let internal = grpc::methods().filter(|method| !method.starts_with(PUBLIC));
+    let internal = grpc::methods().filter(|method| public(method).is_none());
     check_each(internal.flat_map(|method| callers.iter().map(move |who| (method, who))), |(method, who)| {
         let mut codes =
             servers.iter().map(|server| status(server, who, method)).collect::<Result<Vec<_>>>()?;

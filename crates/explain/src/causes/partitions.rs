@@ -9,7 +9,7 @@ use crate::{
     words::list,
 };
 
-/// The partitions that cannot be read or written, topic by topic.
+/// The partitions that cannot be read or written, or whose leaders lack committed records, topic by topic.
 pub(super) fn unavailable(case: &Case<'_>) -> Vec<Finding> {
     let troubled = case.evidence.partitions.iter().filter_map(|partition| {
         let cause = match partition.offsets() {
@@ -26,7 +26,31 @@ pub(super) fn unavailable(case: &Case<'_>) -> Vec<Finding> {
         Cause::UnderMinIsr => under_min_isr(case, topic, &partitions),
         _ => leader_unavailable(case, &partitions),
     });
-    findings.collect()
+    let contested = case.evidence.partitions.iter().filter_map(|one| {
+        let lost = case.evidence.contested.get(&(one.topic.clone(), one.index()))?;
+        Some((&*one.topic, (one, *lost)))
+    });
+    let contested = grouped(contested)
+        .into_iter()
+        .map(|(topic, partitions)| truncation_refused(case, topic, &partitions));
+    findings.chain(contested).collect()
+}
+
+fn truncation_refused(case: &Case<'_>, topic: &str, partitions: &[(&Partition, i64)]) -> Finding {
+    let names = list(partitions.iter().map(|(one, _)| one.name()));
+    let message = format!(
+        "The leader of {names} lacks committed records that a follower still has, so readers do not get them."
+    );
+    let remedy = "An unclean election lets the follower set those records aside and catch up; `semel log read` then prints them. This \
+                  command shows it and changes nothing.";
+    let command = case.command("topic elect-leaders").argument(topic).literal("--unclean --dry-run");
+    Finding::new(Cause::TruncationRefused, Severity::Critical, message)
+        .evidence(
+            partitions.iter().map(|(one, lost)| {
+                format!("{}; committed offsets that the leader lacks: {lost}", replicas(one))
+            }),
+        )
+        .remedy(remedy, [command.finish()])
 }
 
 pub(super) fn under_replicated(case: &Case<'_>) -> Option<Finding> {
@@ -71,7 +95,7 @@ fn no_leader(case: &Case<'_>, topic: &str, partitions: &[&Partition]) -> Finding
     };
     let mut commands = vec![case.command("cluster health").finish()];
     if partitions.iter().any(|partition| may_lead(partition)) {
-        remedy += " As a last resort, an unclean election lets a replica lead that may lack committed records, which are then lost.";
+        remedy += " As a last resort, an unclean election lets the most complete replica lead. Committed records that it lacks are then lost; --dry-run shows how many.";
         commands.push(case.command("topic elect-leaders").argument(topic).literal("--unclean").finish());
     }
     let message =

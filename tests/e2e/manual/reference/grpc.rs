@@ -1,4 +1,4 @@
-//! `grpc.md`, from the descriptors of `semel.v1` and their comments.
+//! `grpc.md`, from the descriptors of the public packages and their comments.
 
 use anyhow::{Result, ensure};
 use prost::Message as _;
@@ -10,7 +10,7 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The package `semel.v1`, which nodes also describe by gRPC reflection. The coordinators serve the services whose names begin
+The packages `semel.v1` and, for `RecoveryService`, `semel.recovery.v1`. Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [clients.md](../clients.md#grpc) points to examples.";
 
@@ -30,7 +30,7 @@ const MEMBER: i32 = 2;
 #[test]
 fn is_current_and_everything_has_a_comment() -> Result<()> {
     let mut files = FileDescriptorSet::decode(semel_proto::DESCRIPTORS)?.file;
-    files.retain(|file| file.package() == "semel.v1");
+    files.retain(|file| ["semel.v1", "semel.recovery.v1"].contains(&file.package()));
     files.sort_by_key(|file| (file.service.is_empty(), file.name.clone()));
     let (mut page, mut bare) = (Markdown::new("gRPC reference", INTRODUCTION), Vec::new());
     let services = files.iter().flat_map(|file| &file.service);
@@ -39,7 +39,7 @@ fn is_current_and_everything_has_a_comment() -> Result<()> {
         Writer { file, page: &mut page, bare: &mut bare }.services();
     }
     for file in &files {
-        page.heading(2, &format!("Types of {}", file.name().trim_start_matches("semel/v1/")));
+        page.heading(2, &format!("Types of {}", file.name().rsplit('/').next().unwrap_or_default()));
         let mut writer = Writer { file, page: &mut page, bare: &mut bare };
         for (path, message) in children(&[], FILE_MESSAGE, &file.message_type) {
             writer.message(&path, message.name(), message);
@@ -58,7 +58,7 @@ fn children<'a, T>(parent: &[i32], field: i32, items: &'a [T]) -> Vec<(Vec<i32>,
 }
 
 fn type_link(name: &str) -> String {
-    link(name.trim_start_matches(".semel.v1."))
+    link(name.trim_start_matches(".semel.v1.").trim_start_matches(".semel.recovery.v1."))
 }
 
 fn type_of(field: &FieldDescriptorProto) -> String {

@@ -22,7 +22,7 @@ impl Audience {
         if path == "/semel.v1.AuthenticationService/Challenge" || OPEN.iter().any(|one| path.starts_with(one))
         {
             Self::Everybody
-        } else if path.starts_with("/semel.v1.") {
+        } else if ["/semel.v1.", "/semel.recovery.v1."].iter().any(|package| path.starts_with(package)) {
             Self::Clients
         } else {
             Self::Nodes

@@ -1,0 +1,155 @@
+//! `semel topic elect-leaders`, and what an unclean election would lose.
+
+use semel_client::{
+    BrokerId, Cluster, LeaderEpoch, Offset, PartitionRecovery, ReplicaRecovery,
+    v1::{self, ErrorCode},
+};
+use semel_input::escaped;
+use serde_json::{Value, json};
+
+use crate::{
+    Global, Output, confirm,
+    failure::Failure,
+    moves,
+    output::{Io, Table, many},
+};
+
+/// Lets preferred replicas lead, or the most complete ones that live.
+pub(crate) async fn elect(
+    cluster: &Cluster,
+    names: Vec<String>,
+    unclean: bool,
+    json: bool,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    // The election itself reports a topic that does not exist, and does not need the right to describe it.
+    let planned = if unclean { plan(cluster, &names).await.ok().flatten() } else { None }.unwrap_or_default();
+    let topic = |name| v1::elect_leaders_request::Topic { name, partitions: Vec::new() };
+    let results = cluster.admin().elect_leaders(names.into_iter().map(topic).collect(), unclean).await?;
+    let recovery_of = |result: &v1::elect_leaders_response::Result| {
+        planned.iter().find(|one| one.partition.get() == result.partition && one.topic == result.topic)
+    };
+    if json {
+        let row = |one: &v1::elect_leaders_response::Result| {
+            let mut row = json!({
+                "topic": one.topic,
+                "partition": one.partition,
+                "elected": one.error.is_none(),
+                "error": one.error.as_ref().map(|error| &error.name),
+            });
+            if let Some(recovery) = recovery_of(one) {
+                row["recovery"] = recovery_json(recovery);
+            }
+            row
+        };
+        io.json(&results.iter().map(row).collect())?;
+    } else {
+        let elected = || results.iter().filter(|one| one.error.is_none());
+        for recovery in elected().filter_map(recovery_of) {
+            io.print(&format!("{}\n{}\n", escaped(&action(recovery)), replicas(recovery)))?;
+        }
+        io.print(&format!("{} got another leader\n", many(elected().count() as i64, "partition")))?;
+    }
+    let is_needed = |error: &v1::Error| error.error_code() != ErrorCode::ElectionNotNeeded;
+    match results.iter().find(|one| one.error.as_ref().is_some_and(is_needed)) {
+        Some(one) => Err(moves::refusal(&one.topic, one.partition, one.error.as_ref())),
+        None => Ok(()),
+    }
+}
+
+/// What an unclean election of these topics would do; `None` from a broker of an earlier release.
+pub(crate) async fn plan(
+    cluster: &Cluster,
+    names: &[String],
+) -> Result<Option<Vec<PartitionRecovery>>, Failure> {
+    match cluster.admin().describe_recoveries(names.to_vec()).await {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(None),
+        described => Ok(Some(described?)),
+    }
+}
+
+/// The output of `--unclean --dry-run`.
+pub(crate) fn print_dry_run(
+    planned: &[PartitionRecovery],
+    global: &Global,
+    io: &mut Io,
+) -> Result<(), Failure> {
+    if global.output == Output::Json {
+        let actions: Value = planned.iter().map(action).collect();
+        let partitions: Value = planned.iter().map(recovery_json).collect();
+        return io.json(&json!({"dry_run": true, "actions": actions, "partitions": partitions}));
+    }
+    for one in planned {
+        io.print(&format!("would {}\n{}\n", escaped(&action(one)), replicas(one)))?;
+    }
+    confirm::end_dry_run(!planned.is_empty(), io)
+}
+
+/// Completes "this will …".
+pub(crate) fn action(one: &PartitionRecovery) -> String {
+    let partition = format!("{}-{}", one.topic, one.partition);
+    let lost = many(one.lost_offsets, "committed offset");
+    let loss = match &one.uncertainty {
+        None if one.lost_offsets == 0 => "no committed offset".to_owned(),
+        None => lost,
+        Some(why) if one.lost_offsets == 0 => format!("an unknown number of offsets: {why}"),
+        Some(why) => format!("at least {lost}, and perhaps more: {why}"),
+    };
+    match (one.candidate, one.state.as_str()) {
+        (None, "offline") => format!("leave {partition} without a leader: no replica is online"),
+        (None, _) => {
+            format!("leave {partition} without a leader until its replicas have reported their logs")
+        }
+        (Some(leader), "contested") => {
+            format!(
+                "keep broker {leader} as leader of {partition} and let its followers truncate, which loses {loss}"
+            )
+        }
+        (Some(leader), _) => format!("elect broker {leader} as leader of {partition}, which loses {loss}"),
+    }
+}
+
+fn replicas(partition: &PartitionRecovery) -> String {
+    fn known(value: Option<impl ToString>) -> String {
+        value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+    }
+    let yes_or_no = |is: bool| if is { "yes" } else { "no" }.to_owned();
+    let mut table =
+        Table::new(&[">BROKER", "ONLINE", "IN SYNC", ">LOG END", ">COMMITTED", ">EPOCH", "STATE"]);
+    for one in &partition.replicas {
+        table.row([
+            one.broker.to_string(),
+            yes_or_no(one.is_online),
+            yes_or_no(one.is_in_sync),
+            known(one.log_end_offset),
+            known(one.high_watermark),
+            known(one.last_leader_epoch),
+            format!("{}{}", one.state, if one.is_damaged { ", damaged" } else { "" }),
+        ]);
+    }
+    table.render()
+}
+
+fn recovery_json(partition: &PartitionRecovery) -> Value {
+    let replica = |one: &ReplicaRecovery| {
+        json!({
+            "broker": one.broker.get(),
+            "state": one.state,
+            "online": one.is_online,
+            "in_sync": one.is_in_sync,
+            "damaged": one.is_damaged,
+            "log_end_offset": one.log_end_offset.map(Offset::get),
+            "high_watermark": one.high_watermark.map(Offset::get),
+            "last_leader_epoch": one.last_leader_epoch.map(LeaderEpoch::get),
+        })
+    };
+    json!({
+        "topic": partition.topic,
+        "partition": partition.partition.get(),
+        "state": partition.state,
+        "candidate": partition.candidate.map(BrokerId::get),
+        "lost_offsets": partition.lost_offsets,
+        "uncertainty": partition.uncertainty,
+        "replicas": partition.replicas.iter().map(replica).collect::<Value>(),
+    })
+}
