@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+mod rehearsals;
+
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::batch::{Batch, batches};
 use semel_tests::cluster::{Cluster, Kind, Node};

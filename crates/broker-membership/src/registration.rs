@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex};
 use semel_proto::{
-    internal::v1::{DescribeQuorumRequest, RegisterBrokerRequest},
+    internal::v1::{DescribeQuorumRequest, RegisterBrokerRequest, check_history_response::Lineage},
     v1::{Error, ErrorCode},
     version::own_build,
 };
@@ -77,6 +77,18 @@ impl Registration {
     #[must_use]
     pub fn refusal(&self) -> watch::Receiver<Option<String>> {
         self.0.refusal.subscribe()
+    }
+
+    fn refuse(&self, finding: &str) {
+        let why = format!(
+            "{finding}: they have lost some, so it does not follow them; start the controllers that have it, or run \
+             `semel-controller --recover` on the best copy; to follow them as they are, which can lose records, stop this broker \
+             and delete {} in each log directory",
+            semel_log::METADATA_CHECKPOINT
+        );
+        if self.0.refusal.send_replace(Some(why.clone())).is_none() {
+            error!("{why}");
+        }
     }
 
     fn set(&self, epoch: BrokerEpoch) {
@@ -200,19 +212,19 @@ pub(crate) async fn until_not_behind(
         match controller.ask(REGISTER_ATTEMPT, ask).await {
             // The registration names that mistake.
             Ok(quorum) if !quorum.cluster_id.is_empty() && quorum.cluster_id != cluster_id => break,
-            Ok(quorum) if quorum.committed_index >= seen => break,
+            Ok(quorum) if quorum.committed_index >= seen => match controller.lineage().await {
+                Ok(Lineage::Continued | Lineage::Unrelated) => break,
+                Ok(Lineage::Forked) => registration.refuse(&format!(
+                    "the controllers were started on an older copy of the metadata than this broker has seen at index {seen}"
+                )),
+                Ok(Lineage::Behind | Lineage::Unspecified) | Err(_) => {}
+            },
             Ok(quorum) if quorum.leader_id == quorum.controller_id => {
                 if behind_since.get_or_insert_with(Instant::now).elapsed() >= BEHIND_GRACE {
-                    let why = format!(
-                        "the controllers have metadata up to index {}, and this broker has seen {seen}: they have lost some, so it \
-                         does not follow them; start the controllers that have it, or run `semel-controller --recover` on the \
-                         best copy; to follow them as they are, stop this broker and delete {} in each log directory",
-                        quorum.committed_index,
-                        semel_log::METADATA_CHECKPOINT
-                    );
-                    if registration.0.refusal.send_replace(Some(why.clone())).is_none() {
-                        error!("{why}");
-                    }
+                    registration.refuse(&format!(
+                        "the controllers have metadata up to index {}, and this broker has seen {seen}",
+                        quorum.committed_index
+                    ));
                 }
             }
             Ok(quorum) => {

@@ -6,6 +6,7 @@ mod apply;
 mod checkpoint;
 mod damaged;
 mod describe;
+mod found;
 mod hosted;
 mod keys;
 mod offline;
@@ -79,6 +80,8 @@ pub struct Partitions {
     unopened: Mutex<BTreeSet<TopicPartition>>,
     /// Whether an image has come that knows this start of the broker.
     is_up_to_date: AtomicBool,
+    /// Whether the change of the metadata that is being applied goes across a recovery.
+    is_crossing_recovery: AtomicBool,
 
     /// Partitions older than this start that were not found: they may lie in the directory that is missing.
     missing: Mutex<BTreeSet<TopicPartition>>,
@@ -92,6 +95,8 @@ pub struct Partitions {
     stepped_out: Mutex<BTreeMap<TopicPartition, Duration>>,
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
+    /// When the directories' own files were last looked through, on the monotonic clock.
+    swept_at: Mutex<Option<Duration>>,
     batch_bytes_max: AtomicUsize,
     /// Whether a topic here has had `semel.durability=interval` since the start.
     pub(crate) syncs_by_time: AtomicBool,
@@ -152,14 +157,7 @@ impl Partitions {
                 Checkpoints::found(&opened),
             ));
             for (name, log) in ClosedLog::found(&directory.dir, &opened) {
-                if let Some(other) =
-                    found.insert(name.clone(), FoundLog { directory: directory.clone(), log })
-                {
-                    tracing::error!(
-                        partition = %name, left_alone = %other.directory.dir.path().join(name.to_string()).display(),
-                        "partition is in two log directories, the later one is used"
-                    );
-                }
+                FoundLog { directory: directory.clone(), log }.add_to(&mut found, name);
             }
             directories.push(directory);
         }
@@ -182,6 +180,7 @@ impl Partitions {
             found: Mutex::new(found),
             unopened: Mutex::default(),
             is_up_to_date: AtomicBool::new(false),
+            is_crossing_recovery: AtomicBool::new(false),
             unusable: parts.unusable,
             missing: Mutex::default(),
             restored: Mutex::default(),
@@ -189,6 +188,7 @@ impl Partitions {
             doomed: Mutex::default(),
             stepped_out: Mutex::default(),
             damaged: AtomicUsize::new(0),
+            swept_at: Mutex::default(),
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),
         })
@@ -245,6 +245,14 @@ impl Partitions {
     /// How many replicas the metadata gives this broker.
     pub(crate) fn count(&self) -> usize {
         self.metadata.image().replica_count(self.me)
+    }
+
+    /// Whether this broker leads a partition of which a replica is out of sync, other than one that is being added.
+    pub(crate) fn lacks_follower(&self, id: TopicPartition) -> bool {
+        self.metadata.image().partition(id).is_some_and(|state| {
+            let is_out = |broker| !state.isr.contains(broker) && !state.adding_replicas.contains(broker);
+            state.leader == Some(self.me) && state.replicas.iter().any(is_out)
+        })
     }
 
     /// Every open partition.

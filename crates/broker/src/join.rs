@@ -2,7 +2,10 @@
 
 use semel_broker_membership::{Identity, Membership, NotRegistered};
 use semel_env::{Entropy as _, RealEntropy};
-use semel_metadata::config::broker::{BROKER_HEARTBEAT_INTERVAL_MS, SEMEL_DURABILITY};
+use semel_metadata::{
+    config::broker::{BROKER_HEARTBEAT_INTERVAL_MS, SEMEL_DURABILITY},
+    history::Seen,
+};
 use semel_service::health::Reporter;
 use tokio_util::sync::CancellationToken;
 
@@ -37,9 +40,6 @@ pub(crate) async fn join(
         heartbeat_interval: settings.duration(BROKER_HEARTBEAT_INTERVAL_MS),
     };
     ready.not_ready("waiting for a controller");
-    for seen in dirs.opened.iter().filter_map(|(dir, _)| dir.metadata_index()) {
-        membership.registration.saw_metadata(seen);
-    }
     let registered = tokio::select! {
         registered = register(membership, &mut identity, &mut dirs, stop) => registered,
         never = report_refusal(&membership.registration, ready) => match never {},
@@ -55,6 +55,11 @@ async fn register(
     stop: &CancellationToken,
 ) -> Result<(), StartError> {
     identity.cluster_id = dirs.cluster_id()?;
+    let stored = dirs.opened.iter().filter_map(|(dir, _)| Seen::from_numbers(&dir.metadata_seen()?));
+    if let Some(seen) = stored.max_by_key(|seen| seen.index) {
+        membership.registration.saw_metadata(seen.index);
+        membership.controller.remember(&identity.cluster_id, seen);
+    }
     identity.cluster_id = membership.register(identity, stop).await.map_err(|error| match error {
         NotRegistered::Stopped => StartError::Stopped,
         NotRegistered::Refused(cause) => StartError::Refused(cause),

@@ -74,16 +74,21 @@ impl Layers {
             connection_limits: listener.limits.clone(),
             open_files: listener.open_files,
         };
-        let metadata_task = tasks.spawn("metadata", Arc::new(follower).run(stop.clone()));
+        let metadata_task = tasks.spawn_critical("metadata", &stop, Arc::new(follower).run(stop.clone()));
         let (member, until) = (membership.clone(), stop.clone());
-        tasks.spawn("heartbeat", async move { member.send_heartbeats(&identity, &until).await });
-        let (leads, until) = (leader.clone(), stop.clone());
-        tasks.spawn("in-sync replicas", async move { leads.alter_partitions(until).await });
-        let (member, replicas, until) = (membership.clone(), partitions.clone(), stop.clone());
-        tasks.spawn(
-            "offline replicas",
-            async move { report_offline_replicas(&member, &replicas, until).await },
+        tasks.spawn_critical(
+            "heartbeat",
+            &stop,
+            async move { member.send_heartbeats(&identity, &until).await },
         );
+        let (leads, until) = (leader.clone(), stop.clone());
+        tasks.spawn_critical("in-sync replicas", &stop, async move { leads.alter_partitions(until).await });
+        let (member, replicas, until) = (membership.clone(), partitions.clone(), stop.clone());
+        tasks.spawn_critical("offline replicas", &stop, async move {
+            report_offline_replicas(&member, &replicas, until).await
+        });
+        let inventory = crate::inventory::report(membership.clone(), partitions.clone());
+        tasks.spawn_critical("inventory", &stop, stop.clone().run_until_cancelled_owned(inventory));
         Ok(Self {
             membership,
             partitions,
@@ -106,9 +111,7 @@ impl Layers {
             tracing::warn!(%error, "waiting for logs that are being recovered");
         }
         // Without a bound: a log that is being recovered must not be closed, nor its directory be marked as cleanly shut down.
-        if self.metadata_task.await.is_err() {
-            tracing::error!("the task that follows the metadata had panicked");
-        }
+        drop(self.metadata_task.await);
         let Self { membership, partitions, clean_marks, .. } = self;
         let closed = tokio::task::spawn_blocking(move || {
             if let Some(maintenance) = maintenance {

@@ -9,11 +9,13 @@ mod config;
 mod config_file;
 mod error;
 mod front_door;
+mod inventory;
 mod join;
 mod kafka_listener;
 mod layers;
 mod listeners;
 mod log_dirs;
+mod metadata_checkpoint;
 mod metadata_follower;
 pub mod process;
 mod readiness;
@@ -26,7 +28,9 @@ use semel_broker_health::{HealthCheck, monitor};
 use semel_broker_membership::Membership;
 use semel_broker_ops::Operations;
 use semel_metadata::config::broker::{CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONTROLLED_SHUTDOWN_ENABLE};
-use semel_service::{controllers::ControllerClient, health::Health, metrics::Registry, runtime, tls};
+use semel_service::{
+    controllers::ControllerClient, critical, health::Health, metrics::Registry, runtime, tls,
+};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -134,18 +138,23 @@ impl Broker {
         let serving =
             listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_kafka.clone())?;
         let maintenance = Maintenance::start(&layers).map_err(StartError::Thread)?;
-        tasks.spawn("health", monitor(check, &registry, &health, &layers.stop));
+        tasks.spawn_critical("health", &layers.stop, monitor(check, &registry, &health, &layers.stop));
         let resuming = operations.shares.clone().resume_dead_letters();
-        tasks.spawn("dead letters", layers.stop.clone().run_until_cancelled_owned(resuming));
+        tasks.spawn_critical(
+            "dead letters",
+            &layers.stop,
+            layers.stop.clone().run_until_cancelled_owned(resuming),
+        );
         door.open_logins(logins, membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
         door.open(operations, layers.leader.clone());
-        let kafka_task = tokio::spawn(serving);
+        let kafka_task = tokio::spawn(critical::until("kafka listeners", &stop_kafka, serving));
         let is_heard = registry.gauge(
             "broker_controllers_answer",
             "1 while a controller answers this broker's heartbeats, else 0",
         );
-        tasks.spawn(
+        tasks.spawn_critical(
             "readiness",
+            &layers.stop,
             readiness::report(membership.clone(), partitions.clone(), ready, is_heard, layers.stop.clone()),
         );
         let stop_patience = own.value(CONTROLLED_SHUTDOWN_ENABLE).then_some(config.stop_patience);
@@ -176,10 +185,7 @@ impl Broker {
             self.layers.membership.controlled_shutdown().await;
         }
         self.stop_kafka.cancel();
-        let (kafka, ()) = tokio::join!(self.kafka_task, self.door.close());
-        if kafka.is_err() {
-            tracing::error!("the kafka listener had panicked");
-        }
+        drop(tokio::join!(self.kafka_task, self.door.close()));
         self.layers.close(Some(self.maintenance)).await;
         tracing::info!("broker stopped");
     }

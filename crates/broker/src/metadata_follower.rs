@@ -10,9 +10,13 @@ use semel_metadata::{
     config::{Effective, broker::*},
 };
 use semel_service::controllers::MetadataWatcher;
+use semel_service::critical;
 use tokio_util::sync::CancellationToken;
 
-use crate::startup::connections_max;
+use crate::{
+    metadata_checkpoint::{MetadataCheckpoint, begins_to_lead},
+    startup::connections_max,
+};
 
 /// Everything that is told of a change, as it does not look the metadata up at each use.
 pub(crate) struct MetadataFollower {
@@ -29,27 +33,29 @@ impl MetadataFollower {
     /// Until `stop`. A change that is being applied then is applied to its end: the logs must not be closed while some are opened.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut watcher = MetadataWatcher::new(self.membership.controller.clone());
+        let Membership { id, controller, metadata, .. } = &*self.membership;
+        let mut checkpoint = MetadataCheckpoint::start(self.partitions.directories(), controller.seen());
         loop {
             let image = tokio::select! {
                 image = watcher.next() => image,
-                () = stop.cancelled() => return,
+                () = stop.cancelled() => return checkpoint.finish().await,
             };
+            checkpoint.advance(controller.seen(), begins_to_lead(*id, &metadata.image(), &image)).await;
             // On a blocking thread: recovery may read a lot.
             let follower = self.clone();
             let applied = tokio::task::spawn_blocking(move || {
-                follower.apply(&image);
+                critical::call("metadata", || follower.apply(&image));
                 image
             });
-            match applied.await {
-                Ok(image) => self.membership.metadata.publish(image),
-                Err(error) => tracing::error!(%error, "applying the metadata had panicked"),
+            // An error means that the runtime is shutting down.
+            if let Ok(image) = applied.await {
+                self.membership.metadata.publish(image);
             }
         }
     }
 
     fn apply(&self, after: &ClusterImage) {
         let Membership { metadata, settings, .. } = &*self.membership;
-        // From what was applied last, which after a panic is not what was received last.
         let (before, settings_before) = (metadata.image(), settings.now().clone());
         let has_changed = settings.follow(&before, after);
         self.partitions.follow(&before, after);

@@ -4,15 +4,23 @@
 //! KIP-966) left the ISR while it was smaller than `min.insync.replicas`: the high watermark stands still then, so each of
 //! them has every committed record as well and may lead. The rest of the replicas may lack some, and leads only where a
 //! topic allows that.
+//!
+//! These sets say who has acknowledged the committed records, not who still has them. So from `metadata.version` 30 on a leadership
+//! passes directly only to an in-sync replica that has kept running. Otherwise the partition has no leader until its replicas' reports
+//! allow one: see [`semel_metadata::recovery`].
 
 use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
     config::{broker, topic as keys},
     feature::ELIGIBLE_LEADER_REPLICAS,
+    recovery::{Verdict, assess_state},
 };
 use semel_model::{BrokerId, Regression, TopicPartition};
 
-use crate::{machine::Changes, ops::file_settings::setting};
+use crate::{
+    machine::Changes,
+    ops::{file_settings::setting, inventory},
+};
 
 /// Whether a broker may be given leaderships and be in sync.
 pub(crate) fn is_eligible(image: &ClusterImage, broker: BrokerId) -> bool {
@@ -27,6 +35,26 @@ pub(crate) enum Election {
     /// The preferred replica leads if it is in sync.
     Preferred,
     /// Any replica may lead where none has every committed record, whatever the topic says.
+    Unclean,
+    /// A follower has records that the leader lacks: the leader steps down, so that their logs are compared.
+    Contested,
+}
+
+/// Who is in sync after a change.
+struct InSync {
+    isr: Vec<BrokerId>,
+    /// Whether one of them may lead.
+    may_lead: bool,
+    risk: Risk,
+}
+
+/// What an election may lose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Risk {
+    None,
+    /// The last writes before a crash, if the new leader's disk has damaged them.
+    Unverified,
+    /// Committed records.
     Unclean,
 }
 
@@ -94,29 +122,63 @@ fn min_insync_replicas(image: &ClusterImage, topic: &Topic) -> usize {
     of_brokers.map(|value| number(value)).fold(of_all, usize::min)
 }
 
-/// The state that a partition gets, if that is another than it has.
+/// The state that a partition gets, if that is another than it has, and what its election may lose.
 ///
 /// - The ISR loses whoever may not be in it, but never its last member: with it would go the knowledge of who has every
 ///   committed record. If none of it can lead, an eligible leader replica becomes the ISR; failing that one that is about
 ///   to stop leads on; and where the topic allows it, any replica that lives.
-/// - A reassignment ends as soon as the new replicas are in sync, if enough stay (KIP-455).
+/// - A reassignment ends as soon as the new replicas are in sync (KIP-455), if the target does not need a copy that would go.
 /// - The leader stays if it may; else the first assigned replica in the ISR leads.
 /// - Whoever leaves an ISR that is too small for the high watermark to move goes to the ELR.
 /// - The leader epoch rises with another leader, and when a replica is taken away. That one deletes its log when it hears of
 ///   it, however late: were it assigned again meanwhile, what it says of the doomed log must not bring it into the ISR.
-pub(crate) fn settled(
+fn settled(
     image: &ClusterImage,
     rules: &Rules,
     id: TopicPartition,
     current: &Partition,
     draft: Draft,
-) -> Option<Partition> {
+) -> Option<(Partition, Risk)> {
     let Draft { state: mut next, election, lost } = draft;
     let lives = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
     let may_lead = |broker: &BrokerId| is_eligible(image, *broker) && lives(broker);
 
     let is_unclean = rules.unclean || election == Election::Unclean;
-    let (mut isr, is_lossy) = in_sync(current, &next, lost, is_unclean, &may_lead, &lives);
+    let InSync { mut isr, may_lead: is_led, risk } = if !image.elects_by_reports(id, &next) {
+        in_sync(current, &next, lost, is_unclean, &may_lead, &lives)
+    } else if current.leader.is_some() {
+        let stays = |may: &dyn Fn(&BrokerId) -> bool| -> Vec<BrokerId> {
+            next.isr.iter().copied().filter(|broker| lost != Some(*broker) && may(broker)).collect()
+        };
+        match [stays(&may_lead), stays(&lives)].into_iter().find(|isr| !isr.is_empty()) {
+            Some(isr) if election != Election::Contested => InSync { isr, may_lead: true, risk: Risk::None },
+            _ => leaderless(current, &next, lost),
+        }
+    } else {
+        let waiting = leaderless(current, &next, lost);
+        let elr = current.elr.iter().copied().filter(|broker| lost != Some(*broker)).collect();
+        let state = Partition { isr: waiting.isr.as_slice().into(), elr, ..next.clone() };
+        by_reports(image, id, &state, rules, election).unwrap_or(waiting)
+    };
+    if is_led && inventory::is_restored(image, id) {
+        inventory::keep_holders(image, id, &mut next, &isr);
+    }
+    let is_lossy = risk == Risk::Unclean;
+    let eligible = |next: &Partition, isr: &[BrokerId]| -> Vec<BrokerId> {
+        let counted = next.replicas.len() - next.adding_replicas.len();
+        let stands_still = isr.len() < rules.needed(counted);
+        if !rules.keeps_elr || !stands_still || is_lossy {
+            return Vec::new();
+        }
+        let has_all = |broker: &&BrokerId| current.isr.contains(broker) || current.elr.contains(broker);
+        let is_flawed = |broker: BrokerId| {
+            let mut reports = image.log_reports(id).filter(|(of, _)| is_led && *of == broker);
+            reports.any(|(_, report)| report.log.is_damaged || report.log.completeness.is_incomplete())
+        };
+        let stays_out =
+            |broker: &&BrokerId| !isr.contains(broker) && lost != Some(**broker) && !is_flawed(**broker);
+        next.replicas.iter().filter(has_all).filter(stays_out).copied().collect()
+    };
     if next.is_reassigning() {
         let staying: Vec<BrokerId> =
             isr.iter().copied().filter(|broker| !next.removing_replicas.contains(broker)).collect();
@@ -125,7 +187,12 @@ pub(crate) fn settled(
         let has_arrived = next.adding_replicas.iter().all(|broker| staying.contains(broker));
         // One that goes is not missed: it is not in sync, or enough others are.
         let are_enough = staying.len() == isr.len() || staying.len() >= rules.needed(target.len());
-        if has_arrived && are_enough && staying.iter().any(may_lead) {
+        // The target has as many complete copies as the partition has without the move, or all that it can have.
+        let complete = [&isr[..], &eligible(&next, &isr)].concat();
+        let without = |those: &[BrokerId]| complete.iter().filter(|broker| !those.contains(broker)).count();
+        let keeps_copies =
+            without(&next.removing_replicas) >= without(&next.adding_replicas).min(target.len());
+        if is_led && has_arrived && are_enough && keeps_copies && staying.iter().any(may_lead) {
             isr = staying;
             next.replicas = target.into();
             next.adding_replicas = [].into();
@@ -137,17 +204,10 @@ pub(crate) fn settled(
     let in_order = || preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
     let leader = in_order()
         .find(|broker| isr.contains(broker) && may_lead(broker))
-        .or_else(|| in_order().find(|broker| isr.contains(broker) && lives(broker)));
+        .or_else(|| in_order().find(|broker| isr.contains(broker) && lives(broker)))
+        .filter(|_| is_led);
 
-    let counted = next.replicas.len() - next.adding_replicas.len();
-    let stands_still = isr.len() < rules.needed(counted);
-    next.elr = if rules.keeps_elr && stands_still && !is_lossy {
-        let has_all = |broker: &&BrokerId| current.isr.contains(broker) || current.elr.contains(broker);
-        let stays_out = |broker: &&BrokerId| !isr.contains(broker) && lost != Some(**broker);
-        next.replicas.iter().filter(has_all).filter(stays_out).copied().collect()
-    } else {
-        [].into()
-    };
+    next.elr = eligible(&next, &isr).into();
     if isr[..] != next.isr[..] {
         next.isr = isr.into();
     }
@@ -161,10 +221,51 @@ pub(crate) fn settled(
         return None;
     }
     next.partition_epoch = current.partition_epoch.next();
-    Some(next)
+    Some((next, risk))
 }
 
-/// Who is in sync, and whether committed records may be lost with that.
+/// The replica that the reports allow to lead a partition without a leader.
+fn by_reports(
+    image: &ClusterImage,
+    id: TopicPartition,
+    state: &Partition,
+    rules: &Rules,
+    election: Election,
+) -> Option<InSync> {
+    let assessment = assess_state(image, id, state);
+    let candidate = assessment.candidate?;
+    // An unclean election does not wait for brokers that are down, but one that runs may have the longest log.
+    let may_force = || {
+        let is_about_to_report =
+            |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+        let has_timed_out =
+            image.log_reports(id).any(|(broker, one)| broker == candidate && one.has_timed_out);
+        (rules.unclean || election == Election::Unclean)
+            && (has_timed_out || !assessment.awaited.iter().any(is_about_to_report))
+    };
+    let risk = match assessment.verdict {
+        Verdict::Safe => Risk::None,
+        Verdict::Unverified => Risk::Unverified,
+        Verdict::Lossy => Risk::Unclean,
+        Verdict::Waiting | Verdict::NeedsOperator if !may_force() => return None,
+        Verdict::Waiting if !assessment.may_lose_more && assessment.lost_offsets == 0 => Risk::Unverified,
+        Verdict::Waiting | Verdict::NeedsOperator => Risk::Unclean,
+    };
+    // One of them alone: the others follow it like anybody.
+    Some(InSync { isr: vec![candidate], may_lead: true, risk })
+}
+
+/// Nobody leads. It is still known who has acknowledged everything.
+fn leaderless(current: &Partition, next: &Partition, lost: Option<BrokerId>) -> InSync {
+    let has_all = |broker: &BrokerId| lost != Some(*broker);
+    let isr = next.isr.iter().copied().filter(has_all).collect();
+    let eligible =
+        next.replicas.iter().copied().filter(|id| current.elr.contains(id) && has_all(id)).collect();
+    let isr = [isr, eligible].into_iter().find(|found: &Vec<BrokerId>| !found.is_empty());
+    InSync { isr: isr.unwrap_or_else(|| next.isr.to_vec()), may_lead: false, risk: Risk::None }
+}
+
+/// Who is in sync where no reports are waited for.
 fn in_sync(
     current: &Partition,
     next: &Partition,
@@ -172,7 +273,7 @@ fn in_sync(
     is_unclean: bool,
     may_lead: &dyn Fn(&BrokerId) -> bool,
     lives: &dyn Fn(&BrokerId) -> bool,
-) -> (Vec<BrokerId>, bool) {
+) -> InSync {
     let has_all = |broker: &BrokerId| lost != Some(*broker);
     let isr: Vec<BrokerId> = next.isr.iter().copied().filter(has_all).collect();
     let eligible = || next.replicas.iter().copied().filter(|id| current.elr.contains(id) && has_all(id));
@@ -183,18 +284,14 @@ fn in_sync(
     let clean: [Vec<BrokerId>; 4] =
         [among_isr(may_lead), among_eligible(may_lead), among_isr(lives), among_eligible(lives)];
     if let Some(found) = clean.into_iter().find(|found| !found.is_empty()) {
-        return (found, false);
+        return InSync { isr: found, may_lead: true, risk: Risk::None };
     }
     // What the old ISR had and this replica lacks is lost: it alone says what the partition holds.
     if is_unclean && let Some(any) = next.replicas.iter().copied().find(|id| may_lead(id)) {
-        return (vec![any], true);
+        return InSync { isr: vec![any], may_lead: true, risk: Risk::Unclean };
     }
-    // Nobody leads. It is still known who has everything.
-    if !isr.is_empty() {
-        return (isr, false);
-    }
-    let rest: Vec<BrokerId> = eligible().collect();
-    (if rest.is_empty() { next.isr.to_vec() } else { rest }, false)
+    // The last in sync is all there is, whatever it has lost.
+    InSync { may_lead: true, ..leaderless(current, next, lost) }
 }
 
 /// Moves leaderships and ISRs of everything a broker holds after its state changed. Visits every partition.
@@ -239,8 +336,8 @@ fn settle_topic(
     for (id, partition) in topic.iter() {
         let Some(draft) = draft(image, topic, partition) else { continue };
         let rules = rules.get_or_insert_with(|| Rules::of(image, topic));
-        if let Some(next) = settled(image, rules, id, partition, draft) {
-            changes.push(Record::PartitionState(next.to_state(id)));
+        if let Some((next, risk)) = settled(image, rules, id, partition, draft) {
+            record(changes, id, &next, risk);
         }
     }
 }
@@ -249,7 +346,35 @@ fn settle_topic(
 pub(crate) fn settle_one(changes: &mut Changes<'_>, id: TopicPartition, draft: Draft) -> Option<Partition> {
     let image = changes.image();
     let topic = image.topic(id.topic)?;
-    let next = settled(image, &Rules::of(image, topic), id, topic.partition(id.partition)?, draft)?;
-    changes.push(Record::PartitionState(next.to_state(id)));
+    let (next, risk) = settled(image, &Rules::of(image, topic), id, topic.partition(id.partition)?, draft)?;
+    record(changes, id, &next, risk);
     Some(next)
+}
+
+/// Lets a partition's leader stand against the followers that object to it: they give up the records that it lacks.
+pub(crate) fn overrule_objections(changes: &mut Changes<'_>, id: TopicPartition, current: &Partition) {
+    let (leader_epoch, partition_epoch) = (current.leader_epoch.next(), current.partition_epoch.next());
+    record(changes, id, &Partition { leader_epoch, partition_epoch, ..current.clone() }, Risk::Unclean);
+}
+
+/// Records a partition's new state, and with it the decision that lets followers truncate.
+fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk: Risk) {
+    changes.push(Record::PartitionState(next.to_state(id)));
+    if !changes.image().has_recoveries() {
+        return;
+    }
+    let before = changes.image().recovery(id).cloned().unwrap_or_default();
+    let mut recovery = before.clone();
+    match risk {
+        Risk::None => {}
+        Risk::Unverified => recovery.unverified_epoch = Some(next.leader_epoch),
+        Risk::Unclean => {
+            recovery.unclean_epoch = Some(next.leader_epoch);
+            recovery.objections.clear();
+        }
+    }
+    recovery.settle(next);
+    if recovery != before {
+        changes.push(Record::PartitionRecovery { partition: id, recovery });
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_metadata::{Broker, ClusterImage, Record};
+use semel_metadata::{Broker, ClusterImage, Record, history::Seen};
 use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, Millis};
 use semel_rsm::{Ctx, Draft, Outcome, StateMachine};
 
@@ -25,8 +25,11 @@ use crate::{
         give_up_replicas::{GiveUpReplicas, GivenUpReplicas},
         grow_internal_topics::GrowInternalTopics,
         heartbeat::{Fence, Heartbeat, HeartbeatAnswer},
+        history::BeginLeadership,
+        inventory::ReportInventory,
         producer_ids::{AllocateProducerIds, ProducerIds},
         register_broker::{RegisterBroker, Registered},
+        report_logs::ReportLogs,
         trash::{EmptyTrash, LeftTrash, PurgeTopic, RestoreTopic},
         unregister_broker::{UnregisterBroker, UnregisteredBroker},
         update_features::{UpdateFeatures, UpdatedFeatures},
@@ -112,6 +115,18 @@ pub enum Request {
     RecordFile(RecordFile),
     /// Deletes and creates ACLs.
     AlterAcls(AlterAcls),
+    /// What replicas have of partitions that need a leader.
+    #[doc(hidden)]
+    ReportLogs(ReportLogs),
+    /// A controller has begun to lead.
+    #[doc(hidden)]
+    BeginLeadership(BeginLeadership),
+    /// What a node has seen before the metadata was restored.
+    #[doc(hidden)]
+    NoteSeen(Seen),
+    /// The logs that a broker holds and that restored metadata does not assign to it.
+    #[doc(hidden)]
+    ReportInventory(ReportInventory),
 }
 
 /// What the controller answers, variant for variant.
@@ -135,7 +150,7 @@ pub enum Reply {
     ProducerIds(ProducerIds),
     /// To [`Request::AlterPartition`], [`Request::AlterPartitionReassignments`] and [`Request::ElectLeaders`].
     AlteredPartitions(AlteredPartitions),
-    /// To [`Request::GiveUpReplicas`].
+    /// To [`Request::GiveUpReplicas`] and [`Request::ReportLogs`].
     GivenUpReplicas(GivenUpReplicas),
     /// To [`Request::UnregisterBroker`].
     UnregisteredBroker(UnregisteredBroker),
@@ -182,6 +197,10 @@ impl StateMachine for Control {
             Request::BalanceLeaders(BalanceLeaders) => Ok(self.balance_leaders(ctx)),
             Request::GrowInternalTopics(GrowInternalTopics) => Ok(self.grow_internal_topics(ctx)),
             Request::GiveUpReplicas(request) => self.give_up_replicas(ctx, &request),
+            Request::BeginLeadership(request) => Ok(self.begin_leadership(ctx, request)),
+            Request::NoteSeen(seen) => Ok(self.note_seen(ctx, &seen)),
+            Request::ReportInventory(request) => self.report_inventory(ctx, &request),
+            Request::ReportLogs(request) => self.report_logs(ctx, request),
             Request::UnregisterBroker(request) => self.unregister_broker(ctx, request),
             Request::UpdateFeatures(request) => Ok(self.update_features(ctx, &request)),
             Request::CoordinatorBeat(request) => self.coordinator_beat(ctx, &request),

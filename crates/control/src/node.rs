@@ -3,6 +3,7 @@
 //! The shell calls one method for each thing that happens (a tick, a message, a request, a stream that broke) and
 //! then [`Node::advance`], which stores what must be stored and answers what must be done.
 
+mod history;
 mod refill;
 mod settings;
 mod versions;
@@ -365,6 +366,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.probe()?;
         self.note_heard(moment);
         if self.driver.phase() == Phase::Active {
+            self.record_leadership(moment, false)?;
             self.follow_settings(moment)?;
             self.end_sessions(moment)?;
             self.note_controllers_versions(moment)?;
@@ -458,6 +460,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
                     beat.replaces = earlier.map(|earlier| earlier.id).collect();
                 }
             }
+            Request::NoteSeen(seen) => self.leap_term(seen)?,
             _ => {}
         }
         self.decide(moment, request, Token::Caller(token))
@@ -784,10 +787,12 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         self.coordinators.restart(moment.monotonic);
         tracing::info!(controller_epoch = term, "controller leadership taken over");
         self.duties.restart(moment.monotonic);
-        if !is_created(self.image()) {
+        let is_successor = is_created(self.image());
+        if !is_successor {
             let cluster_id = self.config.cluster_id.clone();
             self.decide(moment, Request::CreateCluster(CreateCluster { cluster_id }), Token::Own)?;
         }
+        self.record_leadership(moment, is_successor)?;
         self.tell_of_controllers(moment)?;
         self.note_controllers_versions(moment)?;
         self.follow_settings(moment)

@@ -1,26 +1,38 @@
 //! Going on from one controller's log, or from a backup of it, when a majority of the voters is gone for good.
 //!
 //! What the others had committed beyond it is lost, but brokers and coordinators may have acted on that. So every number that must
-//! never repeat or go back leaps ahead of what can have been given out since.
+//! never repeat or go back leaps ahead of what can have been given out since, also by an earlier recovery from the same copy: the
+//! leaps grow with the time of day. A node that has seen more makes them leap again (`ops::history`). No partition is led until
+//! the brokers have reported where its logs are (`ops::inventory`).
 
 use raft::eraftpb as pb;
-use semel_metadata::{ClusterImage, CoordinatorKind, Record, ShardLease};
+use semel_metadata::{
+    ClusterImage, CoordinatorKind, Partition, Record, ShardLease,
+    history::{Leadership, Restore},
+    recovery::PartitionRecovery,
+    version,
+};
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, CoordinatorEpoch, LeaderEpoch, MetadataIndex,
-    PartitionEpoch, ProducerEpoch, ProducerId, Timestamp,
+    PartitionEpoch, ProducerEpoch, ProducerId, Timestamp, TopicPartition,
 };
 
 use crate::{Codec, NodeError, log_store::LogStore, node::delta_of, raft_log::RaftLog};
 
-/// How far an epoch goes ahead of the last one that is known.
+/// How far an epoch goes ahead of the last one that is known, at the least.
 pub const EPOCH_LEAP: i32 = 100_000;
 const INDEX_LEAP: u64 = 1 << 32;
-const PRODUCER_ID_LEAP: i64 = 1 << 40;
+pub(crate) const PRODUCER_ID_LEAP: u64 = 1 << 40;
+/// 2026-01-01 in seconds since the Unix epoch: epochs have only 31 bits.
+const EPOCHS_BEGIN: i64 = 1_767_225_600;
 
 /// A log that is about to become that of a quorum of one.
 pub struct Recovery<S> {
     log: RaftLog<S>,
     image: ClusterImage,
+    /// Whether the metadata is a copy from some time ago, and was not put together from the logs as they are.
+    is_copy: bool,
+    now: Timestamp,
 }
 
 impl<S: LogStore> Recovery<S> {
@@ -33,7 +45,7 @@ impl<S: LogStore> Recovery<S> {
         if log.last() > 0 || snapshot.is_some() {
             return Err(NodeError::Config("this log has a cluster in it already".to_owned()));
         }
-        Ok(Self { log, image })
+        Ok(Self { log, image, is_copy: false, now: Timestamp(0) })
     }
 
     /// Reads the log to its end, and changes nothing. Entries that are not known to be committed count: they may have been.
@@ -52,12 +64,18 @@ impl<S: LogStore> Recovery<S> {
         if image.cluster_id().is_none() {
             return Err(NodeError::Config("this log has no cluster in it".to_owned()));
         }
-        Ok(Self { log, image })
+        Ok(Self { log, image, is_copy: true, now: Timestamp(0) })
     }
 
     /// The metadata that the cluster would go on with.
     pub fn image(&self) -> &ClusterImage {
         &self.image
+    }
+
+    /// With the time of day, so that it gives out other numbers than an earlier recovery from the same copy did.
+    #[must_use]
+    pub fn at(self, now: Timestamp) -> Self {
+        Self { now, ..self }
     }
 
     /// Makes this controller the only voter, in one durable step.
@@ -69,12 +87,40 @@ impl<S: LogStore> Recovery<S> {
         id: ControllerId,
         grpc_address: &str,
     ) -> Result<(), NodeError> {
-        let index = MetadataIndex(self.log.last().max(self.image.index().0) + INDEX_LEAP);
-        let term = self.log.current_term() + u64::from(EPOCH_LEAP.unsigned_abs());
-        let epoch = i32::try_from(term).map_err(|_| NodeError::Corrupt("no controller epoch is left"))?;
-        for record in leap(&self.image, id, grpc_address) {
-            self.image.apply(index, &record);
+        let last = MetadataIndex(self.log.last().max(self.image.index().0));
+        let index = MetadataIndex(serial_after(last.0, INDEX_LEAP, self.now));
+        let known = i32::try_from(self.log.current_term()).ok().map(|term| term.max(self.image.epoch_max()));
+        let epoch = known.and_then(|known| epoch_after(known, self.now));
+        let epoch = epoch.ok_or(NodeError::Corrupt("no controller epoch is left"))?;
+        let term = u64::from(epoch.unsigned_abs());
+        let next = serial_after(self.image.next_producer_id().0.unsigned_abs(), PRODUCER_ID_LEAP, self.now);
+        let first_producer_id = producer_id(next);
+
+        let mut records: Vec<_> =
+            self.image.controllers().map(|known| Record::ControllerLeft { id: known.id }).collect();
+        records.push(Record::ControllerJoined { id, grpc_address: grpc_address.into(), is_voter: true });
+        // One in the trash may have been restored and written to since: it stays until somebody has looked.
+        for trashed in self.image.trash() {
+            let (id, deleted_at) = (trashed.topic.id, trashed.deleted_at);
+            records.push(Record::TopicTrashed { id, deleted_at, until: Timestamp(i64::MAX) });
         }
+        if self.is_copy && self.image.has_recoveries() {
+            records.extend(partitions(&self.image).flat_map(|(id, state)| unlocated(id, state.clone())));
+        }
+        if self.image.metadata_version() >= version::RECOVERY {
+            let leadership = Leadership { epoch: ControllerEpoch(epoch), id: index.0, since: last.next() };
+            records.push(Record::Leadership(leadership));
+            records.push(Record::Restore(Restore {
+                index,
+                first_epoch: epoch,
+                first_producer_id,
+                brokers: self.image.brokers().map(|broker| broker.id).collect(),
+                brokers_as_of: last,
+                inventoried: [].into(),
+            }));
+        }
+        records.iter().for_each(|record| self.image.apply(index, record));
+        leap(&self.image, epoch, first_producer_id).iter().for_each(|record| self.image.apply(index, record));
         self.image.advance(index, ControllerEpoch(epoch));
         let mut snapshot = pb::Snapshot::default();
         snapshot.set_data(codec.encode_image(&self.image));
@@ -86,37 +132,75 @@ impl<S: LogStore> Recovery<S> {
     }
 }
 
-fn leap(image: &ClusterImage, id: ControllerId, grpc_address: &str) -> Vec<Record> {
-    let mut records: Vec<_> =
-        image.controllers().map(|known| Record::ControllerLeft { id: known.id }).collect();
-    records.push(Record::ControllerJoined { id, grpc_address: grpc_address.into(), is_voter: true });
-    let next_producer_id = ProducerId(image.next_producer_id().0.saturating_add(PRODUCER_ID_LEAP));
-    records.push(Record::ProducerIdBlock {
-        broker: BrokerId::NONE,
-        epoch: BrokerEpoch::NONE,
-        next_producer_id,
-    });
-    let topics = image.topics().chain(image.trash().map(|trashed| &trashed.topic));
-    for (of, partition) in topics.flat_map(|topic| topic.iter()) {
+/// The time as an index or a producer id. It runs faster than either is given out, and stays below 2^53 for readers of JSON.
+pub(crate) fn serial_at(now: Timestamp) -> u64 {
+    now.0.clamp(0, 1 << 42).unsigned_abs() << 10
+}
+
+pub(crate) fn producer_id(serial: u64) -> ProducerId {
+    ProducerId(i64::try_from(serial).unwrap_or(i64::MAX))
+}
+
+/// An index or a producer id beyond `known` and all that can have followed it.
+fn serial_after(known: u64, leap: u64, now: Timestamp) -> u64 {
+    let by_clock = serial_at(now);
+    if by_clock > known { by_clock } else { known.saturating_add(leap + by_clock % leap) }
+}
+
+/// The same for epochs, which can go by the clock only at one a second.
+fn epoch_after(known: i32, now: Timestamp) -> Option<i32> {
+    let by_clock = i32::try_from((now.0 / 1000 - EPOCHS_BEGIN).clamp(0, 1 << 30)).ok()?;
+    Some(known.checked_add(EPOCH_LEAP + by_clock % EPOCH_LEAP)?.max(by_clock))
+}
+
+fn partitions(image: &ClusterImage) -> impl Iterator<Item = (TopicPartition, &Partition)> {
+    image.topics().chain(image.trash().map(|trashed| &trashed.topic)).flat_map(|topic| topic.iter())
+}
+
+/// The records of a partition that is not led before its logs are found and compared.
+pub(crate) fn unlocated(id: TopicPartition, state: Partition) -> [Record; 2] {
+    let recovery = PartitionRecovery { restored: true, ..PartitionRecovery::default() };
+    [
+        Record::PartitionState(Partition { leader: None, ..state }.to_state(id)),
+        Record::PartitionRecovery { partition: id, recovery },
+    ]
+}
+
+/// The records by which every partition and every lease goes on at `epoch`, which is above all of theirs.
+pub(crate) fn leap(image: &ClusterImage, epoch: i32, next_producer_id: ProducerId) -> Vec<Record> {
+    let mut records =
+        vec![Record::ProducerIdBlock { broker: BrokerId::NONE, epoch: BrokerEpoch::NONE, next_producer_id }];
+    for (of, partition) in partitions(image) {
         let mut state = partition.to_state(of);
-        state.leader_epoch = LeaderEpoch(state.leader_epoch.0.saturating_add(EPOCH_LEAP));
-        state.partition_epoch = PartitionEpoch(state.partition_epoch.0.saturating_add(EPOCH_LEAP));
+        (state.leader_epoch, state.partition_epoch) = (LeaderEpoch(epoch), PartitionEpoch(epoch));
         records.push(Record::PartitionState(state));
-    }
-    // One in the trash may have been restored and written to since: it stays until somebody has looked.
-    for trashed in image.trash() {
-        let (id, deleted_at) = (trashed.topic.id, trashed.deleted_at);
-        records.push(Record::TopicTrashed { id, deleted_at, until: Timestamp(i64::MAX) });
     }
     for lease in CoordinatorKind::ALL.into_iter().flat_map(|kind| image.leases(kind)) {
         records.push(Record::ShardLease(ShardLease {
             owner: None,
             successor: None,
-            lease_epoch: CoordinatorEpoch(lease.lease_epoch.0.saturating_add(EPOCH_LEAP)),
+            lease_epoch: CoordinatorEpoch(epoch),
             // The last of its producer id: the next lease gets a new one, and fences every epoch of this.
             producer_epoch: ProducerEpoch(ProducerEpoch::EXHAUSTED.0 - 1),
             ..lease.clone()
         }));
     }
     records
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_recovery_from_one_copy_leaps_further() {
+        let at = |seconds: i64| Timestamp((EPOCHS_BEGIN + 30_000_000 + seconds) * 1000);
+        // A copy of a cluster that was never recovered, one of a cluster that was, and one from a clock that ran ahead.
+        for (epoch, serial) in [(7, 7), (30_000_000, serial_at(at(-1))), (90_000_000, serial_at(at(9999)))] {
+            let [first, second] = [0, 60].map(|seconds| epoch_after(epoch, at(seconds)).unwrap());
+            assert!(first >= epoch + EPOCH_LEAP && second >= first + 60, "{first} {second}");
+            let [first, second] = [0, 1].map(|seconds| serial_after(serial, PRODUCER_ID_LEAP, at(seconds)));
+            assert!(first > serial + 1_000_000 && second > first + 1_000_000, "{first} {second}");
+        }
+    }
 }

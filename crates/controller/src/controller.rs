@@ -11,11 +11,12 @@ use semel_env::{Clock, Entropy, RealClock, RealEntropy};
 use semel_metadata::config::StaticConfigs;
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex, causes};
 use semel_proto::internal::v1::{
-    self as pb, controller_service_server::ControllerServiceServer, raft_service_server::RaftServiceServer,
+    self as pb, controller_service_server::ControllerServiceServer,
+    history_service_server::HistoryServiceServer, raft_service_server::RaftServiceServer,
 };
 use semel_service::{
     controllers::{ControllerClient, Repeat},
-    grpc,
+    critical, grpc,
     health::{Component, Health},
     metrics::Registry,
 };
@@ -29,7 +30,7 @@ use crate::{
     metrics::Metrics,
     peers::{Peers, Sender},
     rpc::{ControllerRpc, RaftRpc},
-    store::{Store, StoreError},
+    store::{OnDamage, Store, StoreError},
     watchers::Watchers,
 };
 
@@ -118,13 +119,18 @@ impl Controller {
         reviewed.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         let Environment { clock, entropy, registry, health } = environment;
         let metrics = Metrics::new(&registry);
+        let has_peers = config.voters.len() > 1 || !config.join.is_empty();
         let store = Store::open(
             &config.data_dir,
+            if has_peers { OnDamage::SetAside } else { OnDamage::Refuse },
             config.store_cache_bytes,
             Arc::clone(&clock),
             metrics.sync_seconds.clone(),
         )?;
         let mut node = Node::new(config.node(), config.control.clone(), store, ProtoCodec)?;
+        if Store::has_set_aside(&config.data_dir) {
+            node.has_lost_a_log();
+        }
         node.set_file(config.node_id, semel_proto::files::recorded(&reviewed.settings));
         let inbox = Inbox::new(INBOX);
         let cluster_id = Arc::new(OnceLock::new());
@@ -161,9 +167,13 @@ impl Controller {
         };
         let (stopped_sender, stopped) = watch::channel(None);
         spawn(event_loop, stopped_sender)?;
-        tokio::spawn(report_health(health, view.clone(), stopped.clone()));
+        tokio::spawn(critical::task(
+            "controller health",
+            report_health(health, view.clone(), stopped.clone()),
+        ));
         if has_nothing && !config.join.is_empty() {
-            tokio::spawn(join(config.join, config.node_id, own_address, view.clone(), inbox.clone()));
+            let joining = join(config.join, config.node_id, own_address, view.clone(), inbox.clone());
+            tokio::spawn(critical::task("join", joining));
         }
         Ok(Self { inbox, own_id: config.node_id, cluster_id, view, stopped })
     }
@@ -178,22 +188,27 @@ impl Controller {
             stopped: self.stopped.clone(),
             has_told: Arc::default(),
         };
-        let controller = ControllerRpc {
-            inbox: self.inbox.clone(),
-            own_id: self.own_id,
-            cluster_id: Arc::clone(&self.cluster_id),
-        };
         (
             RaftServiceServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
-            ControllerServiceServer::new(controller).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX),
+            ControllerServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX),
         )
     }
 
-    /// [`grpc_services`](Self::grpc_services), added to `server`.
+    fn rpc(&self) -> ControllerRpc {
+        ControllerRpc {
+            inbox: self.inbox.clone(),
+            own_id: self.own_id,
+            cluster_id: Arc::clone(&self.cluster_id),
+        }
+    }
+
+    /// [`grpc_services`](Self::grpc_services) and the service by which nodes recognise restored metadata, added to `server`.
     #[must_use]
     pub fn serve_on(&self, server: grpc::Server) -> grpc::Server {
         let (raft, controller) = self.grpc_services();
-        server.add_service(raft).add_service(controller)
+        let history =
+            HistoryServiceServer::new(self.rpc()).max_decoding_message_size(grpc::MESSAGE_BYTES_MAX);
+        server.add_service(raft).add_service(controller).add_service(history)
     }
 
     /// Waits until there is a leader and the cluster has its id, so that brokers can register. Also ends when the
@@ -243,7 +258,7 @@ fn spawn(event_loop: EventLoop, stopped: watch::Sender<Option<Stopped>>) -> Resu
     thread::Builder::new()
         .name("controller".to_owned())
         .stack_size(STACK_BYTES)
-        .spawn(work)
+        .spawn(critical::thread(work))
         .map(|_| ())
         .map_err(StartError::Thread)
 }

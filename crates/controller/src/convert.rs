@@ -20,6 +20,7 @@ use semel_control::{
         heartbeat::Heartbeat,
         producer_ids::AllocateProducerIds,
         register_broker::RegisterBroker,
+        report_logs::ReportLogs,
         trash::{PurgeTopic, RestoreTopic},
         update_features::{FeatureUpdate, UpdateFeatures},
     },
@@ -497,6 +498,26 @@ pub(crate) fn given_up_replicas(
     Ok(pb::GiveUpReplicasResponse { metadata_index: given_up.index.0 })
 }
 
+pub(crate) fn report_logs(request: pb::ReportLogsRequest) -> Result<Request, MalformedMetadata> {
+    let logs = request.logs.into_iter().map(|one| {
+        Ok((partition_id(&one.topic_id, one.partition)?, one.report.unwrap_or_default().try_into()?))
+    });
+    let objections = request.refusals.into_iter().map(|one| {
+        let id = partition_id(&one.topic_id, one.partition)?;
+        Ok((id, LeaderEpoch(one.leader_epoch), one.objection.unwrap_or_default().into()))
+    });
+    Ok(Request::ReportLogs(ReportLogs {
+        broker: BrokerId(request.broker_id),
+        epoch: BrokerEpoch(request.broker_epoch),
+        logs: logs.collect::<Result<_, MalformedMetadata>>()?,
+        objections: objections.collect::<Result<_, MalformedMetadata>>()?,
+    }))
+}
+
+pub(crate) fn reported_logs(reply: Reply, epoch: ControllerEpoch) -> Result<pb::ReportLogsResponse, Status> {
+    Ok(pb::ReportLogsResponse { metadata_index: given_up_replicas(reply, epoch)?.metadata_index })
+}
+
 pub(crate) fn unregistered_broker(
     reply: Reply,
     _: ControllerEpoch,
@@ -546,7 +567,7 @@ pub(crate) fn updated_features(
     Ok(pb::UpdateFeaturesResponse { results: results.collect(), metadata_index: updated.index.0 })
 }
 
-fn partition_id(topic: &[u8], partition: i32) -> Result<TopicPartition, MalformedMetadata> {
+pub(crate) fn partition_id(topic: &[u8], partition: i32) -> Result<TopicPartition, MalformedMetadata> {
     Ok(TopicPartition { topic: topic_id(topic)?, partition: PartitionIndex(partition) })
 }
 

@@ -18,6 +18,7 @@ mod config;
 mod controller;
 mod convert;
 mod event_loop;
+mod history;
 mod inbox;
 mod metrics;
 mod peers;

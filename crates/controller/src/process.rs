@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser as _};
 use semel_metadata::config::Role;
 use semel_service::{
-    config::Report, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown,
-    telemetry, tls,
+    config::Report, critical, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime,
+    shutdown, telemetry, tls,
 };
 
 use crate::{Controller, Environment, Stopped, settings};
@@ -72,7 +72,7 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
         "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\
          Check these numbers: a copy that was cut short ends early, and that cannot be seen in it.\n\
          Lost is what changed after it: topics, partitions, settings, users and quotas. Brokers set logs aside that it lacks.\n\
-         Replicas that it names as in sync may lack records since, and one that leads makes the others drop those.\n\
+         {}\n\
          The other controllers must never start on their old data again: empty their directories, and add them anew.",
         image.cluster_id().unwrap_or_default(),
         image.controller_epoch(),
@@ -80,6 +80,11 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
         image.topic_count(),
         image.partition_count(),
         image.brokers().count(),
+        if image.has_recoveries() {
+            "Each partition waits until the brokers have reported its logs, and the most complete one leads: start them all."
+        } else {
+            "Replicas that it names as in sync may lack records since, and one that leads makes the others drop those."
+        },
     );
     if accepts_loss {
         println!("Controller {} is now the only voter. Start it as usual.", config.node_id);
@@ -107,9 +112,14 @@ async fn serve(settings: settings::Settings, report: &Report) -> anyhow::Result<
         Environment::real(registry.clone(), health.clone()),
     )?;
     let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
-    let grpc = tokio::spawn(controller.serve_on(server).serve(grpc_listener, stop.clone()));
+    let serving = controller.serve_on(server).serve(grpc_listener, stop.clone());
+    let grpc = tokio::spawn(critical::server("gRPC server", &stop, serving));
     let routes = http::router(registry, health.clone());
-    let http = tokio::spawn(http::serve(http_listener, routes, stop.clone()));
+    let http = tokio::spawn(critical::server(
+        "HTTP server",
+        &stop,
+        http::serve(http_listener, routes, stop.clone()),
+    ));
     let announce = async {
         controller.ready().await;
         // Whoever started this may have closed the other end: no reason to stop.

@@ -3,12 +3,17 @@
 use std::{path::Path, sync::Arc};
 
 use semel_control::recovery::Recovery;
-use semel_env::RealClock;
+use semel_env::{Clock as _, RealClock};
 use semel_metadata::ClusterImage;
 use semel_model::ControllerId;
 use semel_service::metrics::Registry;
 
-use crate::{Config, StartError, StoreError, event_loop::ProtoCodec, metrics::Metrics, store::Store};
+use crate::{
+    Config, StartError, StoreError,
+    event_loop::ProtoCodec,
+    metrics::Metrics,
+    store::{OnDamage, Store},
+};
 
 /// Reads the log in `config.data_dir`, and if `is_confirmed` makes this controller the only voter of its cluster. Returns the
 /// metadata that it goes on with. See [`semel_control::recovery`].
@@ -20,7 +25,7 @@ pub fn recover(config: &Config, is_confirmed: bool) -> Result<ClusterImage, Star
         return Err(StoreError::Missing(config.data_dir.clone()).into());
     }
     let store = open(&config.data_dir, config.store_cache_bytes)?;
-    let recovery = Recovery::read(store, &ProtoCodec)?;
+    let recovery = Recovery::read(store, &ProtoCodec)?.at(RealClock::new().now());
     let image = recovery.image().clone();
     if is_confirmed {
         recovery.commit(&ProtoCodec, config.node_id, &config.voters[&config.node_id])?;
@@ -33,12 +38,17 @@ pub fn recover(config: &Config, is_confirmed: bool) -> Result<ClusterImage, Star
 ///
 /// Errors: the directory has a log already, or cannot be written.
 pub fn found(data_dir: &Path, id: ControllerId, image: ClusterImage) -> Result<(), StartError> {
-    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.commit(&ProtoCodec, id, "")?)
+    Ok(Recovery::of_image(open(data_dir, 0)?, image)?.at(RealClock::new().now()).commit(
+        &ProtoCodec,
+        id,
+        "",
+    )?)
 }
 
 fn open(data_dir: &Path, cache_bytes: u64) -> Result<Store, StoreError> {
     Store::open(
         data_dir,
+        OnDamage::TakeIfShort,
         cache_bytes,
         Arc::new(RealClock::new()),
         Metrics::new(&Registry::new()).sync_seconds,

@@ -53,7 +53,7 @@ pub struct RaftRpc {
 
 impl ControllerRpc {
     /// Asks the loop and waits until the answer may be given.
-    async fn ask(&self, request: Request) -> Result<Answered, Status> {
+    pub(crate) async fn ask(&self, request: Request) -> Result<Answered, Status> {
         self.ask_with(|caller| Event::Call(request, caller)).await
     }
 
@@ -84,7 +84,7 @@ impl ControllerRpc {
         })
     }
 
-    async fn describe(&self) -> Result<Described, Status> {
+    pub(crate) async fn describe(&self) -> Result<Described, Status> {
         let (asker, answer) = oneshot::channel();
         self.put(Event::Describe(asker))?;
         answer.await.map_err(|_| stopped())
@@ -245,6 +245,14 @@ impl ControllerService for ControllerRpc {
     ) -> Result<Response<pb::GiveUpReplicasResponse>, Status> {
         let request = convert::give_up_replicas(request.into_inner()).map_err(malformed)?;
         self.call(request, convert::given_up_replicas).await
+    }
+
+    async fn report_logs(
+        &self,
+        request: Rpc<pb::ReportLogsRequest>,
+    ) -> Result<Response<pb::ReportLogsResponse>, Status> {
+        let request = convert::report_logs(request.into_inner()).map_err(malformed)?;
+        self.call(request, convert::reported_logs).await
     }
 
     async fn unregister_broker(

@@ -38,7 +38,10 @@ pub struct TrashedLog {
 
 impl TrashedLog {
     fn parse(name: &str) -> Option<Self> {
-        let stem = name.strip_suffix(TRASHED)?;
+        Self::of_stem(name.strip_suffix(TRASHED)?)
+    }
+
+    fn of_stem(stem: &str) -> Option<Self> {
         let (partition, id) = stem.rsplit_once('.')?;
         let topic = TopicId::from_bytes(u128::from_str_radix(id, 16).ok()?.to_be_bytes());
         let partition = PartitionIndex(partition.rsplit_once('-')?.1.parse().ok()?);
@@ -125,7 +128,9 @@ impl<D: Disk> LogDir<D> {
             Some(known) => {
                 let line =
                     format!("{} {}", known.log_start_offset, known.recovery_point.map_or(-1, Offset::get));
-                self.disk().write_atomic(&path, checkpoint::render([line].iter()).as_bytes())
+                // Earlier releases read only the last line.
+                let lines = [format!("{} 0", crc32c::crc32c(line.as_bytes())), line];
+                self.disk().write_atomic(&path, checkpoint::render(lines.iter()).as_bytes())
             }
             None if self.disk().file_len(&path).is_err() => Ok(()),
             None => self.disk().remove_file(&path).and_then(|()| self.disk().sync_dir(&self.path_of(name))),
@@ -137,7 +142,14 @@ impl<D: Disk> LogDir<D> {
     #[must_use]
     pub fn noted_known(&self, name: &PartitionName) -> Known {
         let text = checkpoint::read_text(self.disk(), &self.path_of(name).join(SET_ASIDE)).ok().flatten();
-        let row = text.and_then(|text| checkpoint::parse(&text, checkpoint::pair::<i64, i64>).ok()?.pop());
+        let row =
+            text.and_then(|text| match checkpoint::parse(&text, checkpoint::pair::<i64, i64>).ok()?[..] {
+                [row] => Some(row),
+                [(crc, _), row] => (crc
+                    == i64::from(crc32c::crc32c(format!("{} {}", row.0, row.1).as_bytes())))
+                .then_some(row),
+                _ => None,
+            });
         row.map_or_else(Known::default, |(start, point)| Known {
             recovery_point: (point >= 0).then_some(Offset(point)),
             log_start_offset: Offset(start),
@@ -152,6 +164,18 @@ impl<D: Disk> LogDir<D> {
             .iter()
             .filter(|entry| entry.is_dir)
             .filter_map(|entry| TrashedLog::parse(&entry.name))
+            .collect())
+    }
+
+    /// The partitions whose logs [can be taken back](Self::take_partition_back), strays and trashed ones. Reads the directory.
+    #[doc(hidden)]
+    pub fn logs_aside(&self) -> Result<Vec<TopicPartition>, StorageError> {
+        let entries = self.disk().read_dir(self.path()).doing("list", self.path())?;
+        let stray = |name: &str| TrashedLog::of_stem(name.strip_suffix(STRAY)?.rsplit_once('.')?.0);
+        let names = entries.iter().filter(|entry| entry.is_dir).map(|entry| entry.name.as_str());
+        Ok(names
+            .filter_map(|name| TrashedLog::parse(name).or_else(|| stray(name)))
+            .map(|log| log.partition)
             .collect())
     }
 

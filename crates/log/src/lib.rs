@@ -9,6 +9,8 @@
 //!
 //! ```text
 //! <log dir>/.lock  meta.properties  .kafka_cleanshutdown  *-offset-checkpoint        LogDir
+//! <log dir>/semel-checkpoint-0  semel-checkpoint-1   what the files above are rebuilt from   manifest
+//! <log dir>/<topic>-<partition>.<id>.<time>-truncated/   what an unclean election cut off   cut_off
 //! <log dir>/semel-journal-0  semel-journal-1         only while in use, or after a crash   Journal
 //! <log dir>/<topic>-<partition>.awaited              only while that log is to move here   relocate
 //! <log dir>/<topic>-<partition>/                                                     PartitionLog
@@ -19,6 +21,7 @@
 //!     <offset>.snapshot        the producers' table at that log end                  snapshot
 //!     leader-epoch-checkpoint  which leadership wrote from where                     epochs
 //!     partition.metadata       the topic's id                                        log_dir
+//!     semel-seal-*             empty: the names vouch for a segment, or the epochs   seal
 //!     semel-corrupt-ranges     offsets that are damaged; only if there are any       partition
 //!     semel-truncated          how far below old recovery points it was cut on purpose   truncate
 //!     semel-set-aside          its start and recovery point when it was last set aside   aside
@@ -31,7 +34,7 @@
 //! - What [`FlushTicket::sync`] or [`Journal::commit`] covered is there after a power cut. What a start serves is there after the next.
 //! - Below the recovery point nothing is ever cut: damage there is reported, kept, and answered with
 //!   [`ReadError::Corrupt`] up to the next whole batch that can be found; offsets go on behind it. From the recovery point on the log ends at the first batch that is
-//!   not whole and valid.
+//!   torn; one that no crash can have left so is damage too.
 //! - Indexes say only what the batches say, are checked before they are used, and are built again if they differ.
 //! - A segment that was compacted still ends where the next one begins: each keeps its last batch, emptied if need be.
 //! - Whoever holds a [`Slice`] can read it, whatever happens to the log.
@@ -47,6 +50,7 @@ mod checkpoint;
 mod cleaner;
 mod config;
 mod copy_state;
+mod cut_off;
 mod epoch_file;
 mod epochs;
 mod error;
@@ -56,6 +60,8 @@ mod journal;
 pub mod keys;
 mod log_dir;
 mod lookup;
+mod manifest;
+mod metadata_checkpoint;
 mod names;
 mod partition;
 mod producers;
@@ -65,8 +71,10 @@ mod relocate;
 mod retention;
 mod scan;
 mod scrub;
+mod seal;
 mod snapshot;
 pub mod survey;
+mod torn;
 mod truncate;
 mod txn_index;
 mod warm;
@@ -86,6 +94,8 @@ pub use log_dir::{
     pick,
 };
 pub use lookup::TimestampOffset;
+#[doc(hidden)]
+pub use manifest::{ListedLog, ListedLogs};
 pub use names::PartitionName;
 pub use partition::{PartitionLog, ProducersNow};
 pub use producers::ProducersAt;

@@ -1,11 +1,13 @@
 //! A directory of partitions (`log.dirs`), its identity and its checkpoints; and several of them.
 
+mod checkpoints;
+
 use std::{
     collections::BTreeMap,
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
@@ -14,11 +16,13 @@ use semel_env::{Disk, Space};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId, causes::one_line};
 use thiserror::Error;
 
+use self::checkpoints::ManifestState;
 use crate::{
     aside::count_strays,
     checkpoint::{self, Offsets},
     error::{Doing, StorageError},
-    journal::{self, Journal, Replayed},
+    journal::{Journal, Replayed},
+    manifest::Manifest,
     names::{LOG, PARTITION_METADATA, PartitionName, TEMPORARY, parse_segment_file},
 };
 
@@ -206,6 +210,7 @@ pub struct LogDir<D: Disk> {
     _lock: D::Lock,
     failed: AtomicBool,
     journal: Arc<Journal<D>>,
+    manifest: Mutex<ManifestState>,
     pub(crate) partitions: AtomicUsize,
     pub(crate) strays: AtomicUsize,
 }
@@ -219,30 +224,29 @@ impl<D: Disk> LogDir<D> {
         let lock_path = path.join(LOCK);
         let lock = disk.try_lock(&lock_path).doing("lock", &lock_path)?;
         let Some(lock) = lock else { return Err(LogDirError::Locked { path }) };
+        let mut manifest = Manifest::read(&disk, &path)?;
+        manifest.iter().try_for_each(|manifest| checkpoints::repair_meta(&disk, &path, manifest))?;
         let meta = Self::own(&disk, &path, identity)?;
         let mut opened = Opened::default();
         let clean_path = path.join(CLEAN_SHUTDOWN);
-        if let Some(text) = checkpoint::read_text(&disk, &clean_path)? {
+        // One that cannot be read only costs a recovery.
+        let mark = checkpoint::read_text(&disk, &clean_path);
+        if let Ok(Some(text)) = &mark
+            && manifest.as_ref().is_none_or(|manifest| manifest.is_closed)
+        {
             opened.clean = true;
-            opened.broker_epoch = parse_broker_epoch(&text);
-            // Gone before anything is written: if this process ends badly, the next one must know.
+            opened.broker_epoch = parse_broker_epoch(text);
+        }
+        match &mut manifest {
+            Some(manifest) => checkpoints::open_by_manifest(&disk, &path, manifest, &mut opened)?,
+            None => checkpoints::open_by_text(&disk, &path, &mut opened)?,
+        }
+        if !matches!(mark, Ok(None)) {
+            // Gone before a log is written to: if this process ends badly, the next one must know.
             disk.remove_file(&clean_path).doing("remove", &clean_path)?;
             disk.sync_dir(&path).doing("sync", &path)?;
         }
-        let mut damaged = Vec::new();
-        let mut read = |name: &'static str| match checkpoint::read_offsets(&disk, &path.join(name)) {
-            Err(error) if error.cause.kind() == io::ErrorKind::InvalidData => {
-                damaged.push(name);
-                Ok(Offsets::new())
-            }
-            other => other,
-        };
-        opened.recovery_points = read(RECOVERY_POINTS)?;
-        opened.log_starts = read(LOG_STARTS)?;
-        opened.high_watermarks = read(HIGH_WATERMARKS)?;
-        opened.cleaned = read(CLEANED)?;
-        opened.damaged_checkpoints = damaged;
-        opened.replayed = journal::replay(&disk, &path, &opened.recovery_points)?;
+        let manifest = Mutex::new(ManifestState::new(manifest, &meta));
         let journal = Arc::new(Journal::new(disk.clone(), path.clone()));
         let entries = disk.read_dir(&path).doing("list", &path)?;
         let strays = AtomicUsize::new(count_strays(&entries));
@@ -267,6 +271,7 @@ impl<D: Disk> LogDir<D> {
                 _lock: lock,
                 failed: AtomicBool::new(false),
                 journal,
+                manifest,
                 partitions,
                 strays,
             },
@@ -415,9 +420,7 @@ impl<D: Disk> LogDir<D> {
             Err(cause) => return Err(StorageError::new("list", &path, cause).into()),
         }
         self.disk.create_dir_all(&path).doing("create", &path)?;
-        let metadata = path.join(PARTITION_METADATA);
-        let text = format!("version: 0\ntopic_id: {topic_id}");
-        self.disk.write_atomic(&metadata, text.as_bytes()).doing("write", &metadata)?;
+        write_topic_id(&self.disk, &path, topic_id)?;
         self.disk.sync_dir(&self.path).doing("sync", &self.path)?;
         if is_new {
             self.partitions.fetch_add(1, Ordering::Relaxed);
@@ -487,6 +490,13 @@ impl<D: Disk> LogDir<D> {
 
     /// Removes the journal and marks the directory as properly ended: after every log in it was closed and the checkpoints were written.
     pub fn mark_clean(&self, broker_epoch: BrokerEpoch) -> Result<(), StorageError> {
+        let state = &mut *self.manifest();
+        if state.is_enabled {
+            self.journal.check_closable()?;
+            (state.manifest.is_closed, state.is_stored) = (true, false);
+            state.manifest.meta.clone_from(&self.meta);
+            state.manifest.release_journal(&self.disk, &self.path)?;
+        }
         self.journal.close()?;
         let path = self.path.join(CLEAN_SHUTDOWN);
         let text = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
@@ -504,8 +514,7 @@ pub fn pick<'a, T, D: Disk + 'a>(
 }
 
 pub(crate) fn read_metadata_index<D: Disk>(disk: &D, dir: &Path) -> Option<MetadataIndex> {
-    let text = checkpoint::read_text(disk, &dir.join(METADATA_CHECKPOINT)).ok()??;
-    checkpoint::parse(&text, |line| line.parse().ok().map(MetadataIndex)).ok()?.pop()
+    crate::metadata_checkpoint::read(disk, dir)?.pop().map(MetadataIndex)
 }
 
 /// A directory's name, of which the topic's part is cut short if need be. Topic names are ASCII.
@@ -521,6 +530,15 @@ pub(crate) fn read_topic_id<D: Disk>(disk: &D, partition: &Path) -> Result<Optio
         Err(error) if error.cause.kind() == io::ErrorKind::InvalidData => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+pub(crate) fn write_topic_id<D: Disk>(
+    disk: &D,
+    partition: &Path,
+    topic_id: TopicId,
+) -> Result<(), StorageError> {
+    let path = partition.join(PARTITION_METADATA);
+    disk.write_atomic(&path, format!("version: 0\ntopic_id: {topic_id}").as_bytes()).doing("write", &path)
 }
 
 fn parse_topic_id(text: &str) -> Option<TopicId> {

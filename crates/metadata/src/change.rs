@@ -33,7 +33,7 @@ pub enum Change {
     },
     /// A topic is new, or restored. Each of its partitions is told as well.
     TopicCreated(TopicId),
-    /// A partition is new or its state changed.
+    /// A partition is new or its state changed; or it is gone, as restored metadata is from before it was added.
     Partition(TopicPartition),
     /// A topic's configuration changed. Not told for a new topic that has none.
     TopicConfigs(TopicId),
@@ -113,7 +113,7 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
 
 /// Whether `after` is a later state of `before`. The controller never gives an id twice, but an image is total.
 fn is_same(before: &Topic, after: &Topic) -> bool {
-    before.name == after.name && before.partitions.len() <= after.partitions.len()
+    before.name == after.name
 }
 
 fn removed(topic: &Topic) -> Change {
@@ -139,4 +139,5 @@ fn changed_partitions(before: &Topic, after: &Topic, changes: &mut Vec<Change>) 
             changes.push(Change::Partition(partition));
         }
     }
+    changes.extend(before.iter().skip(after.partitions.len()).map(|(gone, _)| Change::Partition(gone)));
 }

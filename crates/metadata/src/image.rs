@@ -16,7 +16,9 @@ use crate::{
         quota::{Address, Entity},
     },
     coordinator::Coordination,
+    history::History,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
+    recovery::PartitionRecovery,
     tally::Tally,
     trash::{Trash, TrashedTopic},
     version::{NodeId, NodeVersion},
@@ -58,9 +60,12 @@ pub struct ClusterImage {
     pub(crate) features: OrdMap<Arc<str>, i16>,
     /// Replicas that their brokers can't serve.
     pub(crate) offline: OrdSet<(TopicPartition, BrokerId)>,
+    /// Of the partitions that have one, in the trash too.
+    pub(crate) recoveries: OrdMap<TopicPartition, PartitionRecovery>,
     /// Of members that have told theirs.
     pub(crate) versions: OrdMap<NodeId, NodeVersion>,
     pub(crate) files: OrdMap<FileOwner, Configs>,
+    pub(crate) history: History,
 }
 
 /// A controller that has the metadata log.
@@ -233,8 +238,10 @@ impl ClusterImage {
             controllers: OrdMap::new(),
             features: OrdMap::new(),
             offline: OrdSet::new(),
+            recoveries: OrdMap::new(),
             versions: OrdMap::new(),
             files: OrdMap::new(),
+            history: History::default(),
         }
     }
 
@@ -506,6 +513,7 @@ impl ClusterImage {
             Record::TopicRemoved { id } => {
                 self.take_topic(*id);
                 self.trash.remove(*id);
+                self.end_recoveries_of(*id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {
                 let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);
@@ -527,7 +535,10 @@ impl ClusterImage {
             }
             Record::AclChange { acl, deleted: false } => self.acls.insert(acl),
             Record::AclChange { acl, deleted: true } => self.acls.remove(acl),
+            Record::Leadership(leadership) => self.history.begin(*leadership),
+            Record::Restore(restore) => self.history.restore = Some(restore.clone()),
             Record::PartitionState(state) => self.set_partition(state),
+            Record::PartitionRecovery { partition, recovery } => self.set_recovery(*partition, recovery),
             Record::ConfigChange { resource, key, value } => self.set_config(resource, key, value.as_ref()),
             Record::ProducerIdBlock { next_producer_id, .. } => {
                 self.next_producer_id = self.next_producer_id.max(*next_producer_id);
@@ -635,6 +646,8 @@ impl ClusterImage {
                 },
             ));
         }
+        records.extend(self.history.leaderships.iter().map(|one| (at, Record::Leadership(*one))));
+        records.extend(self.history.restore.clone().map(|restore| (at, Record::Restore(restore))));
         records.extend(self.coordination.records(at));
         records.extend(self.controllers().map(|controller| (at, controller.record())));
         records.extend(
@@ -644,6 +657,9 @@ impl ClusterImage {
         );
         records.extend(self.offline.iter().map(|(partition, broker)| {
             (at, Record::ReplicaOffline { partition: *partition, broker: *broker, offline: true })
+        }));
+        records.extend(self.recoveries.iter().map(|(partition, recovery)| {
+            (at, Record::PartitionRecovery { partition: *partition, recovery: recovery.clone() })
         }));
         records.extend(
             self.versions

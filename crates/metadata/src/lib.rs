@@ -20,10 +20,14 @@ pub mod change;
 pub mod config;
 pub mod coordinator;
 pub mod feature;
+#[doc(hidden)]
+pub mod history;
 pub mod image;
 pub mod listeners;
 pub mod read_index;
 pub mod record;
+#[doc(hidden)]
+pub mod recovery;
 pub mod registration;
 pub mod session;
 mod tally;

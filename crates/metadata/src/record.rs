@@ -150,6 +150,20 @@ pub enum Record {
         /// Whether it is deleted.
         deleted: bool,
     },
+    /// The whole state of a partition's [recovery](crate::recovery). From [`crate::version::RECOVERY`] on.
+    #[doc(hidden)]
+    PartitionRecovery {
+        /// The partition, also of a topic in the trash.
+        partition: TopicPartition,
+        /// Its state; the default one ends the recovery.
+        recovery: crate::recovery::PartitionRecovery,
+    },
+    /// A controller has begun to lead. From [`crate::version::RECOVERY`] on.
+    #[doc(hidden)]
+    Leadership(crate::history::Leadership),
+    /// All that is known of the last recovery of the metadata. From [`crate::version::RECOVERY`] on.
+    #[doc(hidden)]
+    Restore(crate::history::Restore),
 }
 
 /// A broker as it registers.

@@ -253,6 +253,11 @@ impl From<&Record> for pb::MetadataRecord {
             Record::FeatureLevel { name, level } => {
                 P::FeatureLevel(pb::FeatureLevel { name: name.to_string(), level: i32::from(*level) })
             }
+            Record::Leadership(leadership) => P::Leadership(leadership.into()),
+            Record::Restore(restore) => P::Restore(restore.into()),
+            Record::PartitionRecovery { partition, recovery } => {
+                P::PartitionRecovery(crate::recovery::to_record(*partition, recovery))
+            }
             Record::ReplicaOffline { partition, broker, offline } => P::ReplicaOffline(pb::ReplicaOffline {
                 topic_id: topic_id_bytes(partition.topic),
                 partition: partition.partition.0,
@@ -354,6 +359,9 @@ impl TryFrom<pb::MetadataRecord> for Record {
                     level: i16::try_from(feature.level).map_err(|_| wrong)?,
                 }
             }
+            P::Leadership(leadership) => Self::Leadership(leadership.into()),
+            P::Restore(restore) => Self::Restore(restore.into()),
+            P::PartitionRecovery(record) => crate::recovery::from_record(record)?,
             P::ReplicaOffline(replica) => Self::ReplicaOffline {
                 partition: TopicPartition {
                     topic: topic_id(&replica.topic_id)?,

@@ -1,8 +1,8 @@
 //! The content of a log directory's checkpoint files.
 
 use semel_env::Disk;
-use semel_log::{LogDir, Offsets, Opened, PartitionName, StorageError};
-use semel_model::{MetadataIndex, Offset};
+use semel_log::{ListedLog, ListedLogs, LogDir, Offsets, Opened, PartitionName, StorageError};
+use semel_model::{MetadataIndex, Offset, TopicId};
 
 use crate::{ClosedLog, Store};
 
@@ -15,6 +15,8 @@ pub struct Checkpoints {
     log_starts: Offsets,
     high_watermarks: Offsets,
     cleaned: Offsets,
+    /// What is to go into the manifest; once written, only the logs that were noted since.
+    listed: ListedLogs,
     /// The newest metadata that the broker has seen; 0 if it is not known.
     metadata_index: u64,
 }
@@ -29,6 +31,7 @@ impl Checkpoints {
             log_starts: opened.log_starts.clone(),
             high_watermarks: opened.high_watermarks.clone(),
             cleaned: opened.cleaned.clone(),
+            listed: ListedLogs::new(),
             metadata_index: 0,
         }
     }
@@ -47,6 +50,7 @@ impl Checkpoints {
         self.log_starts.insert(name.clone(), log.known.log_start_offset);
         self.high_watermarks.insert(name.clone(), log.high_watermark);
         self.cleaned.insert(name.clone(), log.cleaned_to);
+        self.listed.insert(name.clone(), log.listed());
     }
 
     /// Adds a log that is open.
@@ -54,11 +58,31 @@ impl Checkpoints {
         self.add_closed(name, &store.after_failure());
     }
 
+    /// As [`add_open`](Self::add_open), with the id by which a start notices that the log is missing.
+    #[doc(hidden)]
+    pub fn add_replica<D: Disk>(&mut self, name: &PartitionName, topic_id: TopicId, store: &Store<D>) {
+        self.add_closed(name, &ClosedLog { topic_id: Some(topic_id), ..store.after_failure() });
+    }
+
+    /// Puts logs that were just opened into the manifest, before they take a role: the loss of one that has acknowledged a record
+    /// must be noticed.
+    #[doc(hidden)]
+    pub fn write_opened<D: Disk>(self, dir: &LogDir<D>, written: &mut Self) -> Result<(), StorageError> {
+        written.listed.extend(self.listed.clone());
+        dir.update_manifest(|logs| {
+            logs.extend(self.listed);
+            true
+        })
+    }
+
     /// Whether the files may speak of this partition. While they do, no other of its name may be made: a start after a
     /// crash would take the earlier one's offsets for promises of the new one.
     #[must_use]
     pub fn may_name(&self, name: &PartitionName) -> bool {
-        self.unsure || self.recovery_points.contains_key(name) || self.log_starts.contains_key(name)
+        self.unsure
+            || self.recovery_points.contains_key(name)
+            || self.log_starts.contains_key(name)
+            || self.listed.contains_key(name)
     }
 
     /// Writes the start of a log that is about to move into the directory, and nothing else.
@@ -69,12 +93,22 @@ impl Checkpoints {
         log_start_offset: Offset,
     ) -> Result<(), StorageError> {
         self.log_starts.insert(name.clone(), log_start_offset);
+        dir.update_manifest(|logs| {
+            logs.insert(name.clone(), ListedLog::arriving(log_start_offset));
+            true
+        })?;
         dir.write_log_starts(&self.log_starts)
     }
 
     /// Writes the files whose content differs from `written`, the last that was.
-    pub fn write<D: Disk>(self, dir: &LogDir<D>, written: &mut Self) -> Result<(), StorageError> {
+    pub fn write<D: Disk>(mut self, dir: &LogDir<D>, written: &mut Self) -> Result<(), StorageError> {
         let unsure = std::mem::replace(&mut written.unsure, true);
+        let listed = std::mem::take(&mut self.listed);
+        dir.update_manifest(|logs| {
+            let has_changed = *logs != listed;
+            *logs = listed;
+            has_changed
+        })?;
         // The log's start goes first: a start that is behind only keeps what could go, a recovery point that is
         // ahead of nothing costs nothing.
         if unsure || self.log_starts != written.log_starts {
@@ -89,7 +123,7 @@ impl Checkpoints {
         if unsure || self.cleaned != written.cleaned {
             dir.write_cleaned(&self.cleaned)?;
         }
-        if unsure || self.metadata_index != written.metadata_index {
+        if self.metadata_index > 0 && (unsure || self.metadata_index != written.metadata_index) {
             dir.write_metadata_index(MetadataIndex(self.metadata_index))?;
         }
         *written = self;

@@ -11,6 +11,7 @@ use semel_model::{TopicId, TopicPartition};
 use semel_partition::assignment::{Step, steps};
 
 use super::{Partitions, hosted::Hosted};
+use crate::partition::Partition;
 
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
 const SMALL_LOG_BYTES: u64 = 16 << 20;
@@ -23,9 +24,15 @@ impl Partitions {
     pub fn follow(&self, before: &ClusterImage, after: &ClusterImage) {
         let mut obeyed = self.obeyed.lock();
         self.registration.saw_metadata(after.index());
+        let has_leapt = semel_metadata::history::has_leapt(before.index(), after.index());
+        self.is_crossing_recovery.store(has_leapt, Ordering::Relaxed);
         let reaches = |level| before.metadata_version() < level && after.metadata_version() >= level;
         if reaches(version::JOURNAL) {
             self.enable_journals();
+        }
+        if reaches(version::RECOVERY) {
+            self.directories.iter().for_each(|directory| directory.dir.enable_manifest());
+            self.all().iter().for_each(|partition| _ = partition.tend(|_, log| log.enable_seals()));
         }
         let mut to_reconfigure = BTreeSet::new();
         if reaches(version::IDEMPOTENCY_KEYS) {
@@ -63,6 +70,10 @@ impl Partitions {
                 self.take_role(id, after);
             }
         }
+        if reaches(version::RECOVERY) && self.is_up_to_date.load(Ordering::Relaxed) {
+            self.all().iter().for_each(|partition| self.follow_recovery(partition, after));
+            self.directories.iter().for_each(|directory| directory.checkpoint_soon());
+        }
         // Once, and not before the image is one that knows this life of the broker: a controller that lags behind
         // does not know the newest topics, and their logs are not strays.
         let current = after.has_registration(self.me, self.registration.epoch());
@@ -78,7 +89,17 @@ impl Partitions {
         }
         if is_first {
             self.sweep_trash(after);
+            // What is known of a log that could not be opened stays known. One that is missing and not assigned was removed on purpose.
+            let is_assigned = |name: &PartitionName| {
+                let state = after
+                    .topic_by_name(name.topic.as_str())
+                    .and_then(|topic| topic.partition(name.partition));
+                state.is_some_and(|state| state.replicas.contains(&self.me))
+            };
+            let unopened: Vec<_> = self.found.lock().extract_if(.., |name, _| is_assigned(name)).collect();
+            self.found.lock().retain(|_, found| !found.log.history.is_missing);
             self.drop_strays(after);
+            self.found.lock().extend(unopened);
             let keyed: Vec<_> = self.all().into_iter().filter(|partition| partition.has_keys()).collect();
             self.reconfigure_keys(&keyed);
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
@@ -109,7 +130,7 @@ impl Partitions {
         let (is_damaged, is_current) =
             (partition.was_opened_damaged(), self.is_up_to_date.load(Ordering::Relaxed));
         if !self.given_up.failed.lock().may_take_role(id, self.me, image, is_damaged, is_current) {
-            return;
+            return self.follow_recovery(&partition, image);
         }
         if is_damaged && let Err(error) = partition.drop_damage(state, self.clock.now()) {
             tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
@@ -118,7 +139,29 @@ impl Partitions {
         if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
             tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");
         }
+        self.follow_recovery(&partition, image);
         self.fetchers.follow(&partition, state.leader, state.leader_epoch);
+    }
+
+    /// See [`semel_store::Store::follow_recovery`].
+    fn follow_recovery(&self, partition: &Partition, image: &ClusterImage) {
+        let id = partition.id;
+        let Some(state) = image.partition(id) else { return };
+        let is_untold = self.given_up.failed.lock().is_untold(id, self.me, image);
+        let log = partition.with_store(|store| {
+            let was_incomplete = store.replica.completeness.is_incomplete();
+            let log = store.follow_recovery(id, self.registration.epoch(), image, is_untold);
+            if was_incomplete && !store.replica.completeness.is_incomplete() {
+                partition.directory().checkpoint_soon();
+            }
+            log
+        });
+        self.given_up.reports.reporter.lock().note(
+            id,
+            state.leader_epoch,
+            log.flatten(),
+            self.clock.monotonic(),
+        );
     }
 
     fn reconfigure(&self, topics: &BTreeSet<TopicId>, image: &ClusterImage) {
@@ -142,6 +185,7 @@ impl Partitions {
         let Some(partition) = hosted.remove(id) else { return };
         self.hosted.store(Arc::new(hosted));
         self.fetchers.leave(id);
+        self.given_up.reports.reporter.lock().forget(id);
         let known = partition.tend(|_, log| {
             let log_start_offset = log.log_start_offset();
             (log.segments().next() != Some(log_start_offset) || log.size_in_bytes() >= SMALL_LOG_BYTES)

@@ -1,18 +1,23 @@
 //! The checkpoint files of the log directories, and the clean shutdown.
 
 use semel_store::Checkpoints;
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_log::PartitionName;
-use semel_model::causes::one_line;
+use semel_model::{Millis, causes::one_line};
 
 use super::Partitions;
-use crate::directory::Directory;
+use crate::{directory::Directory, partition::Partition};
 
 /// Threads that close logs at a stop. Each log ends with syncs of its own, and one commit of the file system's journal serves
 /// all that wait for it.
 const CLOSING_THREADS: usize = 16;
+
+/// How often the manifests are read again, and old truncated records looked for.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// How long records that an unclean election has cut off are kept: a week.
+const TRUNCATED_RETENTION: Millis = Millis(7 * 86_400_000);
 
 impl Partitions {
     /// Writes what a start needs to know of the logs in a directory and can't read from them. A failure costs that
@@ -22,7 +27,7 @@ impl Partitions {
             return;
         }
         let mut written = directory.checkpoints.lock();
-        let mut points = Checkpoints::new(self.registration.metadata_seen());
+        let mut points = Checkpoints::default();
         for (name, found) in &*self.found.lock() {
             if Arc::ptr_eq(&found.directory, directory) {
                 points.add_closed(name, &found.log);
@@ -34,15 +39,55 @@ impl Partitions {
             let name = PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
             partition.with_store(|store| {
                 starts.push((partition, store.log.log_start_offset()));
-                points.add_open(&name, store);
+                points.add_replica(&name, partition.id.topic, store);
             });
         }
-        if let Err(error) = directory.health.timed(|| points.write(&directory.dir, &mut written)) {
+        if let Err(error) = directory
+            .health
+            .timed(|| directory.reserve().cover(|| points.write(&directory.dir, &mut written)))
+        {
             directory.trouble(&error);
             return;
         }
         for (partition, log_start_offset) in starts {
             partition.checkpointed(log_start_offset);
+        }
+    }
+
+    /// Lists logs that were just opened in their directories' manifests, which is cheaper than a whole checkpoint.
+    pub(super) fn checkpoint_opened(&self, opened: &[Arc<Partition>]) {
+        for directory in &self.directories {
+            let mut here = opened.iter().filter(|one| Arc::ptr_eq(&one.directory(), directory)).peekable();
+            if here.peek().is_none() {
+                continue;
+            }
+            let (mut written, mut points) = (directory.checkpoints.lock(), Checkpoints::default());
+            for partition in here {
+                let name =
+                    PartitionName { topic: partition.topic.clone(), partition: partition.id.partition };
+                partition.with_store(|store| points.add_replica(&name, partition.id.topic, store));
+            }
+            if let Err(error) =
+                directory.reserve().cover(|| points.write_opened(&directory.dir, &mut written))
+            {
+                directory.trouble(&error);
+            }
+        }
+    }
+
+    /// Now and then: has damaged manifests written again, and removes truncated records that have been kept for long enough.
+    pub(super) fn sweep_directories(&self) {
+        let now = self.clock.monotonic();
+        if self.swept_at.lock().is_some_and(|at| now < at + SWEEP_INTERVAL) {
+            return;
+        }
+        *self.swept_at.lock() = Some(now);
+        let oldest = self.clock.now().plus(Millis(-TRUNCATED_RETENTION.0));
+        for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
+            directory.dir.scrub_manifest();
+            if let Err(error) = directory.dir.remove_truncated_before(oldest) {
+                tracing::warn!(error = one_line(&error), "cannot remove truncated records");
+            }
         }
     }
 
@@ -107,7 +152,7 @@ impl Partitions {
             if dirty.contains(directory.dir.path()) || directory.dir.has_failed() {
                 continue;
             }
-            if let Err(error) = directory.dir.mark_clean(broker_epoch) {
+            if let Err(error) = directory.reserve().cover(|| directory.dir.mark_clean(broker_epoch)) {
                 tracing::warn!(error = one_line(&error), "cannot write the clean shutdown file");
             }
         }

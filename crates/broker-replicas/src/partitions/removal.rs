@@ -1,11 +1,16 @@
 //! Logs that this broker no longer serves. One is deleted only if the metadata says that its topic was deleted for good, or that its
 //! partition is on other brokers. One that the metadata merely lacks is set aside: controllers can lose metadata too.
+//! So is one that restored metadata has on other brokers: it may have moved here since.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 
 use semel_env::RealDisk;
 use semel_log::{Known, LogDir, PartitionName, StorageError, TrashedLog};
-use semel_metadata::{ClusterImage, Topic};
+use semel_metadata::{ClusterImage, Partition, Topic};
 use semel_model::{Millis, PartitionIndex, TopicId, TopicPartition, causes::one_line};
 
 use super::{FoundLog, Partitions};
@@ -22,9 +27,20 @@ impl Partitions {
         known: Option<Known>,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
-        let is_elsewhere =
-            |topic| image.partition(TopicPartition { topic, partition: name.partition }).is_some();
-        if topic.is_some_and(|topic| image.was_deleted(topic) || is_elsewhere(topic)) {
+        directory.reserve().cover(|| self.rename_away(directory, name, topic, known, image))
+    }
+
+    fn rename_away(
+        &self,
+        directory: &Arc<Directory>,
+        name: &PartitionName,
+        topic: Option<TopicId>,
+        known: Option<Known>,
+        image: &ClusterImage,
+    ) -> Result<(), anyhow::Error> {
+        let id = TopicPartition { topic: topic.unwrap_or(TopicId::ZERO), partition: name.partition };
+        let is_elsewhere = image.partition(id).is_some() && self.is_placement_certain(id, image);
+        if topic.is_some() && (image.was_deleted(id.topic) || is_elsewhere) {
             let path = directory.dir.doom_partition(name, self.entropy.uuid().as_u128())?;
             self.remove_later(directory.clone(), path);
             return Ok(());
@@ -36,10 +52,33 @@ impl Partitions {
         if let Some(topic) = topic.filter(|topic| image.trashed(*topic).is_some()) {
             return Ok(directory.dir.trash_partition(name, topic)?);
         }
-        let topic_id = topic.unwrap_or(TopicId::ZERO);
-        let path = directory.dir.set_partition_aside(name, topic_id)?;
-        tell_of_stray(TopicPartition { topic: topic_id, partition: name.partition }, &path);
+        tell_of_stray(id, &directory.dir.set_partition_aside(name, id.topic)?, image);
         Ok(())
+    }
+
+    /// Whether the partition's replicas were decided with knowledge of this broker's logs, and not only read from a backup.
+    fn is_placement_certain(&self, id: TopicPartition, image: &ClusterImage) -> bool {
+        !self.is_crossing_recovery.load(Ordering::Relaxed)
+            && !image.history().awaits_inventory(self.me)
+            && !image.recovery(id).is_some_and(|recovery| recovery.restored)
+    }
+
+    /// The logs here that are of topics in `image`, and that it does not assign to this broker. Reads the directories.
+    ///
+    /// Errors: one that has not failed cannot be read.
+    #[doc(hidden)]
+    pub fn unassigned_logs(&self, image: &ClusterImage) -> Result<BTreeSet<TopicPartition>, StorageError> {
+        let mut logs = BTreeSet::new();
+        for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
+            logs.extend(directory.dir.logs_aside().inspect_err(|error| directory.trouble(error))?);
+        }
+        logs.retain(|id| {
+            let topic = image.topic(id.topic).or_else(|| Some(&image.trashed(id.topic)?.topic));
+            topic.is_some_and(|topic| {
+                topic.partition(id.partition).is_none_or(|one| !one.replicas.contains(&self.me))
+            })
+        });
+        Ok(logs)
     }
 
     /// Gives a log that was set aside or deleted its name again, unless there is one of that name. Returns whether it did.
@@ -49,7 +88,7 @@ impl Partitions {
                 // First: they may speak of another topic's log that had the name meanwhile.
                 self.forget_name(directory, name)?;
                 tracing::info!(partition = %name, "the metadata has a log again that was set aside or deleted");
-                return Ok(directory.dir.take_partition_back(name, topic)?);
+                return Ok(directory.reserve().cover(|| directory.dir.take_partition_back(name, topic))?);
             }
         }
         Ok(false)
@@ -75,7 +114,8 @@ impl Partitions {
         find: impl Fn(&LogDir<RealDisk>) -> Result<Vec<TrashedLog>, StorageError>,
     ) {
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
-            if let Err(error) = find(&directory.dir).and_then(|logs| self.sweep_in(directory, logs, image)) {
+            let sweep = |logs| directory.reserve().cover(|| self.sweep_in(directory, logs, image));
+            if let Err(error) = find(&directory.dir).and_then(sweep) {
                 directory.trouble(&error);
             }
         }
@@ -89,12 +129,13 @@ impl Partitions {
     ) -> Result<(), StorageError> {
         for log in logs {
             let (id, state) = (log.partition, image.partition(log.partition));
-            if image.was_deleted(id.topic) || state.is_some_and(|state| !state.replicas.contains(&self.me)) {
+            let is_elsewhere = state.is_some_and(|state| !state.replicas.contains(&self.me));
+            if image.was_deleted(id.topic) || (is_elsewhere && self.is_placement_certain(id, image)) {
                 // Its readers have had their time.
                 let path = directory.dir.doom_trashed(&log)?;
                 self.doomed.lock().push((self.clock.monotonic_stamp(), directory.clone(), path));
-            } else if state.is_none() && image.trashed(id.topic).is_none() {
-                tell_of_stray(id, &directory.dir.set_trashed_aside(&log)?);
+            } else if is_elsewhere || (state.is_none() && image.trashed(id.topic).is_none()) {
+                tell_of_stray(id, &directory.dir.set_trashed_aside(&log)?, image);
             }
         }
         Ok(())
@@ -108,7 +149,13 @@ impl Partitions {
                 Some(id) => image.topic(id),
                 None => image.topic_by_name(name.topic.as_str()),
             };
-            if topic.is_some_and(|topic| topic.partition(name.partition).is_some()) {
+            // Restored metadata must learn of it, and finds it among those that are set aside.
+            let is_wanted = log.topic_id.is_some() && image.history().awaits_inventory(self.me);
+            let is_assigned = |state: &Partition| state.replicas.contains(&self.me);
+            if topic
+                .and_then(|topic| topic.partition(name.partition))
+                .is_some_and(|state| !is_wanted || is_assigned(state))
+            {
                 let path = directory.dir.path().join(name.to_string());
                 tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
             } else if let Err(error) = self.discard(&directory, &name, log.topic_id, Some(log.known), image) {
@@ -123,12 +170,16 @@ impl Partitions {
         self.doomed.lock().push((self.clock.monotonic_stamp().plus(DELAY), directory, path));
     }
 
-    /// Removes directories of dropped partitions whose time has come.
+    /// Removes directories of dropped partitions whose time has come, or whose disk is full.
     pub(crate) fn remove_doomed(&self) {
         let now = self.clock.monotonic_stamp();
-        let due: Vec<_> = self.doomed.lock().extract_if(.., |(at, _, _)| *at <= now).collect();
+        let due: Vec<_> = self
+            .doomed
+            .lock()
+            .extract_if(.., |(at, directory, _)| *at <= now || directory.is_full())
+            .collect();
         for (_, directory, path) in due {
-            if let Err(error) = directory.dir.remove_doomed(&path) {
+            if let Err(error) = directory.reserve().cover(|| directory.dir.remove_doomed(&path)) {
                 tracing::warn!(
                     error = one_line(&error),
                     "cannot remove a deleted partition, the next start will"
@@ -138,7 +189,14 @@ impl Partitions {
     }
 }
 
-fn tell_of_stray(id: TopicPartition, path: &std::path::Path) {
+fn tell_of_stray(id: TopicPartition, path: &std::path::Path, image: &ClusterImage) {
+    if image.topic(id.topic).is_some() {
+        return tracing::warn!(
+            partition = %id, path = %path.display(),
+            "restored metadata does not have this log on this broker, so it is set aside and kept; it is used again if the \
+             controllers add this broker to the partition, and may be deleted by hand otherwise"
+        );
+    }
     tracing::error!(
         topic_id = %id.topic, path = %path.display(),
         "the metadata has neither this log nor its deletion, so it is set aside and kept; it is used again if the \

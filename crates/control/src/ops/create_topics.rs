@@ -183,6 +183,9 @@ pub(crate) fn push_partitions(
     first: usize,
     placed: Vec<Vec<BrokerId>>,
 ) {
+    // Before the metadata was restored, an older topic may have had these partitions, with epochs from the first on.
+    let restored =
+        changes.image().history().restore().filter(|_| first > 0).map(|restore| restore.first_epoch);
     for (at, replicas) in placed.into_iter().enumerate() {
         let partition = PartitionIndex(i32::try_from(first + at).unwrap_or(i32::MAX));
         let replicas: Arc<[BrokerId]> = replicas.into();
@@ -195,8 +198,8 @@ pub(crate) fn push_partitions(
             leader: isr.iter().copied().find(|id| is_eligible(changes.image(), *id)),
             isr,
             replicas,
-            leader_epoch: LeaderEpoch::FIRST,
-            partition_epoch: PartitionEpoch::FIRST,
+            leader_epoch: restored.map_or(LeaderEpoch::FIRST, LeaderEpoch),
+            partition_epoch: restored.map_or(PartitionEpoch::FIRST, PartitionEpoch),
             adding_replicas: [].into(),
             removing_replicas: [].into(),
             elr: [].into(),

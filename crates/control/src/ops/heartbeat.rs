@@ -8,6 +8,7 @@ use crate::{
     election::{is_eligible, reelect_replicas_of},
     error::Error,
     machine::{Changes, Control, Reply},
+    ops::inventory::settle_restored,
 };
 
 /// A sign of life.
@@ -77,6 +78,9 @@ impl Control {
         if self.image.broker(broker).is_some_and(|known| known.epoch == epoch && known.is_alive()) {
             changes.push(Record::BrokerFence { broker, epoch, fenced: true, shutting_down: false });
             reelect_replicas_of(&mut changes, broker);
+            if self.image.history().awaits_inventory(broker) {
+                settle_restored(&mut changes);
+            }
         }
         changes.finish(false, Reply::Done)
     }
@@ -90,7 +94,8 @@ fn has_nothing_to_move(image: &ClusterImage, broker: BrokerId) -> bool {
     let must_move = |partition: &Partition| {
         let is_in_sync = partition.isr.contains(&broker);
         let leads = partition.leader == Some(broker);
-        (is_in_sync && others(&partition.isr)) || (leads && others(&partition.elr))
+        // An eligible leader replica is elected by its report, which it makes once nobody leads.
+        (is_in_sync && others(&partition.isr)) || (leads && !image.has_recoveries() && others(&partition.elr))
     };
     !image.replicas_of(broker).any(|(_, partition)| must_move(partition))
 }

@@ -16,8 +16,14 @@ pub mod file_settings;
 pub mod give_up_replicas;
 pub mod grow_internal_topics;
 pub mod heartbeat;
+#[doc(hidden)]
+pub mod history;
+#[doc(hidden)]
+pub mod inventory;
 pub mod producer_ids;
 pub mod register_broker;
+#[doc(hidden)]
+pub mod report_logs;
 pub mod trash;
 pub mod unregister_broker;
 pub mod update_features;

@@ -6,6 +6,8 @@ mod duties;
 mod elections;
 mod model;
 mod reassignments;
+mod recoveries;
+mod restored;
 mod trash;
 mod versions;
 

@@ -17,6 +17,7 @@ use semel_proto::{
 use tokio::{sync::watch, time::Instant};
 use tonic::{Response, Status};
 
+use super::history::Witness;
 use crate::grpc::{Channel, ChannelConfig, channel, was_not_sent};
 
 /// The trailer in which a controller that does not lead names the one that does.
@@ -65,6 +66,7 @@ struct Inner {
     next: AtomicUsize,
     channels: Mutex<BTreeMap<String, Channel>>,
     unreadable: watch::Sender<Option<String>>,
+    witness: Mutex<Witness>,
 }
 
 impl ControllerClient {
@@ -80,6 +82,7 @@ impl ControllerClient {
                 next: AtomicUsize::new(0),
                 channels: Mutex::new(BTreeMap::new()),
                 unreadable: watch::Sender::new(None),
+                witness: Mutex::default(),
             }),
         }
     }
@@ -116,8 +119,18 @@ impl ControllerClient {
     }
 
     fn client(&self, address: &str) -> Result<Client, Error> {
+        Ok(ControllerServiceClient::new(self.channel(address)?)
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+    }
+
+    pub(super) fn witness(&self) -> &Mutex<Witness> {
+        &self.inner.witness
+    }
+
+    pub(super) fn channel(&self, address: &str) -> Result<Channel, Error> {
         let mut channels = self.inner.channels.lock();
-        let channel = match channels.get(address) {
+        Ok(match channels.get(address) {
             Some(channel) => channel.clone(),
             None => {
                 let channel = channel(address, &ChannelConfig::default()).map_err(|cause| {
@@ -129,10 +142,7 @@ impl ControllerClient {
                 channels.insert(address.to_owned(), channel.clone());
                 channel
             }
-        };
-        Ok(ControllerServiceClient::new(channel)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_MESSAGE_BYTES))
+        })
     }
 
     /// Learns from a failed answer of `address` who leads; whoever failed is not asked first again.
@@ -211,7 +221,7 @@ impl ControllerClient {
         self.inner.lead.subscribe()
     }
 
-    /// Why this node cannot follow the metadata, while its watcher stands before something that it cannot decode.
+    /// Why this node cannot follow the metadata, while its watcher meets something that it cannot decode, or a backup.
     #[must_use]
     pub fn unreadable(&self) -> Option<String> {
         self.inner.unreadable.borrow().clone()

@@ -39,13 +39,15 @@ pub trait Life: Send {
 
 /// Gives signs of life over one stream, every `interval` and whenever there is news, until it breaks.
 ///
-/// Errors: why it broke; the controller's own error, or NETWORK_EXCEPTION. `Ok` only after [`Life::news`] broke off.
+/// Errors: why it broke; the controller's own error, STALE_CONTROLLER_EPOCH, or NETWORK_EXCEPTION.
+/// `Ok` only after [`Life::news`] broke off.
 pub async fn live<L: Life>(
     controllers: &ControllerClient,
     interval: Duration,
     life: &mut L,
 ) -> Result<(), Error> {
     let (address, client) = controllers.candidate()?;
+    controllers.check_history(&address).await?;
     let (sender, receiver) = mpsc::channel(4);
     let failed = |status: Status| {
         controllers.learn(&address, &status);

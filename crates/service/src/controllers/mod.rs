@@ -3,6 +3,7 @@
 //! What a message means is decided by [`semel_metadata::Session`] and by the controller; this only carries.
 
 mod client;
+mod history;
 mod life;
 mod proofs;
 mod watcher;

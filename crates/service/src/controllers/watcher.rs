@@ -103,7 +103,8 @@ impl MetadataWatcher {
         self.controllers.set_unreadable(None);
         self.silence = SILENCE;
         match self.session.receive(message) {
-            Ok(_) => {
+            Ok(changes) => {
+                self.controllers.saw(self.session.image(), &changes);
                 self.controllers.observe(self.session.controller_epoch());
                 let controllers = self.session.image().controllers();
                 self.controllers.learned_controllers(controllers.map(|known| &*known.grpc_address));
@@ -128,6 +129,7 @@ impl MetadataWatcher {
 
     async fn open(&self) -> Result<Stream, Error> {
         let (address, mut client) = self.controllers.candidate()?;
+        self.controllers.check_history(&address).await?;
         let request = WatchMetadataRequest { after_index: self.session.subscribe_from().get() };
         match tokio::time::timeout(ANSWER_WITHIN, client.watch_metadata(request)).await {
             Ok(Ok(response)) => {

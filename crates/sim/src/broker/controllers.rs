@@ -6,6 +6,7 @@ use semel_control::{
     Error, Reply, Request,
     ops::{
         heartbeat::{Heartbeat, HeartbeatAnswer},
+        inventory::ReportInventory,
         register_broker::{RegisterBroker, Registered},
     },
 };
@@ -118,6 +119,13 @@ impl Running {
             want_fence: false,
             want_shutdown: self.stops_at.is_some(),
         };
+        let history = self.controllers.session.image().history();
+        if let Some(restore) = history.restore().filter(|_| history.awaits_inventory(self.id)) {
+            // A backup is restored here only while it has every partition where it is.
+            let (broker, epoch) = (self.id, self.registration.epoch);
+            let inventory = ReportInventory { broker, epoch, restore: restore.index, logs: [].into() };
+            self.controllers.ask(Request::ReportInventory(inventory), world);
+        }
         let interval = world.settings.heartbeat;
         self.controllers.beat(Message::Beat(beat), interval, world);
     }

@@ -1,0 +1,51 @@
+//! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it.
+
+use std::sync::Arc;
+
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Partitions;
+use semel_metadata::ClusterImage;
+use semel_proto::{
+    internal::v1::{ReportInventoryRequest, report_inventory_request::Log},
+    metadata::topic_id_bytes,
+};
+use semel_service::controllers::RECONNECT_PAUSE;
+
+/// Runs for as long as the broker.
+pub(crate) async fn report(membership: Arc<Membership>, partitions: Arc<Partitions>) {
+    let mut applied = membership.metadata.follow();
+    loop {
+        let image = membership.metadata.image();
+        // Logs that were found at the start are set aside with the first image that has this registration.
+        if image.history().awaits_inventory(membership.id)
+            && image.has_registration(membership.id, membership.registration.epoch())
+        {
+            if let Err(error) = send(&membership, partitions.clone(), image).await {
+                tracing::debug!(error = format!("{error:#}"), "cannot report the inventory yet");
+            }
+            tokio::time::sleep(RECONNECT_PAUSE * 4).await;
+        } else {
+            // The sender lives in the membership.
+            let _ = applied.changed().await;
+        }
+    }
+}
+
+async fn send(
+    membership: &Membership,
+    partitions: Arc<Partitions>,
+    image: Arc<ClusterImage>,
+) -> anyhow::Result<()> {
+    let restore_index = image.history().restore().map_or(0, |restore| restore.index.get());
+    let logs = tokio::task::spawn_blocking(move || partitions.unassigned_logs(&image)).await??;
+    let request = ReportInventoryRequest {
+        broker_id: membership.id.get(),
+        broker_epoch: membership.registration.epoch().get(),
+        restore_index,
+        logs: logs
+            .iter()
+            .map(|id| Log { topic_id: topic_id_bytes(id.topic), partition: id.partition.get() })
+            .collect(),
+    };
+    Ok(membership.controller.report_inventory(request).await?)
+}

@@ -1,0 +1,156 @@
+//! Restored metadata finds its partitions where they are.
+//!
+//! After a recovery each broker reports the logs that it holds and that the metadata does not assign to it. It is added to those
+//! partitions, opens the logs and reports on them like any replica. The election then takes away the replicas that had nothing.
+
+use std::collections::BTreeSet;
+
+use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Record, Topic, history::Restore};
+use semel_model::{
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId,
+    TopicPartition,
+};
+use semel_rsm::{Ctx, Outcome};
+
+use crate::{
+    election::{Draft, settle_one},
+    error::Error,
+    machine::{Changes, Control, Reply},
+    ops::coordinators::settle_all,
+    recovery::unlocated,
+};
+
+/// One broker's logs that are not assigned to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportInventory {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its broker epoch.
+    pub epoch: BrokerEpoch,
+    /// The index of the recovery that it answers.
+    pub restore: MetadataIndex,
+    /// The logs.
+    pub logs: BTreeSet<TopicPartition>,
+}
+
+impl Control {
+    /// Errors: [`Error::StaleBrokerEpoch`].
+    pub(crate) fn report_inventory(
+        &self,
+        ctx: &Ctx,
+        request: &ReportInventory,
+    ) -> Result<Outcome<Self>, Error> {
+        let broker = request.broker;
+        self.live_broker(broker, request.epoch)?;
+        let mut changes = Changes::on(self, ctx);
+        let is_awaited = |one: &&Restore| one.index == request.restore && !one.inventoried.contains(&broker);
+        if let Some(mut restore) = self.image.history().restore().filter(is_awaited).cloned() {
+            let mut budget = self.partition_budget();
+            for id in request.logs.iter().filter(|_| self.image.has_recoveries()) {
+                let Some(topic) = topic(changes.image(), id.topic) else { continue };
+                let has_leases = CoordinatorKind::of_topic(topic.name.as_str()).is_some();
+                let missing = topic.partition_count()..id.partition.0.saturating_add(1);
+                if missing.is_empty() {
+                    add_replica(&mut changes, *id, broker);
+                } else if let Some(left) = budget.partitions.checked_sub(missing.len()) {
+                    budget.partitions = left;
+                    for index in missing {
+                        let partition = TopicPartition { topic: id.topic, partition: PartitionIndex(index) };
+                        add_partition(&mut changes, partition, broker, partition == *id, restore.first_epoch);
+                    }
+                    if has_leases {
+                        settle_all(&mut changes);
+                    }
+                }
+            }
+            restore.inventoried.insert(broker);
+            changes.push(Record::Restore(restore));
+            settle_restored(&mut changes);
+        }
+        Ok(changes.finish(false, Reply::Done))
+    }
+}
+
+fn topic(image: &ClusterImage, id: TopicId) -> Option<&Topic> {
+    image.topic(id).or_else(|| Some(&image.trashed(id)?.topic))
+}
+
+/// A partition that has been led since the recovery stays as it is, and the broker keeps its log aside.
+fn add_replica(changes: &mut Changes<'_>, id: TopicPartition, broker: BrokerId) {
+    let image = changes.image();
+    let Some(current) = topic(image, id.topic).and_then(|topic| topic.partition(id.partition)) else {
+        return;
+    };
+    if current.replicas.contains(&broker) || !is_restored(image, id) {
+        return;
+    }
+    let next = Partition {
+        // First, so that it wins among logs that are all empty.
+        replicas: [&[broker][..], &current.replicas[..]].concat().into(),
+        adding_replicas: [&[broker][..], &current.adding_replicas[..]].concat().into(),
+        partition_epoch: current.partition_epoch.next(),
+        ..current.clone()
+    };
+    changes.push(Record::PartitionState(next.to_state(id)));
+}
+
+/// One that was added after the copy was taken. A topic has no gaps, so `broker` also stands in where it has no log.
+fn add_partition(changes: &mut Changes<'_>, id: TopicPartition, broker: BrokerId, has_log: bool, epoch: i32) {
+    let state = Partition {
+        replicas: [broker].into(),
+        isr: [broker].into(),
+        leader: None,
+        leader_epoch: LeaderEpoch(epoch),
+        partition_epoch: PartitionEpoch(epoch),
+        adding_replicas: has_log.then_some(broker).into_iter().collect(),
+        removing_replicas: [].into(),
+        elr: [].into(),
+    };
+    unlocated(id, state).into_iter().for_each(|record| changes.push(record));
+}
+
+pub(crate) fn is_restored(image: &ClusterImage, id: TopicPartition) -> bool {
+    image.recovery(id).is_some_and(|recovery| recovery.restored)
+}
+
+/// Elects where nobody is waited for any more.
+pub(crate) fn settle_restored(changes: &mut Changes<'_>) {
+    let image = changes.image().clone();
+    for (id, _) in image.recoveries().filter(|(_, recovery)| recovery.restored) {
+        if let Some(state) = image.partition(id) {
+            settle_one(changes, id, Draft::of(state.clone()));
+        }
+    }
+}
+
+/// Leaves a restored partition with the replicas that have its log, and with as many others as it needs to have its former number.
+pub(crate) fn keep_holders(
+    image: &ClusterImage,
+    id: TopicPartition,
+    state: &mut Partition,
+    isr: &[BrokerId],
+) {
+    let exists =
+        |broker: &BrokerId| image.history().restore().is_none_or(|restore| restore.has_broker(*broker));
+    let is_added = |broker: &BrokerId| state.adding_replicas.contains(broker);
+    let may_hold = |broker: &BrokerId| match image.log_reports(id).find(|(of, _)| of == broker) {
+        Some((_, report)) => {
+            isr.contains(broker) || is_added(broker) || report.log.log_end_offset().get() > 0
+        }
+        None => exists(broker),
+    };
+    let (mut kept, mut empty): (Vec<BrokerId>, Vec<BrokerId>) =
+        state.replicas.iter().copied().partition(may_hold);
+    empty.sort_by_key(|broker| (!exists(broker), state.removing_replicas.contains(broker)));
+    let lacking = (state.replicas.len() - state.adding_replicas.len()).saturating_sub(kept.len());
+    kept.extend(empty.into_iter().take(lacking));
+
+    let among =
+        |brokers: &[BrokerId]| brokers.iter().copied().filter(|one| kept.contains(one)).collect::<Vec<_>>();
+    let (mut replicas, removing) = (among(&state.replicas), among(&state.removing_replicas));
+    replicas.sort_by_key(|broker| (removing.contains(broker), is_added(broker)));
+    // Only a reassignment that was under way in the copy, and has not ended since, goes on.
+    let adding = if removing.is_empty() { Vec::new() } else { among(&state.adding_replicas) };
+    (state.replicas, state.adding_replicas, state.removing_replicas) =
+        (replicas.into(), adding.into(), removing.into());
+}

@@ -1,0 +1,267 @@
+//! Which history the metadata has, so that a node can tell it from a backup that went on differently.
+//!
+//! Indexes and controller epochs do not tell: controllers that start on a backup count through the same ones again. So each
+//! leadership of the controllers draws an id, the metadata keeps the latest of them, and a node remembers the one in which it last
+//! applied a change ([`Seen`]). [`lineage`] compares the two.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use imbl::Vector;
+use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicPartition};
+
+use crate::{Change, ClusterImage, CoordinatorKind, Partition, recovery::LogReport};
+
+/// A node that has missed more leaderships than this is taken to belong.
+const LEADERSHIPS_MAX: usize = 1000;
+/// Only a recovery moves the index this far.
+const RECOVERY_GAP: u64 = 1 << 31;
+
+/// One controller's time as the leader. A recovery counts as one too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leadership {
+    /// Its controller epoch.
+    pub epoch: ControllerEpoch,
+    /// Random, and not 0.
+    pub id: u64,
+    /// The first index that is not of the leadership before it.
+    pub since: MetadataIndex,
+}
+
+/// The last time that the metadata was recovered from a copy, or rebuilt from logs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restore {
+    /// The index that it leapt to.
+    pub index: MetadataIndex,
+    /// Where all epochs went on: above any that a node has reported from before.
+    pub first_epoch: i32,
+    /// Likewise for producer ids.
+    pub first_producer_id: ProducerId,
+    /// The brokers that the cluster had, by the newest metadata that any node has reported from before.
+    pub brokers: BTreeSet<BrokerId>,
+    /// The index of that metadata.
+    pub brokers_as_of: MetadataIndex,
+    /// The brokers that have reported which logs they hold besides those assigned to them.
+    pub inventoried: BTreeSet<BrokerId>,
+}
+
+/// What the metadata keeps of its own past.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// Oldest first.
+    pub(crate) leaderships: Vector<Leadership>,
+    pub(crate) restore: Option<Restore>,
+}
+
+/// What a node remembers of the newest metadata that it has applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Seen {
+    /// Its index; 0 if nothing was seen.
+    pub index: MetadataIndex,
+    /// The id of the leadership that this index is of; 0 below [`crate::version::RECOVERY`].
+    pub leadership: u64,
+    /// The highest controller, leader, partition or lease epoch that it has ever seen.
+    pub epoch_max: i32,
+    /// The first producer id that was not given out.
+    pub next_producer_id: i64,
+    /// The registered brokers.
+    pub brokers: BTreeSet<BrokerId>,
+}
+
+/// How metadata relates to what a node has seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lineage {
+    /// It has all of that.
+    Continued,
+    /// It lacks some, and was recovered since: its ids and epochs are new.
+    Restored,
+    /// It is not as far: it lags, or is a backup.
+    Behind,
+    /// It is as far, by other changes: it is a backup that was started without a recovery.
+    Forked,
+}
+
+/// Whether a node that has `seen` some metadata may follow `image`.
+#[must_use]
+pub fn lineage(image: &ClusterImage, seen: &Seen) -> Lineage {
+    let History { leaderships, restore } = &image.history;
+    let mut from_seen = leaderships.iter().skip_while(|one| one.id != seen.leadership);
+    match (from_seen.next(), from_seen.next()) {
+        (Some(_), Some(next)) if seen.index < next.since => return Lineage::Continued,
+        (Some(last), None) if seen.index <= image.index() && last.epoch == image.controller_epoch() => {
+            return Lineage::Continued;
+        }
+        // Also where another leadership has begun, and is about to say where.
+        (Some(_), None) => return Lineage::Behind,
+        _ => {}
+    }
+    let is_forgotten = leaderships.len() == LEADERSHIPS_MAX
+        && leaderships.front().is_some_and(|first| seen.index < first.since);
+    if restore.as_ref().is_some_and(|restore| seen.index < restore.index) {
+        Lineage::Restored
+    } else if image.index() < seen.index {
+        Lineage::Behind
+    } else if seen.leadership == 0 || is_forgotten || has_leapt(seen.index, image.index()) {
+        Lineage::Continued
+    } else {
+        Lineage::Forked
+    }
+}
+
+/// Whether a recovery lies between two indexes. Below [`crate::version::RECOVERY`] nothing else tells.
+#[must_use]
+pub fn has_leapt(before: MetadataIndex, after: MetadataIndex) -> bool {
+    before > MetadataIndex::ZERO && after.0.saturating_sub(before.0) >= RECOVERY_GAP
+}
+
+impl History {
+    /// The newest leadership that has been recorded.
+    #[must_use]
+    pub fn last_leadership(&self) -> Option<&Leadership> {
+        self.leaderships.back()
+    }
+
+    /// The last recovery.
+    #[must_use]
+    pub fn restore(&self) -> Option<&Restore> {
+        self.restore.as_ref()
+    }
+
+    /// Whether the metadata was restored, and does not know yet which logs this broker holds.
+    #[must_use]
+    pub fn awaits_inventory(&self, broker: BrokerId) -> bool {
+        self.restore().is_some_and(|restore| !restore.inventoried.contains(&broker))
+    }
+
+    pub(crate) fn begin(&mut self, leadership: Leadership) {
+        self.leaderships.push_back(leadership);
+        if self.leaderships.len() > LEADERSHIPS_MAX {
+            self.leaderships.pop_front();
+        }
+    }
+}
+
+impl Restore {
+    /// Whether a node has seen an epoch or a producer id that would be given out again.
+    #[must_use]
+    pub fn is_short_of(&self, seen: &Seen) -> bool {
+        seen.epoch_max >= self.first_epoch || seen.next_producer_id > self.first_producer_id.0
+    }
+
+    /// Whether a node knows better which brokers there were.
+    #[must_use]
+    pub fn has_older_brokers_than(&self, seen: &Seen) -> bool {
+        seen.index > self.brokers_as_of && !seen.brokers.is_empty()
+    }
+
+    /// Whether a broker is part of the cluster, and was not unregistered after the copy was taken.
+    #[must_use]
+    pub fn has_broker(&self, broker: BrokerId) -> bool {
+        self.brokers.contains(&broker) || self.inventoried.contains(&broker)
+    }
+}
+
+impl Default for Seen {
+    fn default() -> Self {
+        Self {
+            index: MetadataIndex::ZERO,
+            leadership: 0,
+            epoch_max: 0,
+            next_producer_id: 0,
+            brokers: BTreeSet::new(),
+        }
+    }
+}
+
+impl Seen {
+    /// Takes note of `image`, which differs from the one before by `changes`.
+    pub fn advance(&mut self, image: &ClusterImage, changes: &[Change]) {
+        let epochs = changes.iter().filter_map(|change| match change {
+            Change::Partition(id) => image.partition(*id).map(highest_epoch),
+            Change::ShardLease(shard) => image.lease(*shard).map(|lease| lease.lease_epoch.0),
+            _ => None,
+        });
+        self.epoch_max = epochs.fold(self.epoch_max.max(image.controller_epoch().0), i32::max);
+        self.next_producer_id = self.next_producer_id.max(image.next_producer_id().0);
+        let last = image.history.last_leadership();
+        // A leadership changes nothing before it is recorded.
+        if image.index() >= self.index && last.is_none_or(|last| last.epoch == image.controller_epoch()) {
+            (self.index, self.leadership) = (image.index(), last.map_or(0, |last| last.id));
+            self.brokers = image.brokers().map(|broker| broker.id).collect();
+        }
+    }
+
+    /// Its stored form: the leadership, the epoch, the producer id, each broker, and last the index.
+    #[must_use]
+    pub fn to_numbers(&self) -> Vec<u64> {
+        let number = |signed: i64| u64::try_from(signed).unwrap_or(0);
+        let head = [self.leadership, number(self.epoch_max.into()), number(self.next_producer_id)];
+        let brokers = self.brokers.iter().map(|broker| number(broker.0.into()));
+        head.into_iter().chain(brokers).chain([self.index.0]).collect()
+    }
+
+    /// Reads [`to_numbers`](Self::to_numbers), or the index alone, which earlier releases stored.
+    #[must_use]
+    pub fn from_numbers(numbers: &[u64]) -> Option<Self> {
+        match *numbers {
+            [index] => Some(Self { index: MetadataIndex(index), ..Self::default() }),
+            [leadership, epoch_max, next_producer_id, ref brokers @ .., index] => Some(Self {
+                index: MetadataIndex(index),
+                leadership,
+                epoch_max: epoch_max.try_into().ok()?,
+                next_producer_id: next_producer_id.try_into().ok()?,
+                brokers: brokers
+                    .iter()
+                    .map(|id| i32::try_from(*id).ok().map(BrokerId))
+                    .collect::<Option<_>>()?,
+            }),
+            _ => None,
+        }
+    }
+}
+
+impl ClusterImage {
+    /// What the metadata keeps of its own past.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn history(&self) -> &History {
+        &self.history
+    }
+
+    /// The highest controller, leader, partition or lease epoch. Visits every partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn epoch_max(&self) -> i32 {
+        let topics = self.topics().chain(self.trash().map(|trashed| &trashed.topic));
+        let partitions = topics.flat_map(|topic| &topic.partitions).map(highest_epoch);
+        let leases = CoordinatorKind::ALL.into_iter().flat_map(|kind| self.leases(kind));
+        partitions.chain(leases.map(|lease| lease.lease_epoch.0)).fold(self.controller_epoch().0, i32::max)
+    }
+
+    /// Whom the election of a partition in restored metadata waits for, given the `unreported` replicas.
+    ///
+    /// Any broker may hold its log by now. One that is down is waited for only if there is a sign that the partition has moved.
+    pub(crate) fn awaited_after_restore(
+        &self,
+        id: TopicPartition,
+        state: &Partition,
+        mut unreported: Vec<BrokerId>,
+    ) -> Vec<BrokerId> {
+        let Some(restore) = self.history.restore() else { return unreported };
+        let is_empty = |(_, report): (BrokerId, &LogReport)| report.log.log_end_offset().get() == 0;
+        let may_have_moved = state.is_reassigning()
+            || self.log_reports(id).any(is_empty)
+            || state.replicas.iter().any(|broker| !restore.has_broker(*broker));
+        unreported.retain(|broker| restore.has_broker(*broker));
+        let others =
+            restore.brokers.difference(&restore.inventoried).filter(|one| !state.replicas.contains(one));
+        unreported.extend(others.filter(|broker| may_have_moved || self.is_alive(**broker)));
+        unreported
+    }
+}
+
+fn highest_epoch(partition: &Partition) -> i32 {
+    partition.leader_epoch.0.max(partition.partition_epoch.0)
+}

@@ -1,0 +1,202 @@
+//! Comparing the reports of a partition's replicas.
+//!
+//! A *witness* is a replica in the ISR or the ELR that can say where its log ended, so that every committed record lies before that tip.
+//! The log with the highest epoch and end is not always the most complete one: it may hold an uncommitted write of a deposed leader
+//! where a witness has a committed record (figure 8 of the Raft paper). So a candidate must contain the witnesses' tip, and all that
+//! any replica knows as committed.
+
+use std::cmp::Reverse;
+
+use semel_model::{BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, TopicPartition};
+
+use super::{LogReport, ReplicaLog};
+use crate::{ClusterImage, Partition};
+
+/// Who can lead a partition that has no leader, and at what price.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Assessment {
+    /// The most complete replica that is online and has reported.
+    pub candidate: Option<BrokerId>,
+    /// Whether the controller elects it by itself.
+    pub verdict: Verdict,
+    /// The replicas without a report that counts: their brokers are down, they are offline, or they are about to report.
+    pub awaited: Vec<BrokerId>,
+    /// How many offsets a replica has reported as committed and the candidate lacks.
+    pub lost_offsets: i64,
+    /// Whether more than these may be lost, as no replica that had every committed record can say where its log ended.
+    pub may_lose_more: bool,
+}
+
+/// Whether a partition's candidate is elected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Yes: it has every committed record, even if one replica's files are damaged.
+    Safe,
+    /// Yes, after the timeout: it has all that the only witness has, which was recovered after a crash.
+    Unverified,
+    /// Yes, but records may be lost that the topic's durability did not protect, or that restored metadata does not know of.
+    Lossy,
+    /// Not yet: other replicas are waited for, until `semel.unclean.recovery.timeout.ms` at the latest.
+    Waiting,
+    /// No: acknowledged records may be lost. It takes a replica that has them, or an unclean election.
+    NeedsOperator,
+}
+
+/// The assessment of a partition that has no leader; `None` if it has one.
+#[must_use]
+pub fn assess(image: &ClusterImage, id: TopicPartition) -> Option<Assessment> {
+    let state = image.partition(id).filter(|state| state.leader.is_none())?;
+    Some(assess_state(image, id, state))
+}
+
+/// As [`assess`], with the replicas, ISR and ELR of `state`.
+#[must_use]
+pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition) -> Assessment {
+    let recovery = image.recovery(id);
+    let is_restored = recovery.is_some_and(|recovery| recovery.restored);
+    let is_objector = |broker: &BrokerId| recovery.is_some_and(|one| one.objections.contains_key(broker));
+    let unclean_epoch = recovery.and_then(|recovery| recovery.unclean_epoch);
+    let replicas: Vec<Reported<'_>> = (state.replicas.iter())
+        .filter_map(|&broker| {
+            let (_, report) = image.log_reports(id).find(|(of, _)| *of == broker)?;
+            let is_running =
+                image.broker(broker).is_some_and(|one| one.is_alive() && one.epoch == report.broker_epoch);
+            let had_all = !is_restored && (state.isr.contains(&broker) || state.elr.contains(&broker));
+            let is_overruled =
+                !had_all && unclean_epoch.is_some_and(|epoch| report.log.tip().leader_epoch < epoch);
+            let is_online = is_running && !image.is_offline(id, broker);
+            Some(Reported { broker, report, is_online, had_all, is_overruled })
+        })
+        .collect();
+    let online = || replicas.iter().filter(|one| one.is_online);
+    let awaited: Vec<BrokerId> =
+        state.replicas.iter().copied().filter(|broker| online().all(|one| one.broker != *broker)).collect();
+    let awaited = if is_restored { image.awaited_after_restore(id, state, awaited) } else { awaited };
+
+    let witnesses: Vec<(&Reported<'_>, EpochEnd)> =
+        online().filter_map(|one| Some((one, one.witnessed()?))).collect();
+    // A complete witness proves that whatever another has beyond it was not committed.
+    let proof = witnesses.iter().max_by_key(|(one, tip)| (one.is_complete(), order(*tip)));
+    let has_proof = |log: &ReplicaLog| proof.is_none_or(|(_, tip)| contains(log, *tip));
+    let lost_by = |log: &ReplicaLog| {
+        let claims = replicas.iter().filter(|one| !one.is_overruled);
+        claims.map(|one| committed_lacking(log, &one.report.log)).max().unwrap_or(0)
+    };
+    let is_proven = proof.is_some_and(|(one, _)| one.is_complete());
+    let is_contested = recovery.is_some_and(|recovery| !recovery.objections.is_empty());
+    let best = online().min_by_key(|one| {
+        let log = &one.report.log;
+        let is_stopping = image.broker(one.broker).is_some_and(|broker| broker.shutting_down);
+        // Where the ISR can be believed, it is: an uncommitted tail is not worth a leader from outside it.
+        let is_outsider = !one.had_all && (one.is_overruled || is_proven && !is_contested);
+        let rank = (lost_by(log), log.is_damaged, is_outsider, Reverse(order(log.tip())));
+        (!has_proof(log), rank, is_stopping, log.completeness.is_incomplete(), !one.had_all)
+    });
+    let Some(best) = best else {
+        let verdict = if replicas.is_empty() { Verdict::Waiting } else { Verdict::NeedsOperator };
+        return Assessment { candidate: None, verdict, awaited, lost_offsets: 0, may_lose_more: true };
+    };
+
+    let log = &best.report.log;
+    let (lost_offsets, has_all_reports) = (lost_by(log), awaited.is_empty());
+    let has_timed_out = proof.map_or(best, |(one, _)| one).report.has_timed_out;
+    let has_waited = has_all_reports || has_timed_out;
+    let is_about_to_report = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+    let is_unsynced = |one: &&Reported<'_>| one.report.log.completeness == Completeness::Unsynced;
+    let intact = witnesses.iter().filter(|(one, _)| !is_unsynced(one)).count();
+    let verdict = if proof.is_none() || !has_proof(log) {
+        let is_intact = has_all_reports && lost_offsets == 0 && !log.completeness.is_incomplete();
+        if is_restored && is_intact {
+            Verdict::Lossy
+        } else if !has_timed_out && awaited.iter().any(is_about_to_report) {
+            Verdict::Waiting
+        } else {
+            Verdict::NeedsOperator
+        }
+    } else if !has_waited
+        && (log.is_damaged || awaited.iter().any(|one| is_objector(one) && is_about_to_report(one)))
+    {
+        Verdict::Waiting
+    } else if is_proven {
+        // A replica that knows more as committed keeps it, and objects.
+        Verdict::Safe
+    } else if intact == 0 {
+        if has_waited { Verdict::Lossy } else { Verdict::Waiting }
+    } else if lost_offsets > 0 {
+        Verdict::NeedsOperator
+    } else if intact > 1 || has_all_reports {
+        Verdict::Safe
+    } else if has_timed_out {
+        Verdict::Unverified
+    } else {
+        Verdict::Waiting
+    };
+    let beyond_tip =
+        proof.filter(|_| !has_proof(log)).map_or(0, |(_, tip)| tip.end_offset.since(log.log_end_offset()));
+    Assessment {
+        candidate: Some(best.broker),
+        verdict,
+        awaited,
+        lost_offsets: lost_offsets.max(beyond_tip),
+        may_lose_more: intact == 0 && !(is_restored && has_all_reports),
+    }
+}
+
+/// A replica that has reported.
+struct Reported<'a> {
+    broker: BrokerId,
+    report: &'a LogReport,
+    is_online: bool,
+    /// It is in the ISR or the ELR.
+    had_all: bool,
+    /// Its log is from before an unclean election, so what it knows as committed may have been given up.
+    is_overruled: bool,
+}
+
+impl Reported<'_> {
+    /// The tip before which every committed record lies, if it is a witness.
+    fn witnessed(&self) -> Option<EpochEnd> {
+        match self.report.log.completeness {
+            _ if !self.had_all => None,
+            Completeness::Incomplete { tip, .. } => tip,
+            Completeness::Complete | Completeness::Unverified | Completeness::Unsynced => {
+                Some(self.report.log.tip())
+            }
+        }
+    }
+
+    fn is_complete(&self) -> bool {
+        self.report.log.completeness == Completeness::Complete
+    }
+}
+
+fn order(tip: EpochEnd) -> (LeaderEpoch, Offset) {
+    (tip.leader_epoch, tip.end_offset)
+}
+
+/// Whether `log` has, or has deleted, all of a log with this tip. A leader epoch has one writer, so two logs that share a record of it
+/// are the same up to there.
+fn contains(log: &ReplicaLog, tip: EpochEnd) -> bool {
+    let has_epoch = |own: &EpochEnd| own.leader_epoch == tip.leader_epoch && own.end_offset >= tip.end_offset;
+    tip.end_offset <= log.epochs_start
+        || log.epochs.iter().any(has_epoch)
+        || tip.leader_epoch == LeaderEpoch::NONE && tip.end_offset <= log.log_end_offset()
+}
+
+/// How many of the offsets that `other` knows as committed `log` lacks, or has other records at.
+fn committed_lacking(log: &ReplicaLog, other: &ReplicaLog) -> i64 {
+    let in_both = log.epochs.iter().rev().find_map(|own| {
+        let theirs = other.epochs.iter().find(|theirs| theirs.leader_epoch == own.leader_epoch)?;
+        Some(own.end_offset.min(theirs.end_offset))
+    });
+    let shorter_end = log.log_end_offset().min(other.log_end_offset());
+    // Before the epochs that both have reported, nothing says that they differ.
+    let same_until = in_both.unwrap_or(log.epochs_start.max(other.epochs_start).min(shorter_end));
+    let committed = match other.completeness {
+        Completeness::Incomplete { high_watermark, .. } => high_watermark.max(other.high_watermark),
+        Completeness::Complete | Completeness::Unverified | Completeness::Unsynced => other.high_watermark,
+    };
+    let has_until = if same_until >= other.log_end_offset() { log.log_end_offset() } else { same_until };
+    committed.since(has_until).max(0)
+}

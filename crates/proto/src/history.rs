@@ -1,0 +1,81 @@
+//! The metadata's history, to and from its stored and sent form.
+
+use std::collections::BTreeSet;
+
+use semel_metadata::history::{Leadership, Restore, Seen};
+use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId};
+
+use crate::internal::v1 as pb;
+
+impl From<&Leadership> for pb::Leadership {
+    fn from(leadership: &Leadership) -> Self {
+        Self { controller_epoch: leadership.epoch.0, id: leadership.id, since_index: leadership.since.0 }
+    }
+}
+
+impl From<pb::Leadership> for Leadership {
+    fn from(leadership: pb::Leadership) -> Self {
+        let pb::Leadership { controller_epoch, id, since_index } = leadership;
+        Self { epoch: ControllerEpoch(controller_epoch), id, since: MetadataIndex(since_index) }
+    }
+}
+
+impl From<&Restore> for pb::Restore {
+    fn from(restore: &Restore) -> Self {
+        Self {
+            index: restore.index.0,
+            first_epoch: restore.first_epoch,
+            first_producer_id: restore.first_producer_id.0,
+            broker_ids: numbers(&restore.brokers),
+            brokers_index: restore.brokers_as_of.0,
+            inventoried_broker_ids: numbers(&restore.inventoried),
+        }
+    }
+}
+
+impl From<pb::Restore> for Restore {
+    fn from(restore: pb::Restore) -> Self {
+        Self {
+            index: MetadataIndex(restore.index),
+            first_epoch: restore.first_epoch,
+            first_producer_id: ProducerId(restore.first_producer_id),
+            brokers: brokers(restore.broker_ids),
+            brokers_as_of: MetadataIndex(restore.brokers_index),
+            inventoried: brokers(restore.inventoried_broker_ids),
+        }
+    }
+}
+
+/// Without the cluster's id.
+impl From<&Seen> for pb::CheckHistoryRequest {
+    fn from(seen: &Seen) -> Self {
+        Self {
+            cluster_id: String::new(),
+            metadata_index: seen.index.0,
+            leadership_id: seen.leadership,
+            epoch_max: seen.epoch_max,
+            next_producer_id: seen.next_producer_id,
+            broker_ids: numbers(&seen.brokers),
+        }
+    }
+}
+
+impl From<pb::CheckHistoryRequest> for Seen {
+    fn from(request: pb::CheckHistoryRequest) -> Self {
+        Self {
+            index: MetadataIndex(request.metadata_index),
+            leadership: request.leadership_id,
+            epoch_max: request.epoch_max,
+            next_producer_id: request.next_producer_id,
+            brokers: brokers(request.broker_ids),
+        }
+    }
+}
+
+fn numbers(brokers: &BTreeSet<BrokerId>) -> Vec<i32> {
+    brokers.iter().map(|broker| broker.0).collect()
+}
+
+fn brokers(numbers: Vec<i32>) -> BTreeSet<BrokerId> {
+    numbers.into_iter().map(BrokerId).collect()
+}
