@@ -60,6 +60,10 @@ impl<D: Disk> PartitionLog<D> {
         if base_offset != log_end_offset {
             return Err(AppendError::Discontiguous { log_end_offset, found: base_offset });
         }
+        let size = batch.header.size_in_bytes();
+        if size > self.config.segment_bytes as usize {
+            return Err(AppendError::RecordListTooLarge { size, segment_bytes: self.config.segment_bytes });
+        }
         let header = batch.header.stamped(base_offset, leader_epoch);
         self.prepare(&header, now, producers)?;
         let head = batch.stamped_head(base_offset, leader_epoch);
@@ -71,7 +75,8 @@ impl<D: Disk> PartitionLog<D> {
     /// Appends batches that a leader has stamped, as they are; they must be whole, and go on where the log ends or,
     /// if the leader's log is compacted, later. Appends all of them or, on an error, those before the one it tells of.
     ///
-    /// Checks the checksums: what is damaged on the way must not be stored.
+    /// Checks the checksums: what is damaged on the way must not be stored. A batch larger than `segment.bytes`, which may have
+    /// been lowered since the leader took it, gets a segment of its own.
     /// Errors: also [`AppendError::Corrupt`].
     pub fn append_as_follower(
         &mut self,
@@ -125,9 +130,6 @@ impl<D: Disk> PartitionLog<D> {
             return Err(AppendError::LogFailed);
         }
         let size = header.size_in_bytes();
-        if size > self.config.segment_bytes as usize {
-            return Err(AppendError::RecordListTooLarge { size, segment_bytes: self.config.segment_bytes });
-        }
         let mut latest = self.latest_epoch();
         if header.leader_epoch < latest && self.epochs.truncate_from_end(self.log_end_offset()) {
             // An epoch was assigned that wrote nothing here, and a later leader may still send what an earlier one wrote from here on.
@@ -216,7 +218,7 @@ impl<D: Disk> PartitionLog<D> {
                 let _ = active.times.persist(&self.disk);
             }
         }
-        // `must_roll` keeps the size within `segment_bytes`, which is at most `i32::MAX`.
+        // `must_roll` keeps the size within `segment_bytes` or that of one batch: at most `i32::MAX`.
         active.size += header.size_in_bytes() as u32;
         Appended {
             base_offset: header.base_offset,

@@ -290,3 +290,15 @@ fn slices_outlive_deletion() {
     assert_eq!(slice.read().unwrap(), before);
     assert!(log.read(Offset(0), 300, Offset(40), true).is_err());
 }
+
+#[test]
+fn a_follower_takes_a_batch_that_is_larger_than_its_segments() {
+    let (from, to) = (disk(1), disk(2));
+    let (mut leader, mut follower) = (fresh(&from, Config::default()), fresh(&to, small()));
+    for size in [10, 3000, 10] {
+        append(&mut leader, &batch(NOW.get(), 1, size)).unwrap();
+    }
+    let batches = leader.read(Offset(0), 1 << 20, Offset(3), true).unwrap().read().unwrap();
+    follower.append_as_follower(&batches, NOW, &no_producers, &mut |_, _| {}).unwrap();
+    assert_eq!((contents(&follower), follower.segment_count()), (contents(&leader), 3));
+}
