@@ -99,3 +99,42 @@ fn the_only_replica_hides_nothing_but_the_damaged_batch() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn no_consumer_gets_a_damaged_batch_from_a_quiet_broker() -> Result<()> {
+    // A record, and the base offset, which no client can check.
+    for place in [PLACES[1], 7] {
+        let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
+        flip(&cluster.path("b1/t-0"), 3 * size + place)?;
+        let read = cluster.semel(30, &["consume", "t", "--from", "beginning", "-e", "-f", "%o\\n"])?.ok()?;
+        ensure!(read.lines().eq((0..BATCHES).map(|offset| offset.to_string())), "{read}");
+        await_mended(&cluster, 0)?;
+        cluster.stop()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_missing_first_segment_is_refilled_and_moves_no_log_start() -> Result<()> {
+    let (mut cluster, _) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
+    cluster.stop_broker(0)?;
+    std::fs::remove_file(cluster.path("b1/t-0/00000000000000000000.log"))?;
+    cluster.start_broker(0)?;
+    cluster.await_same_bytes("t", 0)?;
+    cluster.await_in_sync("t", 3)?;
+    let mut conn = Conn::open(cluster.kafka_of(cluster.leader_of("t", 0)?))?;
+    assert_eq!(batches(&conn.read_all("t", 0)?).count(), BATCHES);
+    cluster.stop()
+}
+
+#[test]
+fn a_leader_learns_of_damage_from_the_follower_that_it_feeds() -> Result<()> {
+    let cluster = Cluster::of(1, 4, &[("semel.log.scrub.interval.ms", "-1")])?;
+    cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2,3"])?.ok()?;
+    let size = fill(cluster.kafka())?;
+    flip(&cluster.path("b1/t-0"), 23 * size + PLACES[1])?;
+    cluster.semel(30, &["topic", "reassign", "t", "-p", "0", "--replicas", "1,2,3,4"])?.ok()?;
+    cluster.await_same_bytes("t", 0)?;
+    cluster.await_in_sync("t", 4)?;
+    cluster.stop()
+}

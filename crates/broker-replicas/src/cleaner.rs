@@ -45,7 +45,7 @@ impl Cleaner {
         semel_env::blocking(|| relocations.resume(&partitions));
         let stopping = Arc::new(AtomicBool::new(false));
         let (kept, stop) = (relocations.clone(), stopping.clone());
-        let thread = std::thread::Builder::new().name("cleaner".to_owned()).spawn(move || {
+        let run = semel_service::critical::thread(move || {
             let mut round = Round::default();
             loop {
                 let mut clean = || clean_one(&partitions, &relocations, &stop, &mut round);
@@ -59,7 +59,8 @@ impl Cleaner {
                     return;
                 }
             }
-        })?;
+        });
+        let thread = std::thread::Builder::new().name("cleaner".to_owned()).spawn(run)?;
         Ok(Self { relocations: kept, stopping, thread })
     }
 
@@ -67,9 +68,7 @@ impl Cleaner {
     pub fn stop(self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.relocations.attention.call(Call::Stop);
-        if self.thread.join().is_err() {
-            tracing::error!("the cleaner thread had panicked");
-        }
+        drop(self.thread.join());
     }
 }
 
@@ -164,6 +163,13 @@ fn clean_one(
                 error = one_line(&error),
                 "compaction failed, will retry"
             );
+            if matches!(error, CleanError::Batch { .. } | CleanError::Read(_)) {
+                crate::scrubber::scrub_log(&partition, &mut |_| !stop.load(Ordering::Relaxed));
+                // A damaged log is not planned for until it is repaired.
+                if !partition.damaged().is_empty() {
+                    return true;
+                }
+            }
             // It would be the dirtiest again, and no other log would ever be cleaned.
             round.resting.insert(partition.id, partitions.clock.monotonic_stamp().plus(REST_AFTER_ERROR));
             return true;

@@ -2,7 +2,7 @@
 
 use semel_service::metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
 
-use crate::producer_budget::ProducerBudget;
+use crate::{partition::ReadChecks, producer_budget::ProducerBudget};
 
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {
@@ -28,6 +28,7 @@ pub struct PartitionMetrics {
     pub(crate) isr_shrinks: IntCounter,
     pub(crate) isr_expands: IntCounter,
     pub(crate) producers: ProducerBudget,
+    pub(crate) read_checks: ReadChecks,
     pub(crate) stepped_out: IntCounter,
     pub(crate) scrubbed_bytes: IntCounter,
 }
@@ -38,6 +39,7 @@ impl PartitionMetrics {
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
             producers: ProducerBudget::new(registry, producers_max),
+            read_checks: ReadChecks::default(),
             stepped_out: registry.counter(
                 "damaged_replicas_given_up_total",
                 "Replicas here that left the in-sync replicas because their logs were damaged",

@@ -1,9 +1,10 @@
-//! The search for damage where nobody reads: one thread that checks every closed segment against its checksums, slowly.
+//! The search for damage where nobody reads: one thread that checks every file of every log, slowly.
 //!
-//! Batches leave for consumers unread, so without it rot in a leader's records would show only to them.
+//! Damaged batches are noted, and make their replica step out; whatever is derived from intact ones is repaired in place.
 
 use std::{io, sync::Arc, thread::JoinHandle, time::Duration};
 
+use semel_log::{ReadError, StorageError};
 use semel_metadata::config::broker::SEMEL_LOG_SCRUB_INTERVAL_MS;
 use semel_model::{Offset, causes::one_line};
 
@@ -35,7 +36,7 @@ impl Scrubber {
         let (metrics, seed) = (partitions.metrics.clone(), partitions.entropy.next_u64());
         let attention = Arc::new(Attention::default());
         let mut pace = Pace { attention: attention.clone(), metrics, unrested: 0, is_stopped: false };
-        let thread = std::thread::Builder::new().name("scrubber".to_owned()).spawn(move || {
+        let run = semel_service::critical::thread(move || {
             let (mut began, mut longest) = (partitions.clock.monotonic(), FIRST_PASS);
             while !pace.is_stopped && !pace.attention.wait(LOOK).stop {
                 let now = partitions.clock.monotonic();
@@ -44,16 +45,15 @@ impl Scrubber {
                     pass(&partitions, seed, &mut pace);
                 }
             }
-        })?;
+        });
+        let thread = std::thread::Builder::new().name("scrubber".to_owned()).spawn(run)?;
         Ok(Self { attention, thread })
     }
 
     /// Ends the thread.
     pub fn stop(self) {
         self.attention.call(Call::Stop);
-        if self.thread.join().is_err() {
-            tracing::error!("the scrubber thread had panicked");
-        }
+        drop(self.thread.join());
     }
 }
 
@@ -89,28 +89,53 @@ fn pass(partitions: &Partitions, seed: u64, pace: &mut Pace) {
     let first = usize::try_from(seed % hosted.len().max(1) as u64).unwrap_or(0);
     hosted.rotate_left(first);
     for partition in hosted.iter().filter_map(std::sync::Weak::upgrade) {
-        for base in partition.tend(|_, log| log.segments().collect::<Vec<_>>()).unwrap_or_default() {
-            if let Err(error) = scrub(partitions, &partition, base, pace) {
-                tracing::error!(partition = partition.name(), segment = %base, error = one_line(&error), "cannot read segment");
-            }
+        if pace.is_stopped || interval(partitions).is_none() {
+            return;
         }
-        let go_on = &mut |bytes| interval(partitions).is_some() && pace.allows(bytes);
+        let go_on = &mut |bytes| pace.allows(bytes) && (bytes > 0 || interval(partitions).is_some());
+        scrub_log(&partition, go_on);
         if let Some(Err(error)) = partition.keys().map(|keys| keys.scrub(go_on)) {
             partition.directory().trouble(&error);
         }
     }
 }
 
-fn scrub(partitions: &Partitions, partition: &Partition, base: Offset, pace: &mut Pace) -> io::Result<()> {
+/// Checks a partition's log. `go_on` is told the size of each batch before it is read, and 0 before each segment.
+pub(crate) fn scrub_log(partition: &Partition, go_on: &mut dyn FnMut(usize) -> bool) {
+    let mut scrub = || -> Result<(), ReadError> {
+        for base in partition.tend(|_, log| log.segments().collect::<Vec<_>>()).unwrap_or_default() {
+            if partition.is_offline() || !go_on(0) {
+                return Ok(());
+            }
+            scrub_segment(partition, base, go_on)?;
+        }
+        let repaired =
+            partition.with_store(|store| store.log.repair_state(&|| store.replica.snapshot_producers()));
+        Ok(repaired.unwrap_or(Ok(()))?)
+    };
+    match scrub() {
+        Ok(()) => {}
+        // A drive that refuses a read fails its directory, as it would for a consumer.
+        Err(ReadError::Storage(error)) => partition.directory().trouble(&error),
+        Err(error) => {
+            tracing::warn!(partition = partition.name(), error = one_line(&error), "cannot check the log")
+        }
+    }
+}
+
+fn scrub_segment(
+    partition: &Partition,
+    base: Offset,
+    go_on: &mut dyn FnMut(usize) -> bool,
+) -> Result<(), ReadError> {
     // Each round but the last notes other damage.
-    while !pace.is_stopped
-        && let Some(scrub) =
-            partition.tend(|_, log| log.scrub(base)).transpose().map_err(io::Error::other)?.flatten()
-        && interval(partitions).is_some()
-    {
-        let damaged = scrub.run_paced(&mut |bytes| pace.allows(bytes))?;
+    while let Some(scrub) = partition.tend(|_, log| log.scrub(base)).transpose()?.flatten() {
+        let damaged = scrub.run_paced(go_on).map_err(|cause| {
+            let path = partition.directory().dir.path().join(partition.name());
+            StorageError { doing: "check a segment in", path, cause }
+        })?;
         if partition.tend(|_, log| log.scrubbed(&scrub, damaged)) != Some(true) {
-            break;
+            return partition.tend(|_, log| log.repair_indexes(&scrub)).unwrap_or(Ok(()));
         }
         partition.found_damage();
     }

@@ -327,11 +327,12 @@ impl Feed {
 
     /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
     async fn part(&self, id: TopicPartition, patient: bool) -> Result<Due, (u64, Failure)> {
-        let (core, partition, export, taken) = match self.flows.lock().get(&id) {
+        let (core, partition, export, is_first, taken) = match self.flows.lock().get(&id) {
             Some(flow) => (
                 flow.core,
                 flow.partition.clone(),
                 flow.export.clone(),
+                flow.sent == 0,
                 flow.take_max.map_or(u64::MAX, |max| max.saturating_sub(flow.sent)),
             ),
             None => return Ok(Due::Nothing),
@@ -380,17 +381,15 @@ impl Feed {
         let (batches, next) = match slice {
             None => (Default::default(), next),
             Some(slice) => {
-                let read = if slice.len > READ_IN_PLACE {
-                    let partition = partition.clone();
-                    tokio::task::spawn_blocking(move || partition.read_fed(leader_epoch, &slice, true))
-                        .await
-                        .unwrap_or_else(|panic| Err(panic.into()))
+                let is_large = slice.len > READ_IN_PLACE;
+                let read = move || partition.read_fed_checked(leader_epoch, &slice, is_large, is_first);
+                let read = if is_large {
+                    let read = tokio::task::spawn_blocking(read).await;
+                    read.unwrap_or_else(|panic| Err(storage_failure(&std::io::Error::from(panic))))
                 } else {
-                    partition.read_fed(leader_epoch, &slice, false)
+                    read()
                 };
-                // Who no longer leads may have cut its log and written other batches there while they were read.
-                partition.leads(leader_epoch).map_err(|failure| (number, failure))?;
-                read.map_err(|error| (number, partition.feeding_failed(error)))?
+                read.map_err(|failure| (number, failure))?
             }
         };
         let mut flows = self.flows.lock();

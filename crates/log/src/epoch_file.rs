@@ -2,10 +2,14 @@
 //!
 //! A new epoch need not be in the file before its first batch is acknowledged: recovery finds the epochs of all batches behind the
 //! recovery point. It must be there before that point passes the batch, so a flush writes it.
+//!
+//! The file has no checksum, so a [seal](crate::seal) names one. The new seal is made before the file is replaced and the old one
+//! removed afterwards: whatever a crash leaves has its seal.
 
 use std::{
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use semel_env::Disk;
@@ -13,7 +17,9 @@ use semel_env::Disk;
 use crate::{
     epochs::LeaderEpochs,
     error::{Doing, StorageError},
-    names::LEADER_EPOCHS,
+    names::{LEADER_EPOCHS, SEAL},
+    partition::read_lossy,
+    seal,
 };
 
 /// How far the file is behind a log's epochs.
@@ -23,8 +29,28 @@ pub(crate) struct EpochFile {
     version: u64,
     /// The latest version that the log knows to be in the file.
     stored: u64,
-    /// The version in the file. Held during a write, so that an older one never replaces a newer.
-    written: Arc<Mutex<u64>>,
+    /// Held during a write, so that an older version never replaces a newer.
+    written: Arc<Mutex<Written>>,
+}
+
+/// What is on the disk.
+#[derive(Debug, Default)]
+struct Written {
+    version: u64,
+    is_seal_enabled: bool,
+    /// The checksum that the seal names.
+    seal: Option<u32>,
+}
+
+/// The file as a start found it.
+#[derive(Debug)]
+pub(crate) enum StoredEpochs {
+    /// It is the latest that was written.
+    Sealed(LeaderEpochs),
+    /// Nothing speaks against it.
+    Unsealed(LeaderEpochs),
+    Missing,
+    Damaged,
 }
 
 /// One version of the file's content.
@@ -32,10 +58,56 @@ pub(crate) struct EpochFile {
 pub(crate) struct EpochWrite {
     version: u64,
     text: String,
-    written: Arc<Mutex<u64>>,
+    written: Arc<Mutex<Written>>,
 }
 
 impl EpochFile {
+    /// Reads the file, and holds it against the seals among the directory's `names`.
+    pub(crate) fn open<D: Disk>(
+        disk: &D,
+        dir: &Path,
+        names: &BTreeSet<String>,
+    ) -> Result<(Self, StoredEpochs), StorageError> {
+        let text = read_lossy(disk, &dir.join(LEADER_EPOCHS))?;
+        let seals: Vec<u32> = names
+            .iter()
+            .filter_map(|name| {
+                u32::from_str_radix(name.strip_prefix(SEAL)?.strip_prefix("epochs-")?, 16).ok()
+            })
+            .collect();
+        let matching = text.as_deref().map(checksum).filter(|checksum| seals.contains(checksum));
+        let seal = matching.or(seals.first().copied());
+        for other in seals.iter().filter(|other| Some(**other) != seal) {
+            seal::remove(disk, &seal_path(dir, *other))?;
+        }
+        let stored = match text.as_deref().map(LeaderEpochs::parse) {
+            None => StoredEpochs::Missing,
+            Some(Ok(epochs)) if matching.is_some() && seals.len() == 1 => StoredEpochs::Sealed(epochs),
+            Some(Ok(epochs)) if matching == seal => StoredEpochs::Unsealed(epochs),
+            Some(_) => StoredEpochs::Damaged,
+        };
+        let written = Written { version: 0, is_seal_enabled: !seals.is_empty(), seal };
+        Ok((Self { written: Arc::new(Mutex::new(written)), ..Self::default() }, stored))
+    }
+
+    /// Seals every version from now on, and the one that is there if that can be done.
+    pub(crate) fn enable_seal<D: Disk>(&self, disk: &D, dir: &Path) {
+        let mut written = lock(&self.written);
+        if !std::mem::replace(&mut written.is_seal_enabled, true)
+            && let Ok(Some(text)) = read_lossy(disk, &dir.join(LEADER_EPOCHS))
+        {
+            written.seal =
+                Some(checksum(&text)).filter(|new| seal::create(disk, &seal_path(dir, *new)).is_ok());
+        }
+    }
+
+    /// Whether the file is not what its seal says. Not while it is being written.
+    pub(crate) fn is_damaged<D: Disk>(&self, disk: &D, dir: &Path) -> Result<bool, StorageError> {
+        let Ok(written) = self.written.try_lock() else { return Ok(false) };
+        let Some(seal) = written.seal else { return Ok(false) };
+        Ok(read_lossy(disk, &dir.join(LEADER_EPOCHS))?.as_deref().map(checksum) != Some(seal))
+    }
+
     pub(crate) const fn changed(&mut self) {
         self.version += 1;
     }
@@ -60,12 +132,34 @@ impl EpochFile {
 impl EpochWrite {
     /// This version or a later one is on stable storage when it returns.
     pub(crate) fn store<D: Disk>(&self, disk: &D, dir: &Path) -> Result<(), StorageError> {
-        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
-        if *written < self.version {
-            let path = dir.join(LEADER_EPOCHS);
-            disk.write_atomic(&path, self.text.as_bytes()).doing("write", &path)?;
-            *written = self.version;
+        let mut written = lock(&self.written);
+        if written.version >= self.version {
+            return Ok(());
+        }
+        let new =
+            written.is_seal_enabled.then(|| checksum(&self.text)).filter(|new| written.seal != Some(*new));
+        if let Some(new) = new {
+            seal::create(disk, &seal_path(dir, new))?;
+        }
+        let path = dir.join(LEADER_EPOCHS);
+        disk.write_atomic(&path, self.text.as_bytes()).doing("write", &path)?;
+        written.version = self.version;
+        if let Some(old) = new.and_then(|new| written.seal.replace(new)) {
+            // One that stays is removed by the next start.
+            let _ = seal::remove(disk, &seal_path(dir, old));
         }
         Ok(())
     }
+}
+
+fn lock(written: &Mutex<Written>) -> MutexGuard<'_, Written> {
+    written.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn checksum(text: &str) -> u32 {
+    crc32c::crc32c(text.as_bytes())
+}
+
+fn seal_path(dir: &Path, checksum: u32) -> PathBuf {
+    dir.join(format!("{SEAL}epochs-{checksum:08x}"))
 }

@@ -1,6 +1,7 @@
 //! Which leadership wrote from which offset on (KIP-101): `leader-epoch-checkpoint`.
 
 use semel_model::{EpochEnd, LeaderEpoch, Offset};
+use semel_record::BatchHeader;
 
 use crate::checkpoint;
 
@@ -71,6 +72,19 @@ impl LeaderEpochs {
             0 => LeaderEpoch::NONE,
             after => self.0[after - 1].leader_epoch,
         }
+    }
+
+    /// Whether a batch is of the leadership that wrote its offsets, as far as both tell.
+    pub(crate) fn agrees_with(&self, header: &BatchHeader) -> bool {
+        let known = self.epoch_at(header.last_offset());
+        known == header.leader_epoch || known == LeaderEpoch::NONE || header.leader_epoch == LeaderEpoch::NONE
+    }
+
+    /// The part that speaks of `start..end`.
+    pub(crate) fn between(&self, start: Offset, end: Offset) -> Self {
+        let to = self.0.partition_point(|entry| entry.start_offset < end);
+        let from = self.0[..to].partition_point(|entry| entry.start_offset <= start).saturating_sub(1);
+        Self(self.0[from..to].to_vec())
     }
 
     /// Where `leader_epoch` ends in a log that ends at `log_end_offset`; `None` if that can't be known here.

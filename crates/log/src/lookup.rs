@@ -10,7 +10,7 @@ use crate::{
     error::{ReadError, StorageError},
     partition::PartitionLog,
     read::Place,
-    scan::Headers,
+    scan::{Headers, Stop},
     txn_index::{AbortedTransaction, TxnIndex},
 };
 
@@ -36,14 +36,11 @@ impl<D: Disk> PartitionLog<D> {
             if self.segment_end(base) <= self.log_start_offset {
                 continue;
             }
-            let max = self.segment_max(base)?;
-            if max.timestamp < timestamp {
+            if self.segment_max(base)?.timestamp < timestamp {
                 continue;
             }
             let place = self.place_of(base)?;
-            let before =
-                place.last_time(|entry| entry.timestamp <= timestamp)?.map_or(0, |entry| entry.relative);
-            let from = base.plus(i64::from(before)).max(self.log_start_offset);
+            let from = self.search_start(&place, timestamp)?.max(self.log_start_offset);
             let found = self.first_in(
                 &place,
                 from,
@@ -55,6 +52,17 @@ impl<D: Disk> PartitionLog<D> {
             }
         }
         Ok(None)
+    }
+
+    /// An offset of a segment before which no record is as late as `timestamp`: by its time index, if the log confirms the entry.
+    fn search_start(&self, place: &Place<'_, D>, timestamp: Timestamp) -> Result<Offset, ReadError> {
+        let base = place.base_offset();
+        let Some(entry) = place.last_time(|entry| entry.timestamp <= timestamp)? else { return Ok(base) };
+        let offset = base.plus(i64::from(entry.relative));
+        let is_confirmed = self.locate(place, offset)?.is_some_and(|(_, header)| {
+            (header.last_offset(), header.max_timestamp) == (offset, entry.timestamp)
+        });
+        Ok(if is_confirmed { offset } else { base })
     }
 
     /// The first record that has the largest timestamp of all; `None` if there is no record with a timestamp.
@@ -126,8 +134,8 @@ impl<D: Disk> PartitionLog<D> {
             .file()
             .read_exact_at(&mut bytes, u64::from(position))
             .map_err(|cause| self.read_failed(place.base_offset(), cause))?;
-        Batch::parse(Bytes::from(bytes))
-            .map_err(|cause| ReadError::Batch { offset: header.base_offset, cause })
+        let intact = Batch::parse(Bytes::from(bytes)).ok().filter(|batch| batch.verify_crc().is_ok());
+        intact.ok_or_else(|| self.stopped(place, position, header.base_offset, Stop::Bad))
     }
 
     /// Where `leader_epoch` ends in this log; `None` if that can't be known here (newer than all, or no history).

@@ -29,6 +29,8 @@ pub(crate) const TRUNCATED: &str = "semel-truncated";
 pub(crate) const SET_ASIDE: &str = "semel-set-aside";
 /// Semel's own, there only while compaction swaps segments: which ones are replaced.
 pub(crate) const SWAP: &str = "semel-compaction-swap";
+/// Begins the names of Semel's empty files that vouch for others: see `seal`.
+pub(crate) const SEAL: &str = "semel-seal-";
 /// Semel's own, of a topic that checks idempotency keys: the manifest of their index.
 pub(crate) const KEY_MANIFEST: &str = "semel-keys";
 /// Ends the names of that index's runs.

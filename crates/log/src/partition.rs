@@ -19,13 +19,14 @@ use crate::{
     config::Config,
     epoch_file::EpochFile,
     epochs::LeaderEpochs,
-    error::{Doing, StorageError},
+    error::{Doing, Reach, StorageError},
     flush::Unsynced,
     index::{Growing, OffsetEntry, TimeEntry},
     journal::{DurableEnd, Link},
     keys::Keys,
     names::{self, CORRUPT_RANGES, DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX},
     scan::{MaxTimestamp, Tally},
+    seal::Seals,
     snapshot,
     truncate::Truncated,
     txn_index::{self, TxnIndex},
@@ -51,6 +52,7 @@ pub struct PartitionLog<D: Disk> {
     pub(crate) epochs: LeaderEpochs,
     pub(crate) snapshots: BTreeSet<Offset>,
     pub(crate) keys: Keys<D>,
+    pub(crate) seals: Seals,
     /// Offsets whose bytes are damaged. Behind a lock, as reads find them too.
     pub(crate) corrupt: Mutex<Vec<OffsetRange>>,
     // In memory; the owner writes them to the directory's checkpoints.
@@ -241,6 +243,13 @@ impl<D: Disk> PartitionLog<D> {
         self.epochs.latest().map_or(LeaderEpoch::NONE, |entry| entry.leader_epoch)
     }
 
+    /// Each leader epoch with the offset where it begins, in order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leader_epochs(&self) -> &[crate::EpochEntry] {
+        self.epochs.entries()
+    }
+
     /// How many segments there are, the active one included.
     #[must_use]
     pub fn segment_count(&self) -> usize {
@@ -313,6 +322,11 @@ impl<D: Disk> PartitionLog<D> {
         let _ = write_corrupt(&self.disk, &self.dir, &corrupt);
     }
 
+    /// Whether some of the offsets `from..to` are known to be damaged.
+    pub(crate) fn has_damage(&self, from: Offset, to: Offset) -> bool {
+        self.corrupt().iter().any(|range| range.start < to && range.end > from)
+    }
+
     /// Forgets damage outside of what the log holds.
     pub(crate) fn trim_corrupt(&mut self) {
         let (start, end) = (self.log_start_offset, self.log_end_offset());
@@ -365,6 +379,8 @@ impl<D: Disk> PartitionLog<D> {
             self.snapshots.insert(next_base);
             self.unsynced_snapshots.push(next_base);
         }
+        // First: a closed segment must never have the seal of an earlier state.
+        self.seal_active()?;
         let next = Active::create(&self.disk, &self.dir, next_base, &self.config, now)?;
         self.dir_changes += 1;
         self.replace_active(next);
@@ -454,6 +470,7 @@ impl<D: Disk> PartitionLog<D> {
     /// reads by name has time to finish. Readers that hold the file are never disturbed.
     pub(crate) fn doom_segment(&mut self, base_offset: Offset, now: Timestamp) -> Result<(), StorageError> {
         let due = now.plus(self.config.file_delete_delay_ms);
+        self.unseal(base_offset)?;
         // The log file goes first: indexes without a log are swept at the next start, a log without indexes is a log.
         for kind in [LOG, INDEX, TIME_INDEX, names::TXN_INDEX] {
             let path = self.file_path(base_offset, kind);
@@ -493,6 +510,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         self.active.finish_indexes(&self.disk)?;
         self.active.release();
+        self.seal_active()?;
         self.write_snapshot(self.log_end_offset(), producers)?;
         self.remove_stray_snapshots();
         // A flush does without it on a full disk; a start after a clean stop does not look for epochs in the batches.
@@ -514,14 +532,22 @@ pub(crate) fn add_range(ranges: &mut Vec<OffsetRange>, range: OffsetRange) -> bo
     is_new
 }
 
-pub(crate) fn read_corrupt<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<OffsetRange>, StorageError> {
-    let path = dir.join(CORRUPT_RANGES);
-    let Some(text) = checkpoint::read_text(disk, &path)? else { return Ok(Vec::new()) };
-    checkpoint::parse(&text, |line| {
+/// A small text file; `None` if there is none. One that is no text reads as empty, which no format allows.
+pub(crate) fn read_lossy<D: Disk>(disk: &D, path: &Path) -> Result<Option<String>, StorageError> {
+    match checkpoint::read_text(disk, path) {
+        Err(error) if error.reach() == Reach::Log => Ok(Some(String::new())),
+        read => read,
+    }
+}
+
+/// `None` if the list is damaged itself: the damage has to be found again.
+pub(crate) fn read_corrupt<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Vec<OffsetRange>>, StorageError> {
+    let Some(text) = read_lossy(disk, &dir.join(CORRUPT_RANGES))? else { return Ok(Some(Vec::new())) };
+    let ranges = checkpoint::parse(&text, |line| {
         let (start, end) = checkpoint::pair(line)?;
-        Some(OffsetRange { start: Offset(start), end: Offset(end) })
-    })
-    .map_err(|why| StorageError::invalid("read", &path, why))
+        (start < end).then_some(OffsetRange { start: Offset(start), end: Offset(end) })
+    });
+    Ok(ranges.ok())
 }
 
 pub(crate) fn write_corrupt<D: Disk>(

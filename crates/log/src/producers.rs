@@ -82,7 +82,8 @@ impl<D: Disk> PartitionLog<D> {
         let mut place = self.place_of(from)?;
         loop {
             let start = self.locate_or_damage(&place, from)?;
-            let mut headers = Headers::new(&**place.file(), start, place.size());
+            let limit = self.segment_end(place.base_offset());
+            let mut headers = Headers::new(&**place.file(), start, place.size()).not_beyond(limit);
             let mut expected = from.max(place.base_offset());
             loop {
                 match headers.next() {
@@ -97,7 +98,7 @@ impl<D: Disk> PartitionLog<D> {
                         else {
                             break;
                         };
-                        headers = Headers::new(&**place.file(), position, place.size()).not_below(next);
+                        headers.go_to(position, next);
                     }
                     Err(Stop::Io(cause)) => return Err(self.read_failed(place.base_offset(), cause)),
                 }
@@ -126,20 +127,23 @@ impl<D: Disk> PartitionLog<D> {
     }
 }
 
-/// Reads the control record of the batch at `position`. `None` if it was emptied by compaction or is malformed: what
-/// can't be read can't end a transaction, which then stays open and is seen.
+/// Reads the control record of the batch at `position`. `None` if it was emptied by compaction or is malformed, and [`Stop::Bad`] if it
+/// is damaged: what can't be read can't end a transaction, which then stays open and is seen.
 pub(crate) fn read_control<F: DiskFile>(
     file: &F,
     position: u32,
     header: &BatchHeader,
-) -> io::Result<Option<ControlRecord>> {
+) -> Result<Option<ControlRecord>, Stop> {
     let size = header.size_in_bytes();
     if size > CONTROL_BYTES_MAX {
         return Ok(None);
     }
     let mut bytes = vec![0; size];
-    file.read_exact_at(&mut bytes, u64::from(position))?;
+    file.read_exact_at(&mut bytes, u64::from(position)).map_err(|cause| {
+        if cause.kind() == io::ErrorKind::UnexpectedEof { Stop::Bad } else { Stop::Io(cause) }
+    })?;
     let limits = DecodeLimits { decompressed_bytes_max: CONTROL_BYTES_MAX };
-    let control = Batch::parse(Bytes::from(bytes)).and_then(|batch| ControlRecord::of(&batch, &limits));
-    Ok(control.unwrap_or(None))
+    let batch = Batch::parse(Bytes::from(bytes)).map_err(|_| Stop::Bad)?;
+    batch.verify_crc().map_err(|_| Stop::Bad)?;
+    Ok(ControlRecord::of(&batch, &limits).unwrap_or(None))
 }

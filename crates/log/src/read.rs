@@ -8,7 +8,7 @@ use semel_model::{Offset, OffsetRange};
 use semel_record::BatchHeader;
 
 use crate::{
-    error::ReadError,
+    error::{Reach, ReadError, StorageError},
     index::{Entries, OffsetEntry, TimeEntry, relative},
     partition::PartitionLog,
     scan::{Damage, Headers, Stop},
@@ -106,7 +106,7 @@ impl<D: Disk> Place<'_, D> {
     ) -> Result<Option<OffsetEntry>, ReadError> {
         Ok(match self {
             Self::Active(log) => log.active.index.entries().last_where(holds)?,
-            Self::Closed(warm) => warm.index.last_where(holds)?,
+            Self::Closed(warm) => or_none(warm.index.last_where(holds))?,
         })
     }
 
@@ -116,9 +116,14 @@ impl<D: Disk> Place<'_, D> {
     ) -> Result<Option<TimeEntry>, ReadError> {
         Ok(match self {
             Self::Active(log) => log.active.times.entries().last_where(holds)?,
-            Self::Closed(warm) => warm.times.last_where(holds)?,
+            Self::Closed(warm) => or_none(warm.times.last_where(holds))?,
         })
     }
+}
+
+/// An index whose file has shrunk since it was opened finds nothing: the walk then begins at the segment's start.
+fn or_none<E>(found: Result<Option<E>, StorageError>) -> Result<Option<E>, StorageError> {
+    found.or_else(|error| if error.reach() == Reach::Log { Ok(None) } else { Err(error) })
 }
 
 impl<D: Disk> PartitionLog<D> {
@@ -214,22 +219,23 @@ impl<D: Disk> PartitionLog<D> {
     ) -> Result<Option<(u32, BatchHeader)>, ReadError> {
         let base = place.base_offset();
         let hint = self.cache().hint(base, offset).filter(|position| *position <= place.size());
-        let start = match hint {
-            Some(position) => position,
+        let segment_end = self.segment_end(base);
+        // A batch that claims offsets of another segment would keep its reader waiting for them.
+        let mut headers =
+            Headers::new(&**place.file(), 0, place.size()).not_below(base).not_beyond(segment_end);
+        let mut expected = match hint {
+            Some(position) => {
+                headers.go_to(position, offset);
+                offset
+            }
             None => {
                 let target = relative(base, offset).unwrap_or(if offset < base { 0 } else { u32::MAX });
-                place.last_index(|entry| entry.relative <= target)?.map_or(0, |entry| entry.position)
+                self.seek(place, &mut headers, |entry| entry.relative <= target)?.unwrap_or(base)
             }
         };
-        let mut expected = base;
-        let mut headers =
-            Headers::new(&**place.file(), start.min(place.size()), place.size()).not_below(base);
-        let segment_end = self.segment_end(base);
         loop {
             let bad_at = match headers.next() {
                 Ok(None) => return Ok(None),
-                // One that claims offsets of another segment would keep its reader waiting for them.
-                Ok(Some((position, header))) if header.next_offset() > segment_end => position,
                 Ok(Some((position, header))) => {
                     expected = header.next_offset();
                     if header.last_offset() >= offset {
@@ -244,7 +250,7 @@ impl<D: Disk> PartitionLog<D> {
                 // Behind the damage, which is none of this reader's business.
                 Some((position, next)) if next <= offset => {
                     expected = next;
-                    headers = Headers::new(&**place.file(), position, place.size()).not_below(next);
+                    headers.go_to(position, next);
                 }
                 behind => {
                     let end = behind.map_or(segment_end, |(_, next)| next);
@@ -252,6 +258,26 @@ impl<D: Disk> PartitionLog<D> {
                 }
             }
         }
+    }
+
+    /// Moves a walk on to the last index entry for which `holds` and that the log confirms; the base offset there, if it moved.
+    /// Either may be damaged.
+    fn seek(
+        &self,
+        place: &Place<'_, D>,
+        headers: &mut Headers<'_, D::File>,
+        holds: impl Fn(&OffsetEntry) -> bool,
+    ) -> Result<Option<Offset>, ReadError> {
+        let (base, mut before) = (place.base_offset(), u32::MAX);
+        while let Some(entry) = place.last_index(|entry| entry.position < before && holds(entry))?
+            && entry.position > headers.position()
+        {
+            match headers.seek(base, entry).map_err(|cause| self.read_failed(base, cause))? {
+                None => before = entry.position,
+                found => return Ok(found),
+            }
+        }
+        Ok(None)
     }
 
     /// Turns the end of a walk at `position`, with offset `expected` next, into the caller's error; damage is noted.
@@ -324,14 +350,12 @@ impl<D: Disk> PartitionLog<D> {
             (end, next_offset) = (limit, segment_end);
         } else if end < limit {
             let target = relative(base, bound).unwrap_or(u32::MAX);
-            let jump = place.last_index(|entry| entry.position <= limit && entry.relative < target)?;
+            let mut headers = Headers::new(&**place.file(), end, place.size()).not_beyond(segment_end);
+            headers.go_to(end, next_offset);
             // Up to the entry's position every batch ends below the bound, so none of them is looked at.
-            let start = jump.map_or(end, |entry| entry.position.max(end));
-            let mut headers = Headers::new(&**place.file(), start, place.size());
+            self.seek(place, &mut headers, |entry| entry.position <= limit && entry.relative < target)?;
             loop {
                 match headers.next() {
-                    // Offsets that go back: damage that may well name offsets below the bound.
-                    Ok(Some((_, header))) if header.base_offset < next_offset => break,
                     Ok(Some((at, header))) => {
                         // Never beyond the bound: what stands there may be damage that names any offset.
                         (end, next_offset) = (at, header.base_offset.min(bound));

@@ -3,7 +3,7 @@
 //! What counts is what was promised: below the recovery point everything was on stable storage, so damage there is
 //! reported and never served, nothing is cut, and the log goes on behind it: no offset is given twice. From the recovery
 //! point on batches may be torn, and the log ends at the last whole valid one that follows without a gap; but for damage
-//! that a read had noted, behind which appends went on.
+//! that a read had noted, behind which appends went on, and for damage that [no crash explains](crate::torn).
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -12,21 +12,24 @@ use std::{
 };
 
 use semel_env::{DirEntry, Disk, DiskFile, Open};
-use semel_model::{Offset, OffsetRange, Timestamp};
+use semel_model::{LeaderEpoch, Offset, OffsetRange, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
 use crate::{
-    checkpoint, cleaner,
+    cleaner,
     config::Config,
-    epoch_file::EpochFile,
+    epoch_file::{EpochFile, StoredEpochs},
     epochs::LeaderEpochs,
     error::{Doing, ReadError, StorageError},
     index::{self, Growing, OffsetEntry, TimeEntry},
     journal::DurableEnd,
     keys::{Keys, is_key_file},
-    names::{self, CLEANED, DELETED, INDEX, LEADER_EPOCHS, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
+    names::{self, CLEANED, DELETED, INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::{Active, Closed, PartitionLog, add_range, read_corrupt, write_corrupt},
+    producers::read_control,
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop, crc_matches},
+    seal::{self, Seal, Seals},
+    torn,
     truncate::{Truncated, read_truncated},
     txn_index::{self, TxnIndex},
     warm::{Cache, INDEX_BYTES_MAX, store_index},
@@ -128,6 +131,9 @@ impl<D: Disk> PartitionLog<D> {
     ) -> Result<(Self, Recovery), ReadError> {
         let mut opening = Opening::new(disk, dir, config, known, now)?;
         opening.scan()?;
+        if opening.are_epochs_stale {
+            opening.find_epochs()?;
+        }
         opening.finish()
     }
 }
@@ -143,7 +149,15 @@ struct Opening<D: Disk> {
     segments: Vec<Found>,
     epochs: LeaderEpochs,
     epochs_dirty: bool,
+    epoch_file: EpochFile,
+    /// Whether the history is known to be right below the recovery point: a batch that disagrees is damaged then.
+    are_epochs_sealed: bool,
+    /// Whether it is not sealed, and lacks an epoch below the recovery point.
+    are_epochs_stale: bool,
+    seals: Seals,
     corrupt: Vec<OffsetRange>,
+    /// The damage that earlier processes noted; `None` if their list is damaged itself.
+    noted: Option<Vec<OffsetRange>>,
     truncated: Option<Truncated>,
     scanned: BTreeMap<Offset, Scanned<D>>,
     doomed: Vec<Offset>,
@@ -172,29 +186,51 @@ impl<D: Disk> Opening<D> {
                 names.insert(name);
             }
         }
-        let mut segments = Vec::new();
+        let mut sizes = BTreeMap::new();
         for name in &names {
             if let Some(base_offset) = names::parse_segment_file(name, LOG) {
                 let path = dir.join(name);
                 let len = disk.file_len(&path).doing("look up the size of", &path)?;
                 let size = u32::try_from(len).ok().filter(|size| *size <= i32::MAX as u32);
                 let size = size.ok_or_else(|| StorageError::invalid("open", &path, "larger than 2 GiB"))?;
-                segments.push(Found { base_offset, size });
+                sizes.insert(base_offset, size);
             }
         }
+        let (seals, lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
+        for seal in &lost {
+            // An empty file stands in, or the log would seem to start later, and its followers would delete their copies.
+            seal::create(&disk, &names::segment_file(&dir, seal.base_offset, LOG))?;
+            sizes.insert(seal.base_offset, 0);
+        }
+        // Likewise for the last one: its index of aborted transactions speaks of earlier segments too.
+        if let Some((base_offset, size)) = sizes.last_key_value()
+            && let Some(Seal { end_offset, .. }) = seals.of(*base_offset).filter(|seal| seal.size == *size)
+            && known.recovery_point.is_some_and(|point| point > end_offset)
+            && end_offset > *base_offset
+            && names.iter().any(|name| names::parse_segment_file(name, TXN_INDEX) == Some(end_offset))
+            && read_truncated(&disk, &dir).is_none()
+        {
+            seal::create(&disk, &names::segment_file(&dir, end_offset, LOG))?;
+            sizes.insert(end_offset, 0);
+        }
+        let segments: Vec<_> =
+            sizes.into_iter().map(|(base_offset, size)| Found { base_offset, size }).collect();
         let corrupt = read_corrupt(&disk, &dir)?;
         let truncated = read_truncated(&disk, &dir);
         // After a clean stop the recovery point is as new as the log.
         if let Some(truncated) = truncated.filter(|_| !known.clean) {
             known.recovery_point = known.recovery_point.map(|point| point.min(truncated.end_offset));
         }
-        let path = dir.join(LEADER_EPOCHS);
-        let epochs = match checkpoint::read_text(&disk, &path)?.map(|text| LeaderEpochs::parse(&text)) {
-            Some(Ok(epochs)) => Some(epochs),
-            // The batches carry their epochs, so all but leaderships that wrote nothing can be found again.
-            Some(Err(_)) => None,
-            None if segments.is_empty() => Some(LeaderEpochs::default()),
-            None => None,
+        let (epoch_file, stored) = EpochFile::open(&disk, &dir, &names)?;
+        let are_epochs_sealed = matches!(stored, StoredEpochs::Sealed(_));
+        let epochs = match stored {
+            StoredEpochs::Sealed(epochs) | StoredEpochs::Unsealed(epochs) => Some(epochs),
+            StoredEpochs::Missing if segments.is_empty() => Some(LeaderEpochs::default()),
+            StoredEpochs::Missing => None,
+            StoredEpochs::Damaged => {
+                tracing::warn!(log = %dir.display(), "rebuilding a damaged leader-epoch-checkpoint");
+                None
+            }
         };
         let mut opening = Self {
             disk,
@@ -206,7 +242,12 @@ impl<D: Disk> Opening<D> {
             segments,
             epochs_dirty: epochs.is_none(),
             epochs: epochs.unwrap_or_default(),
-            corrupt,
+            epoch_file,
+            are_epochs_sealed,
+            are_epochs_stale: false,
+            seals,
+            noted: corrupt.clone(),
+            corrupt: corrupt.unwrap_or_default(),
             truncated,
             scanned: BTreeMap::new(),
             doomed: Vec::new(),
@@ -214,6 +255,12 @@ impl<D: Disk> Opening<D> {
             txn_unknown: false,
             buffer: Vec::new(),
         };
+        if opening.noted.is_none() {
+            write_corrupt(&opening.disk, &opening.dir, &[])?;
+        }
+        for seal in lost {
+            opening.note_corrupt(OffsetRange { start: seal.base_offset, end: seal.end_offset });
+        }
         if opening.epochs_dirty {
             opening.find_epochs()?;
         }
@@ -233,22 +280,69 @@ impl<D: Disk> Opening<D> {
         StorageError::new("read", &self.path(base_offset, LOG), cause).into()
     }
 
-    /// Builds the leadership history from the batches.
+    /// Builds the leadership history from the batches: all but leaderships that wrote nothing are found again.
     fn find_epochs(&mut self) -> Result<(), ReadError> {
-        for found in self.segments.clone() {
-            let file = self.open_log(found.base_offset)?;
-            let mut headers = Headers::new(&*file, 0, found.size).not_below(found.base_offset);
+        self.epochs.clear();
+        for (at, found) in self.segments.clone().into_iter().enumerate() {
+            let (base_offset, file) = (found.base_offset, self.open_log(found.base_offset)?);
+            let limit = self.segments.get(at + 1).map_or(Offset(i64::MAX), |next| next.base_offset);
+            let mut headers = Headers::new(&*file, 0, found.size).not_below(base_offset).not_beyond(limit);
+            let mut next_offset = base_offset;
             loop {
                 match headers.next() {
                     Ok(Some((_, header))) => {
                         self.epochs.assign(header.leader_epoch, header.base_offset);
+                        next_offset = header.next_offset();
+                    }
+                    Err(Stop::Bad) if self.damaged_until(next_offset) > next_offset => {
+                        let damage = Damage { position: headers.position(), base_offset, next_offset, limit };
+                        let behind =
+                            headers.resume(damage, &[]).map_err(|cause| self.failed(base_offset, cause))?;
+                        let Some(behind) = behind else { break };
+                        next_offset = behind;
                     }
                     Ok(None) | Err(Stop::Bad) => break,
-                    Err(Stop::Io(cause)) => return Err(self.failed(found.base_offset, cause)),
+                    Err(Stop::Io(cause)) => return Err(self.failed(base_offset, cause)),
                 }
             }
         }
         Ok(())
+    }
+
+    /// Whether the fields of a batch that its checksum does not cover are plausible; `headers` stand behind it.
+    ///
+    /// `before` is the batch before it, if that was read.
+    fn is_plausible(
+        &self,
+        header: &BatchHeader,
+        before: Option<&BatchHeader>,
+        headers: &Headers<'_, D::File>,
+    ) -> std::io::Result<bool> {
+        let Some(point) = self.known.recovery_point else { return Ok(true) };
+        if header.next_offset() <= point {
+            return Ok(!self.are_epochs_sealed || self.epochs.agrees_with(header));
+        }
+        // The history may not know these batches yet, but epochs never go back.
+        let earlier = before.map_or(LeaderEpoch::NONE, |before| before.leader_epoch);
+        if !self.seals.is_enabled || header.leader_epoch == earlier {
+            return Ok(true);
+        }
+        let is_above_next = |next: BatchHeader| {
+            next.base_offset == header.next_offset()
+                && next.crc != 0
+                && (earlier..header.leader_epoch).contains(&next.leader_epoch)
+        };
+        Ok(header.leader_epoch > earlier && (before.is_none() || !headers.peek()?.is_some_and(is_above_next)))
+    }
+
+    /// Whether the log's last batch, which has no neighbour behind it, has a damaged base offset; those before end at `next_offset`.
+    fn is_last_displaced(&self, header: &BatchHeader, next_offset: Offset) -> bool {
+        // Only the copy of a compacted log has gaps there, and a clean stop tells its end.
+        let may_have_gaps = self.config.cleanup_policy.compact && !self.known.clean;
+        header.base_offset > next_offset
+            && self.seals.is_enabled
+            && !may_have_gaps
+            && self.known.recovery_point.is_some_and(|point| header.next_offset() != point)
     }
 
     /// Reads what must be read, and decides where the log ends.
@@ -273,6 +367,10 @@ impl<D: Disk> Opening<D> {
             let end = scanned.indexed.tally.next_offset;
             let torn = if scanned.bad {
                 self.settle_bad(found, bounds, &mut scanned)?
+            } else if let Some(next) = next_base.filter(|next| end < promised && promised < *next) {
+                // It has lost an end that was promised, which is no reason to drop those behind it.
+                self.note_corrupt(OffsetRange { start: end, end: next });
+                false
             } else {
                 // A later segment that was never promised must go on where this one ends, or where its damage does.
                 self.known.recovery_point.is_some()
@@ -396,6 +494,7 @@ impl<D: Disk> Opening<D> {
             self.recovery.dropped_segments += 1;
             self.recovery.truncated_bytes += u64::from(found.size);
             self.doomed.push(found.base_offset);
+            self.seals.remove(&self.disk, &self.dir, found.base_offset)?;
             let from = self.path(found.base_offset, LOG);
             self.disk.rename(&from, &names::with_suffix(&from, DELETED)).doing("rename", &from)?;
         }
@@ -426,24 +525,31 @@ impl<D: Disk> Opening<D> {
         let mut first = !indexed.index.is_empty();
         let check_all = clean || self.known.recovery_point.is_none();
         let limit = next_base.unwrap_or(base_offset.plus(i64::from(i32::MAX) + 1));
-        let mut unsure_from = None;
-        let mut headers = Headers::new(&*file, start, found.size);
+        let (mut unsure_from, mut before) = (None, None);
+        let mut headers = Headers::new(&*file, start, found.size).not_beyond(limit);
+        headers.go_to(start, next_offset);
         let (good, bad) = loop {
             let bad_at = match headers.next() {
                 Ok(None) => break (found.size, false),
                 Ok(Some((position, header))) => {
-                    let mut valid = header.base_offset >= next_offset
-                        && header.last_offset().since(base_offset) <= i64::from(i32::MAX);
+                    let is_last = next_base.is_none() && headers.position() == found.size;
+                    let mut valid = header.last_offset().since(base_offset) <= i64::from(i32::MAX)
+                        && !(is_last && self.is_last_displaced(&header, next_offset))
+                        && self
+                            .is_plausible(&header, before.as_ref(), &headers)
+                            .map_err(|cause| self.failed(base_offset, cause))?;
                     if valid && (check_all || header.next_offset() > check_from) {
                         self.recovery.checked_bytes += header.size_in_bytes() as u64;
                         unsure_from.get_or_insert(position);
-                        valid = crc_matches(&*file, position, &header, &mut self.buffer)
+                        valid = headers
+                            .is_intact(position, &header, &mut self.buffer)
                             .map_err(|cause| self.failed(base_offset, cause))?;
                     }
                     if valid {
-                        next_offset = header.next_offset();
+                        (next_offset, before) = (header.next_offset(), Some(header));
                         if self.epochs.assign(header.leader_epoch, header.base_offset) {
                             self.epochs_dirty = true;
+                            self.are_epochs_stale |= next_offset <= check_from && !self.are_epochs_sealed;
                         }
                         if first {
                             // Its entry stands already: it only counts towards the next one.
@@ -467,19 +573,23 @@ impl<D: Disk> Opening<D> {
                 first = false;
                 indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
                 next_offset = base_offset;
-                headers = Headers::new(&*file, 0, found.size);
+                headers.go_to(0, base_offset);
                 continue;
             }
             // What may be a torn tail ends the segment; behind damage it goes on.
+            let mut own_end = next_offset;
             if next_offset >= promised && self.damaged_until(next_offset) == next_offset {
-                break (bad_at, true);
+                let offsets = torn::damaged_offsets(&*file, bad_at, found.size, next_offset)
+                    .map_err(|cause| self.failed(base_offset, cause))?;
+                let Some(offsets) = offsets else { break (bad_at, true) };
+                own_end = next_offset.plus(offsets).min(limit);
             }
             let entries = stored.0.as_deref().unwrap_or_default();
             let behind = headers
                 .resume(Damage { position: bad_at, base_offset, next_offset, limit }, entries)
                 .map_err(|cause| self.failed(base_offset, cause))?;
+            self.note_corrupt(OffsetRange { start: next_offset, end: behind.unwrap_or(own_end) });
             let Some(behind) = behind else { break (bad_at, true) };
-            self.note_corrupt(OffsetRange { start: next_offset, end: behind });
             next_offset = behind;
         };
         Ok(Scanned { file, indexed, good, bad, unsure_from: unsure_from.unwrap_or(good), stored })
@@ -544,7 +654,7 @@ impl<D: Disk> Opening<D> {
         if let Ok(Some((_, header))) = headers.next() {
             trusted.tally.first_timestamp = Some(header.max_timestamp).filter(|at| *at >= Timestamp(0));
         }
-        (trusted.index, trusted.times) = (index, times);
+        (trusted.index, trusted.times, trusted.tally.digest) = (index, times, None);
         Ok(trusted)
     }
 
@@ -598,7 +708,8 @@ impl<D: Disk> Opening<D> {
             truncated: self.truncated,
             epochs: std::mem::take(&mut self.epochs),
             epochs_dirty: self.epochs_dirty,
-            epoch_file: EpochFile::default(),
+            epoch_file: std::mem::take(&mut self.epoch_file),
+            seals: std::mem::take(&mut self.seals),
             unsynced_snapshots: Vec::new(),
             durable: DurableEnd { offset: log_end, place: None },
             journal: None,
@@ -627,6 +738,7 @@ impl<D: Disk> Opening<D> {
             // The next start must not miss it again, in the log that begins here.
             log.note_truncation(log_end, lost.end)?;
         }
+        self.check_closed(&mut log)?;
         if self.txn_unknown {
             let file = Arc::clone(&log.active.file);
             log.active.txn = log.rebuild_txn_index(&file, log.active.base_offset, log.active.size)?;
@@ -636,6 +748,7 @@ impl<D: Disk> Opening<D> {
         }
         // Damage that reaches beyond the last valid batch: offsets go on after all that was there, in a new segment.
         if go_on_at > log_end {
+            log.seal(Seal { end_offset: go_on_at, batches: None, ..log.active_seal() })?;
             let next = Active::create(&self.disk, &self.dir, go_on_at, &self.config, self.now)?;
             log.replace_active(next);
             log.unsynced.clear();
@@ -645,10 +758,31 @@ impl<D: Disk> Opening<D> {
         log.forget_truncation();
         self.settle_ends(&mut log)?;
         self.rebuild_closed(&log)?;
+        let noted = self.noted.take().unwrap_or_default();
+        let was_damaged =
+            |base: &Offset| noted.iter().any(|range| (*base..log.segment_end(*base)).contains(&range.start));
+        for base in log.segments().filter(was_damaged).collect::<Vec<_>>() {
+            log.recheck(base)?;
+        }
         self.recovery.corrupt = log.corrupt_ranges();
         log.active.txn.rest();
         log.durable = log.end_now();
         Ok((log, self.recovery))
+    }
+
+    /// Scrubs the closed segments that are not as large as they were sealed.
+    fn check_closed(&self, log: &mut PartitionLog<D>) -> Result<(), ReadError> {
+        if log.seals.is_enabled {
+            log.enable_seals();
+        }
+        for &Found { base_offset, size } in &self.segments {
+            let is_resized = log.seals.of(base_offset).is_some_and(|seal| seal.size != size);
+            let end = log.segment_end(base_offset);
+            if (is_resized || self.noted.is_none()) && !log.has_damage(base_offset, end) {
+                log.scrub_now(base_offset)?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the last segment the one that is written to.
@@ -727,10 +861,22 @@ impl<D: Disk> Opening<D> {
         let path = txn_index::path(&self.dir, base_offset);
         let promised = self.known.recovery_point.unwrap_or(base_offset);
         let stored = TxnIndex::open(&self.disk, path.clone(), base_offset);
+        let end = scanned.indexed.tally.next_offset;
+        // Up to where the stored entries can be believed.
+        let vouched = match (&stored, self.seals.of(base_offset)) {
+            (None, _) => base_offset,
+            (Some(stored), Some(seal)) => {
+                let digest = stored.digest_of_first(stored.first_ending_at(seal.end_offset)?);
+                if seal.end_offset <= end && digest == seal.aborted { seal.end_offset } else { base_offset }
+            }
+            (Some(_), None) if self.seals.is_enabled => base_offset,
+            (Some(_), None) => end,
+        };
         let upto = match stored {
-            Some(stored) if !unclean => return Ok(Some(stored)),
-            Some(_) => promised.min(scanned.indexed.tally.next_offset),
-            None => base_offset,
+            Some(stored) if !unclean && vouched == end && stored.first_ending_at(end)? == stored.count() => {
+                return Ok(Some(stored));
+            }
+            _ => promised.min(vouched),
         };
         if self.corrupt.iter().any(|range| range.end > base_offset) {
             return Ok(None);
@@ -746,29 +892,32 @@ impl<D: Disk> Opening<D> {
         let mut headers = Headers::new(&*scanned.file, start, scanned.good);
         while let Some((position, header)) = match headers.next() {
             Ok(next) => next,
-            Err(Stop::Bad) => None,
+            Err(Stop::Bad) => return Ok(None),
             Err(Stop::Io(cause)) => return Err(self.failed(base_offset, cause)),
         } {
             if header.next_offset() <= from {
                 continue;
             }
-            let control = match header.attributes.is_control() {
-                true => crate::producers::read_control(&*scanned.file, position, &header)
-                    .map_err(|cause| self.failed(base_offset, cause))?,
-                false => None,
-            };
+            let is_control = header.attributes.is_control();
+            let control =
+                match is_control.then(|| read_control(&*scanned.file, position, &header)).transpose() {
+                    Ok(control) => control.flatten(),
+                    Err(Stop::Bad) => return Ok(None),
+                    Err(Stop::Io(cause)) => return Err(self.failed(base_offset, cause)),
+                };
             aborted.extend(open.add(&header, control));
         }
         let Some(mut stored) = stored else {
             return Ok(Some(TxnIndex::rebuild(&self.disk, path, &aborted)?));
         };
         let keep = stored.first_ending_at(from)?;
-        let same = stored.count() == keep + aborted.len() as u64
-            && aborted
-                .iter()
-                .zip(keep..)
-                .all(|(entry, at)| stored.get(at).is_ok_and(|stored| stored == *entry));
-        if !same {
+        let entries: Vec<_> = stored.entries(keep).collect::<Result<_, _>>()?;
+        if entries != aborted {
+            // No crash changes an entry that was promised: either it is damaged, or a batch is.
+            if !aborted.starts_with(&entries[..entries.partition_point(|entry| entry.last_offset < promised)])
+            {
+                return Ok(None);
+            }
             stored.truncate(from)?;
             for entry in &aborted {
                 stored.append(&self.disk, entry)?;
@@ -806,7 +955,7 @@ impl<D: Disk> Opening<D> {
                 let len = CHUNK.min((scanned.good - at) as usize);
                 self.buffer.resize(len, 0);
                 scanned.file.read_exact_at(&mut self.buffer, u64::from(at)).doing("read", &path)?;
-                scanned.file.write_all_at(&self.buffer, u64::from(at)).doing("write again", &path)?;
+                scanned.file.write_again_at(&self.buffer, u64::from(at)).doing("write again", &path)?;
                 at += len as u32;
             }
         }

@@ -46,6 +46,8 @@ pub struct Segments {
     active: (Offset, u32),
     /// The files of its sealed idempotency keys.
     key_runs: Vec<PathBuf>,
+    /// Those of its closed segments.
+    seals: Vec<PathBuf>,
 }
 
 /// The copy of a log that is being made in another directory.
@@ -85,6 +87,7 @@ impl<D: Disk> PartitionLog<D> {
             closed: self.closed.keys().copied().collect(),
             active: (self.active.base_offset, self.active.size),
             key_runs: self.keys().map(|keys| keys.run_paths()).unwrap_or_default(),
+            seals: self.seals.paths_below(&self.dir, self.active.base_offset),
         }
     }
 }
@@ -167,7 +170,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
             [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT]
                 .map(|kind| names::segment_file(&segments.dir, *base, kind))
         });
-        for from in closed.chain(segments.key_runs.iter().cloned()) {
+        for from in closed.chain(segments.key_runs.iter().chain(&segments.seals).cloned()) {
             if !self.sealed.contains(&from) {
                 bytes += self.copy_if_there(&from, u64::MAX, go_on)?;
                 self.sealed.insert(from);
@@ -227,6 +230,9 @@ impl<'a, D: Disk> Relocation<'a, D> {
         if let Some(keys) = old.keys() {
             keys.move_to(&log.dir)?;
             log.keys = Keys::Open(Arc::clone(keys));
+        }
+        if old.seals.is_enabled {
+            log.enable_seals();
         }
         (log.cleaned_to, log.awaits_checkpoint) = (old.cleaned_to, true);
         if let Some(id) = old.journal.as_ref().map(Link::id) {

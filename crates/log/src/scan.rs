@@ -6,7 +6,10 @@ use semel_env::DiskFile;
 use semel_model::{Offset, Timestamp};
 use semel_record::{BatchHeader, LOG_OVERHEAD};
 
-use crate::index::{self, OffsetEntry, TimeEntry, relative};
+use crate::{
+    index::{self, OffsetEntry, TimeEntry, relative},
+    seal::Digest,
+};
 
 /// Read at once while walking headers: with small batches this holds many of them, with large ones it costs no more
 /// than the header alone.
@@ -14,9 +17,9 @@ const CHUNK: usize = 4096;
 /// Read at once while checking checksums.
 pub(crate) const CRC_CHUNK: usize = 128 << 10;
 /// How many bytes behind damage are searched for whole batches, at the most.
-const SEARCH_BYTES_MAX: u32 = 16 << 20;
+pub(crate) const SEARCH_BYTES_MAX: u32 = 16 << 20;
 /// Where the bytes under a batch's checksum begin.
-const CRC_START: u64 = 21;
+pub(crate) const CRC_START: u64 = 21;
 
 /// Why a walk stopped before the end.
 #[derive(Debug)]
@@ -47,6 +50,10 @@ pub(crate) struct Headers<'a, F> {
     end: u32,
     /// The next batch begins at this offset or later.
     floor: Offset,
+    /// Whether it begins at `floor` itself, unless compaction has left a gap.
+    is_floor_exact: bool,
+    /// No batch ends after this offset.
+    limit: Offset,
     chunk: [u8; CHUNK],
     chunk_start: u32,
     chunk_len: usize,
@@ -54,7 +61,72 @@ pub(crate) struct Headers<'a, F> {
 
 impl<'a, F: DiskFile> Headers<'a, F> {
     pub(crate) fn new(file: &'a F, position: u32, end: u32) -> Self {
-        Self { file, position, end, floor: Offset::ZERO, chunk: [0; CHUNK], chunk_start: 0, chunk_len: 0 }
+        Self {
+            file,
+            position,
+            end,
+            floor: Offset::ZERO,
+            is_floor_exact: position == 0,
+            limit: Offset(i64::MAX),
+            chunk: [0; CHUNK],
+            chunk_start: 0,
+            chunk_len: 0,
+        }
+    }
+
+    /// The same walk, to which batches that end after `limit`, their segment's end, are damage too.
+    pub(crate) fn not_beyond(self, limit: Offset) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// Goes on at `position`, where the batches before end at `next_offset`.
+    pub(crate) fn go_to(&mut self, position: u32, next_offset: Offset) {
+        (self.position, self.floor, self.is_floor_exact) = (position.min(self.end), next_offset, true);
+    }
+
+    /// Goes on at the batch of an index entry, if that is what the entry says; its base offset. Otherwise the walk stays where it is.
+    pub(crate) fn seek(&mut self, segment: Offset, entry: OffsetEntry) -> io::Result<Option<Offset>> {
+        let before = (self.position, self.floor, self.is_floor_exact);
+        (self.position, self.is_floor_exact) = (entry.position.min(self.end), false);
+        let found = self.next();
+        (self.position, self.floor, self.is_floor_exact) = before;
+        match found {
+            Ok(Some((at, header))) if relative(segment, header.last_offset()) == Some(entry.relative) => {
+                self.go_to(at, header.base_offset);
+                Ok(Some(header.base_offset))
+            }
+            Ok(_) | Err(Stop::Bad) => Ok(None),
+            Err(Stop::Io(cause)) => Err(cause),
+        }
+    }
+
+    /// The header that follows the batch that [`next`](Self::next) gave last, unchecked.
+    pub(crate) fn peek(&self) -> io::Result<Option<BatchHeader>> {
+        self.header_at(self.position)
+    }
+
+    /// As [`crc_matches`], without a read if the walk has the whole batch at hand.
+    pub(crate) fn is_intact(
+        &self,
+        position: u32,
+        header: &BatchHeader,
+        buffer: &mut Vec<u8>,
+    ) -> io::Result<bool> {
+        match self.at_hand(position, header.size_in_bytes()) {
+            Some(bytes) => Ok(crc32c::crc32c(&bytes[CRC_START as usize..]) == header.crc),
+            None => crc_matches(self.file, position, header, buffer),
+        }
+    }
+
+    fn at_hand(&self, position: u32, len: usize) -> Option<&[u8]> {
+        self.chunk[..self.chunk_len].get(position.checked_sub(self.chunk_start)? as usize..)?.get(..len)
+    }
+
+    /// Whether a batch behind a gap has a damaged base offset: it reaches into the next one, and would fit without the gap.
+    fn is_displaced(&self, position: u32, header: &BatchHeader) -> io::Result<bool> {
+        let earliest_end = self.floor.plus(i64::from(header.last_offset_delta) + 1);
+        let next = self.header_at(position + header.size_in_bytes() as u32)?;
+        Ok(next.is_some_and(|next| (earliest_end..header.next_offset()).contains(&next.base_offset)))
     }
 
     /// The same walk, to which batches below `floor`, its segment's base offset, are damage too.
@@ -67,13 +139,8 @@ impl<'a, F: DiskFile> Headers<'a, F> {
     ///
     /// Always moves on.
     pub(crate) fn resume(&mut self, damage: Damage, entries: &[OffsetEntry]) -> io::Result<Option<Offset>> {
+        let damage = Damage { position: self.last_suspect(damage)?, ..damage };
         let head = self.head_at(damage.position)?;
-        // Offsets that go back: an earlier batch may be the one that lies, so nothing behind it is trusted.
-        if let Some(Ok(header)) = head.as_ref().map(|head| BatchHeader::parse(head))
-            && header.base_offset < damage.next_offset
-        {
-            return Ok(None);
-        }
         // The length may be right where the rest of the header is not: what stands there shows.
         let next = head.and_then(|head| {
             let length = u32::from_be_bytes([head[8], head[9], head[10], head[11]]);
@@ -100,6 +167,16 @@ impl<'a, F: DiskFile> Headers<'a, F> {
             (self.position, self.floor) = found;
             self.floor
         }))
+    }
+
+    /// The position of the bad batch, or of the next one if both overlap among compaction's gaps: either may be the one that moved.
+    fn last_suspect(&self, damage: Damage) -> io::Result<u32> {
+        let Some(header) = self.header_at(damage.position)? else { return Ok(damage.position) };
+        let earliest_end = damage.next_offset.plus(i64::from(header.last_offset_delta) + 1);
+        let behind = damage.position.saturating_add(header.size_in_bytes() as u32);
+        let overlaps =
+            |next: BatchHeader| (earliest_end.next()..header.next_offset()).contains(&next.base_offset);
+        Ok(if self.header_at(behind)?.is_some_and(overlaps) { behind } else { damage.position })
     }
 
     /// The first position behind damage from which whole batches lead exactly to `goal`, a position and the offset there; with its
@@ -140,6 +217,9 @@ impl<'a, F: DiskFile> Headers<'a, F> {
         if u64::from(position) + bytes.len() as u64 > u64::from(self.end) {
             return Ok(None);
         }
+        if let Some(head) = self.at_hand(position, bytes.len()) {
+            return Ok(head.first_chunk().copied());
+        }
         match self.file.read_exact_at(&mut bytes, u64::from(position)) {
             Ok(()) => Ok(Some(bytes)),
             Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
@@ -165,25 +245,33 @@ impl<'a, F: DiskFile> Headers<'a, F> {
             _ => {
                 let wanted = left.min(CHUNK);
                 self.chunk_len = 0;
-                self.file.read_exact_at(&mut self.chunk[..wanted], u64::from(at)).map_err(|cause| {
-                    match cause.kind() {
-                        // The file is shorter than it was: a damaged segment, not a broken disk.
-                        io::ErrorKind::UnexpectedEof => Stop::Bad,
-                        _ => Stop::Io(cause),
-                    }
-                })?;
                 self.chunk_start = at;
-                self.chunk_len = wanted;
-                &self.chunk[..wanted]
+                while self.chunk_len < wanted {
+                    let from = u64::from(at) + self.chunk_len as u64;
+                    match self
+                        .file
+                        .read_at(&mut self.chunk[self.chunk_len..wanted], from)
+                        .map_err(Stop::Io)?
+                    {
+                        // The file is shorter than it was: a damaged segment, not a broken disk.
+                        0 => break,
+                        read => self.chunk_len += read,
+                    }
+                }
+                &self.chunk[..self.chunk_len]
             }
         };
         let header = BatchHeader::parse(bytes).map_err(|_| Stop::Bad)?;
         let size = header.size_in_bytes();
-        // Neither base offset nor leader epoch stand under the checksum: that offsets grow is all that guards them.
-        if size > left || header.base_offset < self.floor {
+        // The base offset is not under the checksum: its neighbours guard it.
+        if size > left || header.base_offset < self.floor || header.next_offset() > self.limit {
             return Err(Stop::Bad);
         }
-        self.floor = header.next_offset();
+        let follows_gap = self.is_floor_exact && header.base_offset > self.floor;
+        if follows_gap && self.is_displaced(at, &header).map_err(Stop::Io)? {
+            return Err(Stop::Bad);
+        }
+        (self.floor, self.is_floor_exact) = (header.next_offset(), true);
         // A batch is at most 2 GiB and `left` an u32, so this can't overflow.
         self.position = at + size as u32;
         Ok(Some((at, header)))
@@ -197,13 +285,16 @@ pub(crate) fn crc_matches<F: DiskFile>(
     header: &BatchHeader,
     buffer: &mut Vec<u8>,
 ) -> io::Result<bool> {
-    buffer.resize(CRC_CHUNK, 0);
+    buffer.resize(buffer.len().max(header.size_in_bytes()).min(CRC_CHUNK), 0);
     let end = u64::from(position) + LOG_OVERHEAD as u64 + u64::from(header.length.unsigned_abs());
     let mut at = u64::from(position) + CRC_START;
     let mut crc = 0;
     while at < end {
         let count = usize::try_from(end - at).unwrap_or(CRC_CHUNK).min(CRC_CHUNK);
-        file.read_exact_at(&mut buffer[..count], at)?;
+        match file.read_exact_at(&mut buffer[..count], at) {
+            Err(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => return Ok(false),
+            read => read?,
+        }
         crc = crc32c::crc32c_append(crc, &buffer[..count]);
         at += count as u64;
     }
@@ -239,6 +330,8 @@ pub(crate) struct Tally {
     /// The largest timestamp of the first batch; the segment's age counts from it.
     pub first_timestamp: Option<Timestamp>,
     pub next_offset: Offset,
+    /// Of all its batches; `None` if the first ones were not read.
+    pub digest: Option<Digest>,
 }
 
 impl Tally {
@@ -250,6 +343,7 @@ impl Tally {
             max: MaxTimestamp::NONE,
             first_timestamp: None,
             next_offset: base_offset,
+            digest: Some(Digest::default()),
         }
     }
 
@@ -261,6 +355,7 @@ impl Tally {
             self.first_timestamp = Some(header.max_timestamp);
         }
         self.next_offset = header.next_offset();
+        self.digest = self.digest.map(|digest| digest.with_batch(header));
         let due = self.bytes_since_entry > self.interval_bytes;
         let size = u32::try_from(header.size_in_bytes()).unwrap_or(u32::MAX);
         self.bytes_since_entry = if due { size } else { self.bytes_since_entry.saturating_add(size) };

@@ -1,30 +1,81 @@
-//! Looking for damage where nobody reads: bit rot below the recovery point shows in no start and, as batches leave
-//! without a look at their checksums, in no read but at the client.
+//! Looking for damage. Batches leave without a look at their checksums, and a start reads only a log's end, so rot shows only here.
+//!
+//! A scrub reads one segment, or the part that a reader is about to get, and holds each batch against its checksum, its neighbours
+//! and the leader epochs, and the whole against the segment's [seal](crate::seal). If the batches are intact, what is derived from
+//! them is made to agree.
 
-use std::{io, sync::Arc};
-
-use semel_env::{Disk, Open};
-use semel_model::{Offset, OffsetRange};
-
-use crate::{
-    error::{Doing, StorageError},
-    index::OffsetEntry,
-    names::LOG,
-    partition::PartitionLog,
-    scan::{Damage, Headers, Stop, crc_matches},
+use std::{
+    io,
+    path::PathBuf,
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
-/// One closed segment to be checked. Taken under the log's lock, run without it.
+use semel_env::{Disk, DiskFile, Open};
+use semel_model::{Offset, OffsetRange};
+use semel_record::{BatchHeader, ProducerSnapshotEntry};
+
+use crate::{
+    epochs::LeaderEpochs,
+    error::{Doing, ReadError, StorageError},
+    index::{self, Entry, Growing, OffsetEntry},
+    names::{INDEX, LOG, SNAPSHOT, TIME_INDEX},
+    partition::{Closed, PartitionLog, write_corrupt},
+    producers::read_control,
+    read::Slice,
+    scan::{Damage, Headers, Indexed, Stop},
+    seal::{Digest, Seal},
+    snapshot,
+    txn_index::{self, OpenTransactions},
+    warm::{INDEX_BYTES_MAX, store_index},
+};
+
+/// Batches of one segment to be checked. Taken under the log's lock, run without it.
 #[derive(Debug)]
 #[must_use = "nothing is checked before `run`"]
 pub struct Scrub<D: Disk> {
-    file: Arc<D::File>,
-    size: u32,
-    base_offset: Offset,
-    end_offset: Offset,
+    /// `None` if it is gone.
+    file: Option<Arc<D::File>>,
+    dir: PathBuf,
+    segment: Offset,
+    /// The bytes, and the offsets that may lie in them.
+    positions: std::ops::Range<u32>,
+    offsets: OffsetRange,
     truncations: u64,
+    /// Empty if no seal vouches for them.
+    epochs: LeaderEpochs,
     index: Vec<OffsetEntry>,
     known: Vec<OffsetRange>,
+    /// `None` for a part of a segment.
+    whole: Option<Expected>,
+    /// Set by a run that found a whole segment intact.
+    found: Mutex<Option<Derived>>,
+}
+
+/// What a whole segment is known to hold.
+#[derive(Debug)]
+struct Expected {
+    /// Its last batch ends here or later.
+    end_offset: Offset,
+    /// Of its batches, if they end just there.
+    digest: Option<Digest>,
+    was_active: bool,
+    /// Whether its file is longer than it was sealed. If it is damaged too, it may be the one from before a compaction.
+    is_overlong: bool,
+    /// Both change when compaction replaces it, which its size need not.
+    version: (Offset, Option<Seal>),
+    index_interval_bytes: u32,
+    /// Those at its start, if no seal vouches for its index of aborted transactions.
+    open: Option<OpenTransactions>,
+}
+
+/// What follows from a segment's batches.
+#[derive(Debug)]
+struct Derived {
+    indexed: Indexed,
+    size: u32,
+    has_gaps: bool,
+    open: Option<OpenTransactions>,
+    aborted: Digest,
 }
 
 impl<D: Disk> Scrub<D> {
@@ -37,20 +88,30 @@ impl<D: Disk> Scrub<D> {
 
     /// As [`run`](Self::run), and `go_on` is told the size in bytes of the batch that is read next.
     pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
-        let mut headers = Headers::new(&*self.file, 0, self.size);
+        let Some(file) = self.file.as_deref() else { return Ok(self.if_new(self.offsets)) };
+        let OffsetRange { mut start, end: limit } = self.offsets;
+        let mut headers = Headers::new(file, 0, self.positions.end).not_beyond(limit);
+        headers.go_to(self.positions.start, start);
         let mut buffer = Vec::new();
-        let mut start = self.base_offset;
+        let mut derived = self.whole.as_ref().map(|whole| Derived {
+            indexed: Indexed::new(self.segment, whole.index_interval_bytes),
+            size: 0,
+            has_gaps: false,
+            open: whole.open.clone(),
+            aborted: Digest::default(),
+        });
         loop {
             let position = match headers.next() {
-                Ok(None) => return Ok(None),
+                Ok(None) => break,
                 Ok(Some((position, header))) => {
                     if !go_on(header.size_in_bytes()) {
                         return Ok(None);
                     }
-                    if header.base_offset >= start
-                        && crc_matches(&*self.file, position, &header, &mut buffer)?
+                    if self.epochs.agrees_with(&header)
+                        && headers.is_intact(position, &header, &mut buffer)?
                     {
                         start = header.next_offset();
+                        derived.iter_mut().try_for_each(|derived| derived.add(file, position, &header))?;
                         continue;
                     }
                     position
@@ -58,53 +119,303 @@ impl<D: Disk> Scrub<D> {
                 Err(Stop::Bad) => headers.position(),
                 Err(Stop::Io(cause)) => return Err(cause),
             };
-            let damage = Damage {
-                position,
-                base_offset: self.base_offset,
-                next_offset: start,
-                limit: self.end_offset,
-            };
+            // Rubbish behind the last batch costs no offset.
+            if start == limit {
+                break;
+            }
+            let damage = Damage { position, base_offset: self.segment, next_offset: start, limit };
             let behind = headers.resume(damage, &self.index)?;
-            let range = OffsetRange { start, end: behind.unwrap_or(self.end_offset) };
-            let known = |other: &OffsetRange| other.start <= range.start && range.end <= other.end;
-            match behind {
-                _ if !self.known.iter().any(known) => return Ok(Some(range)),
-                Some(behind) => start = behind,
-                None => return Ok(None),
+            derived = None;
+            match (self.if_new(OffsetRange { start, end: behind.unwrap_or(limit) }), behind) {
+                (None, Some(behind)) => start = behind,
+                (damaged, _) => return Ok(damaged),
             }
         }
+        let Some(whole) = &self.whole else { return Ok(None) };
+        if start < whole.end_offset {
+            return Ok(self.if_new(OffsetRange { start, end: whole.end_offset }));
+        }
+        let digest = derived.as_ref().and_then(|derived| derived.indexed.tally.digest);
+        if start == whole.end_offset
+            && whole.digest.zip(digest).is_some_and(|(sealed, found)| sealed != found)
+        {
+            // Each batch is plausible, but they are not those that were written: which one differs can't be told.
+            return Ok(self.if_new(self.offsets));
+        }
+        *self.found.lock().unwrap_or_else(PoisonError::into_inner) = derived;
+        Ok(None)
+    }
+
+    fn if_new(&self, range: OffsetRange) -> Option<OffsetRange> {
+        let range =
+            if self.whole.as_ref().is_some_and(|whole| whole.is_overlong) { self.offsets } else { range };
+        let covers = |other: &OffsetRange| other.start <= range.start && range.end <= other.end;
+        (!range.is_empty() && !self.known.iter().any(covers)).then_some(range)
+    }
+}
+
+impl Derived {
+    fn add(&mut self, file: &impl DiskFile, position: u32, header: &BatchHeader) -> io::Result<()> {
+        self.has_gaps |= header.base_offset != self.indexed.tally.next_offset;
+        self.indexed.add(position, header);
+        self.size = position + header.size_in_bytes() as u32;
+        let Some(open) = &mut self.open else { return Ok(()) };
+        let control = match header.attributes.is_control().then(|| read_control(file, position, header)) {
+            Some(Ok(control)) => control,
+            Some(Err(Stop::Io(cause))) => return Err(cause),
+            Some(Err(Stop::Bad)) | None => None,
+        };
+        if let Some(entry) = open.add(header, control) {
+            self.aborted = txn_index::digest_with(self.aborted, &entry);
+        }
+        Ok(())
     }
 }
 
 impl<D: Disk> PartitionLog<D> {
-    /// The check of the closed segment that begins at `base_offset`; `None` if there is none.
+    /// The check of the segment that begins at `base_offset`, as far as it is written; `None` if there is none.
     pub fn scrub(&self, base_offset: Offset) -> Result<Option<Scrub<D>>, StorageError> {
-        let Some(closed) = self.closed.get(&base_offset) else { return Ok(None) };
+        let was_active = base_offset == self.active.base_offset;
+        let Some(size) = self.segment_size(base_offset).filter(|_| !self.failed) else { return Ok(None) };
+        // By its name: the file that is open may have been deleted or replaced.
         let path = self.file_path(base_offset, LOG);
-        let file = Arc::new(self.disk.open_cached(&path, Open::Read).doing("open", &path)?);
-        let end_offset = self.segment_end(base_offset);
+        let file = match self.disk.open_cached(&path, Open::Read) {
+            Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(Arc::new(opened.doing("open", &path)?)),
+        };
+        let offsets = OffsetRange { start: base_offset, end: self.segment_end(base_offset) };
+        let (end_offset, digest, open) = match self.seals.of(base_offset) {
+            _ if was_active => (offsets.end, self.active.tally.digest, None),
+            Some(seal) => (seal.end_offset.min(offsets.end), seal.batches, None),
+            None => {
+                let at_start = snapshot::read(&self.disk, &self.file_path(base_offset, SNAPSHOT));
+                (base_offset, None, Some(OpenTransactions::at_snapshot(&at_start.unwrap_or_default())))
+            }
+        };
+        let index_interval_bytes = self.config.index_interval_bytes;
+        let version = (self.cleaned_to, self.seals.of(base_offset));
+        let len = file.as_deref().map_or(Ok(0), DiskFile::len).doing("look up the size of", &path)?;
+        let is_overlong = !was_active
+            && self.config.cleanup_policy.compact
+            && version.1.is_some_and(|seal| len > u64::from(seal.size));
         Ok(Some(Scrub {
-            file,
-            size: closed.size,
-            base_offset,
-            end_offset,
-            truncations: self.truncations,
             index: self.stored_entries(base_offset),
-            known: self.corrupt_ranges(),
+            whole: Some(Expected {
+                end_offset,
+                digest,
+                was_active,
+                is_overlong,
+                version,
+                index_interval_bytes,
+                open,
+            }),
+            ..self.scrub_part(file, base_offset, 0..size, offsets)
         }))
+    }
+
+    /// The check of the batches that a [`read`](Self::read) has just given.
+    #[doc(hidden)]
+    pub fn scrub_slice(&self, slice: &Slice<D>) -> Scrub<D> {
+        let closed = self.closed.range(..=slice.start_offset).next_back().map(|(base, _)| *base);
+        let segment = closed
+            .filter(|_| slice.start_offset < self.active.base_offset)
+            .unwrap_or(self.active.base_offset);
+        // No segment is longer.
+        let start = u32::try_from(slice.position).unwrap_or(u32::MAX);
+        let offsets = OffsetRange { start: slice.start_offset, end: slice.next_offset };
+        self.scrub_part(
+            Some(Arc::clone(&slice.file)),
+            segment,
+            start..start.saturating_add(slice.len),
+            offsets,
+        )
+    }
+
+    fn scrub_part(
+        &self,
+        file: Option<Arc<D::File>>,
+        segment: Offset,
+        positions: std::ops::Range<u32>,
+        offsets: OffsetRange,
+    ) -> Scrub<D> {
+        let epochs = self.seals.is_enabled.then(|| self.epochs.between(offsets.start, offsets.end));
+        Scrub {
+            file,
+            dir: self.dir.clone(),
+            segment,
+            positions,
+            offsets,
+            truncations: self.truncations,
+            epochs: epochs.unwrap_or_default(),
+            index: Vec::new(),
+            known: self.corrupt_ranges(),
+            whole: None,
+            found: Mutex::default(),
+        }
     }
 
     /// Takes note of what a check found: these offsets are never served again. Whether there was anything to note; if
     /// the log changed meanwhile there is not.
     pub fn scrubbed(&mut self, scrub: &Scrub<D>, damaged: Option<OffsetRange>) -> bool {
-        let same = scrub.truncations == self.truncations
-            && self.closed.get(&scrub.base_offset).is_some_and(|closed| closed.size == scrub.size);
-        match damaged.filter(|_| same) {
-            Some(range) => {
-                self.note_corrupt(range);
-                true
+        let damaged = damaged.filter(|_| self.still_holds(scrub));
+        damaged.inspect(|range| self.note_corrupt(*range)).is_some()
+    }
+
+    /// After a run that found a segment intact: makes its indexes and its seal agree with its batches.
+    #[doc(hidden)]
+    pub fn repair_indexes(&mut self, scrub: &Scrub<D>) -> Result<(), ReadError> {
+        let found = scrub.found.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let (Some(derived), Some(whole), Some(file)) = (found, &scrub.whole, &scrub.file) else {
+            return Ok(());
+        };
+        match (whole.was_active, scrub.segment == self.active.base_offset) {
+            _ if !self.still_holds(scrub) => Ok(()),
+            (true, true) => self.repair_active(&derived),
+            (false, false) if whole.version == (self.cleaned_to, self.seals.of(scrub.segment)) => {
+                self.repair_closed(file, derived)
             }
-            None => false,
+            // It was closed or compacted meanwhile.
+            _ => Ok(()),
         }
+    }
+
+    /// Writes the leader epochs and a snapshot of the producers' table again, if a start could not use those that are there.
+    #[doc(hidden)]
+    pub fn repair_state(
+        &mut self,
+        producers: &dyn Fn() -> Vec<ProducerSnapshotEntry>,
+    ) -> Result<(), StorageError> {
+        if self.failed {
+            return Ok(());
+        }
+        if self.epoch_file.is_damaged(&self.disk, &self.dir)? {
+            tracing::warn!(log = %self.dir.display(), "rewriting a damaged leader-epoch-checkpoint");
+            self.write_epochs()?;
+        }
+        let is_damaged = |at: &Offset| snapshot::read(&self.disk, &self.file_path(*at, SNAPSHOT)).is_none();
+        if self.snapshots.last().is_some_and(is_damaged) {
+            tracing::warn!(log = %self.dir.display(), "replacing a damaged snapshot of the producers' table");
+            self.snapshot_producers(&producers())?;
+        }
+        Ok(())
+    }
+
+    /// Scrubs a segment here and now, for a start that has reason to doubt it.
+    pub(crate) fn scrub_now(&mut self, base_offset: Offset) -> Result<(), ReadError> {
+        while let Some(scrub) = self.scrub(base_offset)? {
+            let damaged = scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))?;
+            if !self.scrubbed(&scrub, damaged) {
+                return self.repair_indexes(&scrub);
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the damage that was noted of a segment if it is provably intact now: its file was put back from a copy.
+    pub(crate) fn recheck(&mut self, base_offset: Offset) -> Result<(), ReadError> {
+        let Some(mut scrub) = self.scrub(base_offset)? else { return Ok(()) };
+        scrub.known.clear();
+        scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))?;
+        let OffsetRange { start, end } = scrub.offsets;
+        let is_sealed = scrub.whole.as_ref().is_some_and(|whole| !whole.was_active && whole.digest.is_some());
+        let found = scrub.found.get_mut().unwrap_or_else(PoisonError::into_inner).as_ref();
+        if !found
+            .is_some_and(|found| found.indexed.tally.next_offset == end && (is_sealed || !found.has_gaps))
+        {
+            return Ok(());
+        }
+        tracing::info!(log = %self.dir.display(), segment = %base_offset, "a segment that was damaged is intact again");
+        self.corrupt().retain(|range| range.start < start || range.end > end);
+        // If it can't be written now, the next start checks again.
+        let _ = write_corrupt(&self.disk, &self.dir, &self.corrupt());
+        self.repair_indexes(&scrub)
+    }
+
+    fn segment_size(&self, base_offset: Offset) -> Option<u32> {
+        let active = (base_offset == self.active.base_offset).then_some(self.active.size);
+        active.or_else(|| self.closed.get(&base_offset).map(|closed| closed.size))
+    }
+
+    /// Whether the log still has the bytes that were checked.
+    fn still_holds(&self, scrub: &Scrub<D>) -> bool {
+        let may_be_longer = scrub.whole.as_ref().is_none_or(|whole| whole.was_active);
+        let fits = |size| size == scrub.positions.end || may_be_longer && size > scrub.positions.end;
+        !self.failed
+            && scrub.truncations == self.truncations
+            && scrub.dir == self.dir
+            && self.segment_size(scrub.segment).is_some_and(fits)
+    }
+
+    /// Its indexes are in memory, but a start has taken their first entries from the files.
+    fn repair_active(&mut self, derived: &Derived) -> Result<(), ReadError> {
+        let (base_offset, tally) = (self.active.base_offset, derived.indexed.tally);
+        let end = index::relative(base_offset, tally.next_offset).unwrap_or(u32::MAX);
+        let (index_path, times_path) =
+            (self.file_path(base_offset, INDEX), self.file_path(base_offset, TIME_INDEX));
+        splice(&mut self.active.index, index_path, &derived.indexed.index, |entry| {
+            entry.position >= derived.size
+        });
+        splice(&mut self.active.times, times_path, &derived.indexed.times, |entry| entry.relative >= end);
+        if self.active.size == derived.size {
+            self.active.tally.digest = tally.digest;
+        }
+        self.repair_aborted()
+    }
+
+    fn repair_closed(&mut self, file: &D::File, derived: Derived) -> Result<(), ReadError> {
+        let Derived { mut indexed, size, open, aborted, .. } = derived;
+        indexed.finish();
+        let Indexed { tally, index, times } = indexed;
+        let base_offset = tally.base_offset;
+        self.cache().forget(base_offset);
+        self.closed.insert(base_offset, Closed::new(size, OnceLock::from(tally.max)));
+        self.store_if_other(base_offset, INDEX, &index)?;
+        self.store_if_other(base_offset, TIME_INDEX, &times)?;
+        let mut txn = self.open_txn_index(file, base_offset, size)?;
+        if open.is_some() && txn.digest() != aborted {
+            txn = self.rebuild_txn_index(file, base_offset, size)?;
+        }
+        if let Some(closed) = self.closed.get(&base_offset) {
+            let _ = closed.has_aborted.set(txn.count() > 0);
+        }
+        let seal = Seal {
+            base_offset,
+            end_offset: tally.next_offset,
+            size,
+            batches: tally.digest,
+            aborted: txn.digest(),
+        };
+        Ok(self.seal(seal)?)
+    }
+
+    fn store_if_other<E: Entry + PartialEq>(
+        &self,
+        base_offset: Offset,
+        kind: &str,
+        entries: &[E],
+    ) -> Result<(), StorageError> {
+        let path = self.file_path(base_offset, kind);
+        if index::load::<D, E>(&self.disk, &path, INDEX_BYTES_MAX).is_some_and(|stored| stored == entries) {
+            return Ok(());
+        }
+        store_index(&self.disk, &path, entries).doing("write", &path)
+    }
+}
+
+/// Makes `right` the first entries of an index, before those that came later. The file is written when it next would be.
+fn splice<E: Entry + PartialEq>(
+    index: &mut Growing<E>,
+    path: PathBuf,
+    right: &[E],
+    is_later: impl Fn(&E) -> bool,
+) {
+    let mut entries = right.to_vec();
+    index
+        .entries()
+        .iter()
+        .filter(|entry| is_later(entry))
+        .for_each(|entry| index::push(&mut entries, *entry));
+    if entries != index.entries() {
+        *index = Growing::unstored(path, entries);
     }
 }

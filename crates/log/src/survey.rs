@@ -94,12 +94,12 @@ impl Survey {
     }
 
     /// Whether a file of one of its partitions must be built again, and so need not be copied: after a crash Kafka's indexes may
-    /// lack entries and have room for more.
+    /// lack entries and have room for more, and it leaves Semel's seals stale.
     #[must_use]
     pub fn is_stale(&self, file: &str) -> bool {
         let is_index =
             [INDEX, TIME_INDEX, TXN_INDEX].iter().any(|kind| parse_segment_file(file, kind).is_some());
-        self.is_kafkas && !self.is_clean && is_index
+        self.is_kafkas && (!self.is_clean && is_index || file.starts_with(crate::names::SEAL))
     }
 
     /// Makes a directory of Kafka's one of Semel's; no record is touched. Durable when it returns, and may be repeated after a crash.
@@ -237,10 +237,12 @@ impl Tail {
             self.leader_epoch = self.leader_epoch.max(header.leader_epoch);
             self.epochs.assign(header.leader_epoch, header.base_offset);
             self.saw(header.producer_id, CoordinatorEpoch(0));
-            if header.attributes.is_control()
-                && let Some(ControlRecord::EndTransaction(marker)) = read_control(file, position, &header)?
-            {
-                self.saw(header.producer_id, marker.coordinator_epoch);
+            match header.attributes.is_control().then(|| read_control(file, position, &header)) {
+                Some(Ok(Some(ControlRecord::EndTransaction(marker)))) => {
+                    self.saw(header.producer_id, marker.coordinator_epoch);
+                }
+                Some(Err(Stop::Io(cause))) => return Err(cause),
+                Some(Ok(_) | Err(Stop::Bad)) | None => {}
             }
         }
     }
@@ -253,8 +255,11 @@ impl Tail {
 
 /// Brings the segments of a broker that crashed up to its journal, as its next start would. Nobody may have the directory open.
 pub fn replay_journal<D: Disk>(disk: &D, dir: &Path) -> Result<Replayed, StorageError> {
+    if let Some(mut manifest) = crate::manifest::Manifest::read(disk, dir)? {
+        return manifest.replay_journal(disk, dir);
+    }
     let recovery_points = checkpoint::read_offsets(disk, &dir.join(RECOVERY_POINTS)).unwrap_or_default();
-    journal::replay(disk, dir, &recovery_points)
+    journal::replay(disk, dir, &recovery_points, journal::JournalPosition::default(), &mut |_| Ok(()))
 }
 
 /// The segments of the log in `dir`, oldest first, each with its base offset.

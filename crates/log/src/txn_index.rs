@@ -3,6 +3,8 @@
 //! ```text
 //! version (i16, 0) | producer id (i64) | first offset (i64) | last offset, the marker's (i64) | last stable offset (i64)
 //! ```
+//!
+//! The file has no checksum. Its segment's [seal](crate::seal) has a digest of it, and while it is open each entry's is in memory.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +16,10 @@ use semel_env::{Disk, DiskFile, Open};
 use semel_model::{Offset, ProducerId};
 use semel_record::{BatchHeader, ControlRecord, Outcome, ProducerSnapshotEntry};
 
-use crate::error::{Doing, StorageError};
+use crate::{
+    error::{Doing, StorageError},
+    seal::Digest,
+};
 
 /// A transaction that was aborted in this partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +77,8 @@ pub(crate) struct TxnIndex<D: Disk> {
     path: PathBuf,
     /// `None` only without entries: most partitions never have one, and a broker has thousands of partitions.
     file: Option<Arc<D::File>>,
-    count: u64,
+    /// The CRC-32C of each entry.
+    checksums: Vec<u32>,
 }
 
 impl<D: Disk> TxnIndex<D> {
@@ -92,13 +98,17 @@ impl<D: Disk> TxnIndex<D> {
             last = entry.last_offset;
         }
         let file = disk.open_cached(&path, Open::Write).ok()?;
-        Some(Self { path, file: Some(Arc::new(file)), count: entries.len() as u64 })
+        Some(Self {
+            path,
+            file: Some(Arc::new(file)),
+            checksums: entries.iter().map(|entry| crc32c::crc32c(entry)).collect(),
+        })
     }
 
     /// An empty one; its file is made anew.
     pub(crate) fn create(disk: &D, path: PathBuf) -> Result<Self, StorageError> {
         let file = disk.open_cached(&path, Open::Truncate).doing("create", &path)?;
-        Ok(Self { path, file: Some(Arc::new(file)), count: 0 })
+        Ok(Self { path, file: Some(Arc::new(file)), checksums: Vec::new() })
     }
 
     /// Replaces a missing or damaged index by `entries`.
@@ -116,7 +126,7 @@ impl<D: Disk> TxnIndex<D> {
 
     /// Closes the file until there is something to write to it.
     pub(crate) fn rest(&mut self) {
-        if self.count == 0 {
+        if self.checksums.is_empty() {
             self.file = None;
         }
     }
@@ -126,7 +136,22 @@ impl<D: Disk> TxnIndex<D> {
     }
 
     pub(crate) fn count(&self) -> u64 {
-        self.count
+        self.checksums.len() as u64
+    }
+
+    pub(crate) fn digest(&self) -> Digest {
+        self.digest_of_first(self.count())
+    }
+
+    pub(crate) fn digest_of_first(&self, count: u64) -> Digest {
+        let first = self.checksums.iter().zip(0..count);
+        first.fold(Digest::default(), |digest, (checksum, _)| digest.with((*checksum).into()))
+    }
+
+    /// The entry that is the `at`-th, if `bytes` are still what was written there.
+    fn checked(&self, at: u64, bytes: &[u8; SIZE]) -> Option<AbortedTransaction> {
+        let checksum = self.checksums.get(usize::try_from(at).ok()?)?;
+        AbortedTransaction::decode(bytes).filter(|_| crc32c::crc32c(bytes) == *checksum)
     }
 
     pub(crate) fn get(&self, at: u64) -> Result<AbortedTransaction, StorageError> {
@@ -134,7 +159,7 @@ impl<D: Disk> TxnIndex<D> {
         let file = self.file.as_ref().ok_or_else(|| invalid("no entries"))?;
         let mut bytes = [0; SIZE];
         file.read_exact_at(&mut bytes, at * SIZE as u64).doing("read", &self.path)?;
-        AbortedTransaction::decode(&bytes).ok_or_else(|| invalid("malformed entry"))
+        self.checked(at, &bytes).ok_or_else(|| invalid("damaged entry"))
     }
 
     /// The entries from `from` on, read in blocks that grow: most readers need one or two, the cleaner all.
@@ -144,10 +169,10 @@ impl<D: Disk> TxnIndex<D> {
     ) -> impl Iterator<Item = Result<AbortedTransaction, StorageError>> {
         const BLOCK_ENTRIES_MAX: u64 = 4096;
         let (mut block, mut used) = (Vec::new(), 0);
-        (from..self.count).map(move |at| {
+        (from..self.count()).map(move |at| {
             let invalid = |why| StorageError::invalid("read", &self.path, why);
             if used == block.len() {
-                let entries = (at - from).clamp(8, BLOCK_ENTRIES_MAX).min(self.count - at);
+                let entries = (at - from).clamp(8, BLOCK_ENTRIES_MAX).min(self.count() - at);
                 block.resize(entries as usize * SIZE, 0);
                 used = 0;
                 let file = self.file.as_ref().ok_or_else(|| invalid("no entries"))?;
@@ -155,30 +180,30 @@ impl<D: Disk> TxnIndex<D> {
             }
             used += SIZE;
             let bytes = block[..used].last_chunk::<SIZE>();
-            bytes.and_then(AbortedTransaction::decode).ok_or_else(|| invalid("malformed entry"))
+            bytes.and_then(|bytes| self.checked(at, bytes)).ok_or_else(|| invalid("damaged entry"))
         })
     }
 
     /// On an error the file is cut back to what it was, as well as can be.
     pub(crate) fn append(&mut self, disk: &D, entry: &AbortedTransaction) -> Result<(), StorageError> {
+        let (end, bytes) = (self.count() * SIZE as u64, entry.encode());
         let file = match &self.file {
             Some(file) => file,
             None => self
                 .file
-                .insert(Arc::new(disk.open_cached(&self.path, Open::Write).doing("open", &self.path)?)),
+                .insert(Arc::new(disk.open_cached(&self.path, Open::Create).doing("open", &self.path)?)),
         };
-        let end = self.count * SIZE as u64;
-        if let Err(cause) = file.write_all_at(&entry.encode(), end) {
+        if let Err(cause) = file.write_all_at(&bytes, end) {
             let _ = file.set_len(end);
             return Err(StorageError::new("write", &self.path, cause));
         }
-        self.count += 1;
+        self.checksums.push(crc32c::crc32c(&bytes));
         Ok(())
     }
 
     /// The first entry whose marker is at or after `offset`.
     pub(crate) fn first_ending_at(&self, offset: Offset) -> Result<u64, StorageError> {
-        let (mut low, mut high) = (0, self.count);
+        let (mut low, mut high) = (0, self.count());
         while low < high {
             let middle = low + (high - low) / 2;
             if self.get(middle)?.last_offset < offset {
@@ -193,12 +218,17 @@ impl<D: Disk> TxnIndex<D> {
     /// Forgets entries whose markers are at or after `offset`.
     pub(crate) fn truncate(&mut self, offset: Offset) -> Result<(), StorageError> {
         let keep = self.first_ending_at(offset)?;
-        if let Some(file) = self.file.as_ref().filter(|_| keep < self.count) {
+        if let Some(file) = self.file.as_ref().filter(|_| keep < self.count()) {
             file.set_len(keep * SIZE as u64).doing("truncate", &self.path)?;
-            self.count = keep;
+            self.checksums.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
         }
         Ok(())
     }
+}
+
+/// What [`TxnIndex::digest`] is with one more entry.
+pub(crate) fn digest_with(digest: Digest, entry: &AbortedTransaction) -> Digest {
+    digest.with(crc32c::crc32c(&entry.encode()).into())
 }
 
 /// Follows open transactions through the log to find the aborted ones again.

@@ -13,7 +13,7 @@ use crate::{
     partition::PartitionLog,
     producers::read_control,
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop},
-    txn_index::{self, TxnIndex},
+    txn_index::TxnIndex,
 };
 
 /// How many closed segments of one log stay open: each costs no memory to speak of, and descriptors only within the process's budget.
@@ -105,9 +105,22 @@ impl<D: Disk> PartitionLog<D> {
         Ok(warm)
     }
 
-    fn open_closed(&self, base_offset: Offset) -> Result<Warm<D>, ReadError> {
+    /// Opens a closed segment's file. One that is gone is damage, and an empty file takes its place: what the log knows of its
+    /// aborted transactions still holds for the segments before it.
+    pub(crate) fn open_segment(&self, base_offset: Offset) -> Result<D::File, ReadError> {
         let path = self.file_path(base_offset, LOG);
-        let file = self.disk.open_cached(&path, Open::Read).doing("open", &path)?;
+        match self.disk.open_cached(&path, Open::Read) {
+            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound && !self.failed => {
+                let (from, to) = (base_offset, self.segment_end(base_offset));
+                self.note_corrupt(OffsetRange { start: from, end: to });
+                self.disk.open_cached(&path, Open::Create).map_err(|_| ReadError::Corrupt { from, to })
+            }
+            opened => Ok(opened.doing("open", &path)?),
+        }
+    }
+
+    fn open_closed(&self, base_offset: Offset) -> Result<Warm<D>, ReadError> {
+        let file = self.open_segment(base_offset)?;
         let closed = self.closed.get(&base_offset);
         let size = closed.map_or(0, |closed| closed.size);
         let mut indexes = (self.open_lookup(base_offset, INDEX), self.open_lookup(base_offset, TIME_INDEX));
@@ -138,11 +151,7 @@ impl<D: Disk> PartitionLog<D> {
         if let (Some(closed), Some(max)) = (closed, max) {
             let _ = closed.max.set(max);
         }
-        let txn_path = txn_index::path(&self.dir, base_offset);
-        let txn = match TxnIndex::open(&self.disk, txn_path, base_offset) {
-            Some(txn) => txn,
-            None => self.rebuild_txn_index(&file, base_offset, size)?,
-        };
+        let txn = self.open_txn_index(&file, base_offset, size)?;
         if let Some(closed) = closed {
             let _ = closed.has_aborted.set(txn.count() > 0);
         }
@@ -232,7 +241,8 @@ impl<D: Disk> PartitionLog<D> {
     fn rebuild_indexes(&self, file: &D::File, base_offset: Offset, size: u32) -> Result<Indexed, ReadError> {
         tracing::info!(log = %self.dir.display(), segment = %base_offset, "rebuilding indexes");
         let mut indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
-        let mut headers = Headers::new(file, 0, size).not_below(base_offset);
+        let limit = self.segment_end(base_offset);
+        let mut headers = Headers::new(file, 0, size).not_below(base_offset).not_beyond(limit);
         loop {
             match headers.next() {
                 Ok(None) => break,
@@ -240,7 +250,6 @@ impl<D: Disk> PartitionLog<D> {
                 Err(Stop::Io(cause)) => return Err(self.read_failed(base_offset, cause)),
                 Err(Stop::Bad) => {
                     let next_offset = indexed.tally.next_offset;
-                    let limit = self.segment_end(base_offset);
                     let damage = Damage { position: headers.position(), base_offset, next_offset, limit };
                     let behind = headers
                         .resume(damage, &self.stored_entries(base_offset))
@@ -267,7 +276,14 @@ impl<D: Disk> PartitionLog<D> {
         if !header.attributes.is_control() {
             return Ok(None);
         }
-        read_control(file, position, header).map_err(|cause| self.read_failed(header.base_offset, cause))
+        match read_control(file, position, header) {
+            Ok(control) => Ok(control),
+            Err(Stop::Io(cause)) => Err(self.read_failed(header.base_offset, cause)),
+            Err(Stop::Bad) => {
+                self.note_corrupt(OffsetRange { start: header.base_offset, end: header.base_offset.next() });
+                Ok(None)
+            }
+        }
     }
 
     pub(crate) fn read_failed(&self, base_offset: Offset, cause: std::io::Error) -> ReadError {

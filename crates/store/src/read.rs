@@ -2,7 +2,7 @@
 
 use semel_env::Disk;
 use semel_kafka_wire::ErrorCode;
-use semel_log::{AbortedTransaction, ReadError, Slice};
+use semel_log::{AbortedTransaction, Reach, ReadError, Slice};
 use semel_model::{LeaderEpoch, Offset};
 use semel_partition::{Error, Isolation, ServedBy};
 
@@ -111,11 +111,26 @@ impl<D: Disk> Store<D> {
         let aborted = match &slice {
             Some(slice) if spec.isolation == Isolation::ReadCommitted => {
                 // The slice's markers and the open transactions bound the list.
-                self.log.aborted_transactions(spec.offset, slice.next_offset, usize::MAX)?
+                self.aborted_transactions(spec.offset, slice.next_offset)?
             }
             _ => Vec::new(),
         };
         Ok(self.read_result(slice, bound, aborted))
+    }
+
+    /// A damaged index of aborted transactions is built again on the way.
+    fn aborted_transactions(
+        &mut self,
+        start: Offset,
+        end: Offset,
+    ) -> Result<Vec<AbortedTransaction>, ReadError> {
+        match self.log.aborted_transactions(start, end, usize::MAX) {
+            Err(ReadError::Storage(error)) if error.reach() == Reach::Log => {
+                self.log.repair_aborted()?;
+                self.log.aborted_transactions(start, end, usize::MAX)
+            }
+            found => found,
+        }
     }
 
     fn read_result(

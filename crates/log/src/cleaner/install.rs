@@ -10,7 +10,7 @@ use crate::{
     checkpoint,
     error::{Doing, StorageError},
     names::{self, CLEANED, INDEX, LOG, SNAPSHOT, SWAP, TIME_INDEX, TXN_INDEX},
-    partition::{Closed, PartitionLog},
+    partition::{Closed, PartitionLog, read_lossy},
 };
 
 pub(super) const KINDS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
@@ -58,6 +58,11 @@ impl<D: Disk> PartitionLog<D> {
         if self.durable.place.is_some_and(|(segment, _)| segment != self.active.base_offset) {
             self.durable.place = None;
         }
+        for group in groups {
+            self.closed
+                .range(group.base_offset..=group.last_base_offset)
+                .try_for_each(|(base, _)| self.unseal(*base))?;
+        }
         // The new files' names must be there before the file that says they count.
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         let manifest = self.dir.join(SWAP);
@@ -78,7 +83,7 @@ impl<D: Disk> PartitionLog<D> {
                 }
             }
             let max = OnceLock::from(group.max);
-            self.closed.insert(group.base_offset, Closed::new(group.size, max));
+            self.closed.insert(group.base_offset, Closed::new(group.seal.size, max));
         }
         self.cache().clear();
         carry_out(
@@ -87,6 +92,8 @@ impl<D: Disk> PartitionLog<D> {
             &manifest,
             groups.iter().map(|g| (g.base_offset, g.last_base_offset)),
         )?;
+        groups.iter().try_for_each(|group| self.seal(group.seal))?;
+        self.dir_changes += u64::from(self.seals.is_enabled);
         Ok(())
     }
 }
@@ -94,13 +101,15 @@ impl<D: Disk> PartitionLog<D> {
 /// Carries an interrupted swap to its end; whether there was one.
 pub(crate) fn finish_swap<D: Disk>(disk: &D, dir: &Path) -> Result<bool, StorageError> {
     let manifest = dir.join(SWAP);
-    let Some(text) = checkpoint::read_text(disk, &manifest)? else { return Ok(false) };
+    let Some(text) = read_lossy(disk, &manifest)? else { return Ok(false) };
     let groups = checkpoint::parse(&text, |line| {
         let (base, last) = checkpoint::pair(line)?;
         (base <= last).then_some((Offset(base), Offset(last)))
-    })
-    .map_err(|why| StorageError::invalid("read", &manifest, why))?;
-    carry_out(disk, dir, &manifest, groups.into_iter())?;
+    });
+    // Without the list the new segments are dropped. One that is in place already overlaps old ones, which counts as damage.
+    let groups = groups
+        .inspect_err(|why| tracing::error!(file = %manifest.display(), why, "cannot finish a compaction"));
+    carry_out(disk, dir, &manifest, groups.unwrap_or_default().into_iter())?;
     Ok(true)
 }
 

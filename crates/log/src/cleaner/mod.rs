@@ -25,10 +25,11 @@ use map::OffsetMap;
 
 use crate::{
     config::Config,
-    error::{Doing, ReadError, StorageError},
+    error::{ReadError, StorageError},
     names::LOG,
     partition::PartitionLog,
     scan::{Headers, MaxTimestamp, Stop},
+    seal::Seal,
     txn_index::AbortedTransaction,
 };
 
@@ -105,7 +106,14 @@ pub(crate) struct Source<D: Disk> {
     base_offset: Offset,
     end_offset: Offset,
     size: u32,
+    seal: Option<Seal>,
     file: Arc<D::File>,
+}
+
+impl<D: Disk> Source<D> {
+    fn headers(&self) -> Headers<'_, D::File> {
+        Headers::new(&*self.file, 0, self.size).not_below(self.base_offset).not_beyond(self.end_offset)
+    }
 }
 
 /// What a run did.
@@ -139,7 +147,7 @@ struct Group {
     base_offset: Offset,
     /// Of the last segment it replaces.
     last_base_offset: Offset,
-    size: u32,
+    seal: Seal,
     max: MaxTimestamp,
     /// Every batch stayed as it was: there is nothing to put in place.
     unchanged: bool,
@@ -188,12 +196,12 @@ impl<D: Disk> PartitionLog<D> {
         }
         let mut sources = Vec::new();
         for (&base_offset, closed) in self.closed.range(..end) {
-            let path = self.file_path(base_offset, LOG);
-            let file = self.disk.open_cached(&path, semel_env::Open::Read).doing("open", &path)?;
+            let file = self.open_segment(base_offset)?;
             sources.push(Source {
                 base_offset,
                 end_offset: self.segment_end(base_offset),
                 size: closed.size,
+                seal: self.seals.of(base_offset),
                 file: Arc::new(file),
             });
         }
@@ -335,7 +343,7 @@ impl<D: Disk> CleanPlan<D> {
         let mut transactions = Transactions::new(self.aborted.clone());
         let mut reached = self.first_dirty_offset;
         for source in &self.sources {
-            let mut headers = Headers::new(&*source.file, 0, source.size);
+            let mut headers = source.headers();
             while let Some((position, header)) = self.next(source, &mut headers)? {
                 if !go_on() {
                     return Err(CleanError::Stopped);

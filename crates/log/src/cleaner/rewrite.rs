@@ -10,11 +10,12 @@ use super::{
     map::OffsetMap,
 };
 use crate::{
-    error::{Doing, StorageError},
+    error::{Doing, ReadError, StorageError},
     index,
     names::{self, CLEANED, INDEX, LOG, TIME_INDEX, TXN_INDEX},
-    scan::{Headers, Indexed},
-    txn_index::AbortedTransaction,
+    scan::Indexed,
+    seal::{Digest, Seal},
+    txn_index::{self, AbortedTransaction},
 };
 
 /// Written at once.
@@ -95,11 +96,12 @@ impl<D: Disk> CleanPlan<D> {
         let mut output = Output::create(self, first.base_offset)?;
         let mut unchanged = group.len() == 1;
         for source in group {
-            let mut headers = Headers::new(&*source.file, 0, source.size);
+            let (mut headers, mut digest) = (source.headers(), Digest::default());
             while let Some((position, header)) = self.next(source, &mut headers)? {
                 if !go_on() {
                     return Err(CleanError::Stopped);
                 }
+                digest = digest.with_batch(&header);
                 stats.batches_read += 1;
                 stats.bytes_read += header.size_in_bytes() as u64;
                 let failed = |cause| CleanError::Batch { offset: header.base_offset, cause };
@@ -119,11 +121,15 @@ impl<D: Disk> CleanPlan<D> {
                 }
                 stats.batches_kept += 1;
             }
+            // The new segment's seal would vouch for the damage.
+            if source.seal.and_then(|seal| seal.batches).is_some_and(|sealed| sealed != digest) {
+                return Err(ReadError::Corrupt { from: source.base_offset, to: source.end_offset }.into());
+            }
         }
         let modified = last.file.modified().doing("look up the age of", &self.path(last.base_offset, LOG))?;
-        let (size, max) = output.finish(modified)?;
-        stats.bytes_written += u64::from(size);
-        Ok(Group { base_offset: first.base_offset, last_base_offset: last.base_offset, size, max, unchanged })
+        let (seal, max) = output.finish(modified)?;
+        stats.bytes_written += u64::from(seal.size);
+        Ok(Group { base_offset: first.base_offset, last_base_offset: last.base_offset, seal, max, unchanged })
     }
 }
 
@@ -173,7 +179,7 @@ impl<'a, D: Disk> Output<'a, D> {
     fn finish(
         mut self,
         modified: semel_model::Timestamp,
-    ) -> Result<(u32, crate::scan::MaxTimestamp), StorageError> {
+    ) -> Result<(Seal, crate::scan::MaxTimestamp), StorageError> {
         self.flush()?;
         self.indexed.finish();
         let path = self.path(LOG);
@@ -190,7 +196,13 @@ impl<'a, D: Disk> Output<'a, D> {
             file.write_all_at(&bytes, 0).doing("write", &path)?;
             file.sync_all().doing("sync", &path)?;
         }
-        let size = u32::try_from(self.flushed).unwrap_or(u32::MAX);
-        Ok((size, self.indexed.tally.max))
+        let seal = Seal {
+            base_offset: self.base_offset,
+            end_offset: self.indexed.tally.next_offset,
+            size: u32::try_from(self.flushed).unwrap_or(u32::MAX),
+            batches: self.indexed.tally.digest,
+            aborted: self.aborted.iter().fold(Digest::default(), txn_index::digest_with),
+        };
+        Ok((seal, self.indexed.tally.max))
     }
 }

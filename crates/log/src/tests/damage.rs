@@ -39,13 +39,11 @@ fn a_torn_tail_is_cut_at_the_last_whole_batch() {
     let whole = file(&disk, &path(base, "log"));
     let last = whole.len() - all[all.len() - 1].1.len();
     for known in [unclean(end.plus(-2)), unclean(Offset(0)), Known::default()] {
-        for cut in 1..=90 {
+        for cut in 1..=81 {
             let mut torn = whole.clone();
             match cut {
-                // The file has its full length: a bit of the payload, of the magic, of the length did not get there.
-                81..=86 => torn[last + 70 + cut - 81] ^= 4,
-                87 => torn[last + 16] ^= 4,
-                88..=90 => torn[last + 11] ^= 1 << (cut - 88),
+                // The file has its full length, but the sector did not get there.
+                81 => torn[last..].fill(0),
                 _ => torn.truncate(whole.len() - cut),
             }
             overwrite(&disk, &path(base, "log"), &torn);
@@ -58,6 +56,20 @@ fn a_torn_tail_is_cut_at_the_last_whole_batch() {
             fill(&mut log, 1);
             assert_eq!(log.log_end_offset(), end);
         }
+    }
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_batch_is_no_torn_tail() {
+    // Of the base offset, the length, the magic, the last offset, the payload.
+    for (at, mask) in [(7, 1), (9, 1), (11, 1), (11, 2), (16, 4), (24, 1), (26, 1), (70, 4)] {
+        let (disk, all, end) = closed_log();
+        let last = path(last_base(&open(&disk, small(), clean(end)).0), "log");
+        let position = file(&disk, &last).len() - all[all.len() - 1].1.len();
+        disk.rot(&last, position as u64 + at, mask).unwrap();
+        let (log, recovery) = open(&disk, small(), unclean(Offset(0)));
+        assert_eq!(recovery.corrupt, [semel_model::OffsetRange { start: end.plus(-2), end }], "byte {at}");
+        assert_eq!((recovery.truncated_bytes, log.log_end_offset()), (0, end));
     }
 }
 
@@ -288,7 +300,10 @@ fn a_scrub_finds_what_no_start_reads() {
     assert!(log.scrubbed(&scrub, damaged));
     assert!(matches!(log.read(Offset(3), 100, end, true), Err(ReadError::Corrupt { .. })));
     assert_eq!(log.read(Offset(0), 1000, end, true).unwrap().next_offset, Offset(2));
-    assert!(log.scrub(*bases.last().unwrap()).unwrap().is_none(), "the active segment is checked by a start");
+    let active = *bases.last().unwrap();
+    disk.rot(&path(active.get(), "log"), 63, 8).unwrap();
+    let damaged = log.scrub(active).unwrap().unwrap().run(&mut || true).unwrap();
+    assert_eq!(damaged, Some(semel_model::OffsetRange { start: active, end: active.plus(2) }));
 }
 
 #[test]
@@ -337,42 +352,26 @@ fn rubbish_at_the_end_of_a_closed_segment_is_not_served() {
 }
 
 #[test]
-fn an_index_of_an_emptied_segment_is_built_again() {
+fn an_emptied_segment_is_damage() {
     let (disk, all, end) = closed_log();
-    assert!(!file(&disk, &path(0, "index")).is_empty());
     overwrite(&disk, &path(0, "log"), &[]);
     let (log, _) = open(&disk, small(), clean(end));
     let next = log.segments().nth(1).unwrap();
-    assert_eq!(log.read(Offset(0), 1000, end, true).unwrap().start_offset, next);
-    assert!(file(&disk, &path(0, "index")).is_empty());
+    assert_eq!(log.corrupt_ranges(), [semel_model::OffsetRange { start: Offset(0), end: next }]);
     let left = all.iter().filter(|(base, _)| *base >= next.get()).count();
     assert_eq!(read_all(&log, next, 300).len(), left);
 }
 
 #[test]
-fn an_index_leads_no_reader_behind_damage() {
+fn a_base_offset_that_grew_is_blamed_on_its_own_batch() {
     let (disk, all, end) = closed_log();
-    let (log, _) = open(&disk, small(), clean(end));
-    let bases: Vec<Offset> = log.segments().collect();
-    drop(log);
-    // A base offset that became larger, but not beyond the segment: the batches behind it seem to go back.
-    let size = all[0].1.len() as u64;
-    assert_eq!((all[0].0, all[1].0), (0, 2));
-    disk.rot(&path(0, "log"), size + 7, 4).unwrap();
+    // Not beyond the segment: the batches behind it seem to go back.
+    disk.rot(&path(0, "log"), all[0].1.len() as u64 + 7, 4).unwrap();
     let (log, recovery) = open(&disk, small(), Known::default());
-    let from = Offset(8);
-    assert_eq!(recovery.corrupt, [semel_model::OffsetRange { start: from, end: bases[1] }]);
+    assert_eq!(recovery.corrupt, [semel_model::OffsetRange { start: Offset(2), end: Offset(4) }]);
     for max_bytes in [1, 300, 100_000] {
-        let mut at = Offset(0);
-        while at < from {
-            let slice = log.read(at, max_bytes, end, true).unwrap();
-            for batch in Batches::new(slice.read().unwrap()) {
-                let header = batch.unwrap().header;
-                assert_eq!(header.base_offset, if at == Offset(0) { at } else { Offset(6) });
-                at = header.next_offset();
-            }
-            assert_eq!(slice.next_offset, at);
-        }
+        assert_eq!(log.read(Offset(0), max_bytes, end, true).unwrap().next_offset, Offset(2));
+        assert_eq!(read_all(&log, Offset(4), max_bytes).len(), all.len() - 2);
     }
 }
 

@@ -3,8 +3,10 @@
 mod append;
 mod cleaning;
 mod damage;
+mod every_file;
 mod journal;
 mod lookup;
+mod manifest;
 mod model;
 mod real;
 mod relocation;
@@ -48,7 +50,9 @@ pub(crate) fn open(disk: &SimDisk, config: Config, known: Known) -> (PartitionLo
 }
 
 pub(crate) fn fresh(disk: &SimDisk, config: Config) -> PartitionLog<SimDisk> {
-    open(disk, config, Known::default()).0
+    let mut log = open(disk, config, Known::default()).0;
+    log.enable_seals();
+    log
 }
 
 pub(crate) fn clean(point: Offset) -> Known {

@@ -127,16 +127,15 @@ fn a_rotten_batch_that_the_last_index_entry_names_takes_nothing_with_it() {
             }
             goes_on(&disk, log, end);
         }
-        // Above the recovery point the log ends there, and no earlier.
+        // Above the recovery point too: no crash flips a bit.
         for back in [1000, 3, 1] {
             let (disk, all, _) = closed_log(count);
             let victim = last_indexed(&disk, &all);
             disk.rot(&path(all[victim].segment, "log"), all[victim].position + 70, 8).unwrap();
             let point = Offset(all[victim.saturating_sub(back)].base);
             let (log, recovery) = open(&disk, sparse(), unclean(point));
-            assert_eq!(log.log_end_offset(), Offset(all[victim].base));
-            assert_eq!(served(&log), bases(&all[..victim]));
-            assert!(recovery.corrupt.is_empty() && recovery.truncated_bytes > 0);
+            assert_eq!(served(&log), [bases(&all[..victim]), bases(&all[victim + 1..])].concat());
+            assert_eq!((recovery.corrupt, recovery.truncated_bytes), (vec![range(all[victim])], 0));
         }
     }
     assert!(as_last > 0 && as_middle > 0, "{as_last} {as_middle}");
@@ -152,7 +151,8 @@ fn a_promised_end_is_never_cut_and_its_offsets_are_not_given_again() {
             let at = path(last.segment, "log");
             let size = disk.file_len(&at).unwrap();
             let left = size.saturating_sub(cut as u64).max(last.position);
-            disk.open(&at, Open::Write).unwrap().set_len(left).unwrap();
+            let segment = disk.open(&at, Open::Write).unwrap();
+            segment.set_len(left).and_then(|()| segment.sync_all()).unwrap();
             let (log, recovery) = open(&disk, sparse(), known(end));
             assert_eq!((recovery.corrupt.clone(), recovery.truncated_bytes), (vec![range(last)], 0));
             assert_eq!(recovery.lost, (cut == usize::MAX).then_some(range(last)));

@@ -1,0 +1,161 @@
+//! Checking batches on their way out, so that damage is found when it matters and not at the next scrub.
+//!
+//! Records leave for consumers by `sendfile`, unread. To check them all would cost a busy broker too much, so it checks as many as a
+//! budget allows: on a quiet one, all. A consumer that is stuck at a batch has a budget of its own. What coordinators read is always
+//! checked, and so is what a follower could not check itself.
+
+use std::{
+    io,
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use semel_env::RealDisk;
+use semel_kafka_wire::ErrorCode;
+use semel_log::Scrub;
+use semel_model::{LeaderEpoch, Offset};
+use semel_record::BatchHeader;
+
+use super::{Partition, Slice, State};
+use crate::{failure::Failure, wakeups::blocking};
+
+/// A budget lasts for 16 MB a second, and for as much at once.
+const BYTES_PER_MICROSECOND: u64 = 16;
+const BURST_MICROSECONDS: u64 = 1_000_000;
+/// What a check costs at the least: a budget lasts for a thousand a second.
+const BYTES_MIN: u32 = 16_000;
+/// A larger check leaves the network's threads alone.
+const IN_PLACE_BYTES_MAX: u32 = 256 << 10;
+/// An offset that is fetched again after a time in this range has a reader that may be stuck.
+const REPEATED_AFTER: std::ops::Range<Duration> = Duration::from_millis(200)..Duration::from_secs(5);
+
+/// How many bytes a broker checks for its consumers.
+#[derive(Debug, Default)]
+pub(crate) struct ReadChecks {
+    any: Budget,
+    repeated: Budget,
+}
+
+/// Up to when it is spent, in microseconds of the monotonic clock.
+#[derive(Debug, Default)]
+struct Budget(AtomicU64);
+
+impl Budget {
+    fn take(&self, now: Duration, bytes: u32) -> bool {
+        let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
+        let cost = u64::from(bytes.max(BYTES_MIN)) / BYTES_PER_MICROSECOND;
+        let spend =
+            |until: u64| (until.saturating_sub(now) < BURST_MICROSECONDS).then(|| until.max(now) + cost);
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
+    }
+}
+
+/// The lowest offset that was fetched lately, and when: a reader that is stuck falls behind all others.
+#[derive(Debug, Default)]
+pub(super) struct LowestFetch(Option<(Offset, Duration)>);
+
+impl LowestFetch {
+    fn is_repeated(&mut self, offset: Offset, now: Duration) -> bool {
+        let lowest = self.0.map(|(lowest, at)| (lowest, now.saturating_sub(at)));
+        let is_repeated = lowest.is_some_and(|(lowest, age)| lowest == offset && age >= REPEATED_AFTER.start);
+        if is_repeated || lowest.is_none_or(|(lowest, age)| offset < lowest || age >= REPEATED_AFTER.end) {
+            self.0 = Some((offset, now));
+        }
+        is_repeated
+    }
+}
+
+impl Partition {
+    /// The check of what a consumer is about to get, if one is due.
+    pub(super) fn check_due(&self, state: &mut State, slice: &Slice) -> Option<Scrub<RealDisk>> {
+        let (now, checks) = (self.clock.monotonic(), &self.metrics.read_checks);
+        let is_repeated = state.lowest_fetch.is_repeated(slice.start_offset, now);
+        let is_due = self.topic.is_internal()
+            || checks.any.take(now, slice.len)
+            || is_repeated && checks.repeated.take(now, slice.len);
+        is_due.then(|| state.store.log.scrub_slice(slice))
+    }
+
+    /// Runs the check of a slice of `bytes`, which are in memory; whether they are intact. Damage is noted.
+    pub(super) fn is_intact(&self, check: &Scrub<RealDisk>, bytes: u32) -> Result<bool, Failure> {
+        let run = || check.run(&mut || true);
+        let damaged = if bytes > IN_PLACE_BYTES_MAX { blocking(run) } else { run() };
+        let Some(damaged) = damaged.map_err(|cause| self.feeding_failed(cause))? else { return Ok(true) };
+        if blocking(|| self.tend(|_, log| log.scrubbed(check, Some(damaged)))) != Some(true) {
+            return Err(Failure::new(ErrorCode::KafkaStorageError, "the log changed while it was read"));
+        }
+        self.found_damage();
+        Ok(false)
+    }
+
+    /// As [`read_fed`](Self::read_fed), and never batches that are damaged where no checksum shows it. The `first` slice of a flow is
+    /// checked in full: its follower may have begun again because it refused a batch.
+    ///
+    /// Errors: those of a leader's epoch check; KAFKA_STORAGE_ERROR.
+    #[doc(hidden)]
+    pub fn read_fed_checked(
+        &self,
+        leader_epoch: LeaderEpoch,
+        slice: &Slice,
+        may_wait: bool,
+        first: bool,
+    ) -> Result<(Bytes, Offset), Failure> {
+        let read = self.read_fed(leader_epoch, slice, may_wait);
+        let is_plain =
+            |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
+        let is_due = first || !read.as_ref().is_ok_and(is_plain);
+        // Who no longer leads may have cut its log and written other batches there while they were read.
+        let check =
+            self.as_leader(Some(leader_epoch), |_, log| Ok(is_due.then(|| log.scrub_slice(slice))))?;
+        let Some(check) = check else { return read.map_err(|cause| self.feeding_failed(cause)) };
+        if !self.is_intact(&check, slice.len)? {
+            return Err(Failure::new(ErrorCode::KafkaStorageError, "the leader's batches are damaged"));
+        }
+        let checked: io::Result<Bytes> = match read {
+            // They were read for another follower, and end elsewhere.
+            Ok((_, next)) if next != slice.next_offset => slice.read(),
+            read => read.map(|(bytes, _)| bytes),
+        };
+        let checked = checked.map_err(|cause| self.feeding_failed(cause))?;
+        self.leads(leader_epoch)?;
+        Ok((checked, slice.next_offset))
+    }
+}
+
+/// Whether `bytes` are batches of `leader_epoch` that fill `start..end` without a gap. Then all the rest is under their checksums.
+fn are_contiguous(mut bytes: &[u8], mut start: Offset, end: Offset, leader_epoch: LeaderEpoch) -> bool {
+    while let Ok(header) = BatchHeader::parse(bytes)
+        && (header.base_offset, header.leader_epoch) == (start, leader_epoch)
+        && let Some(rest) = bytes.get(header.size_in_bytes()..)
+    {
+        (bytes, start) = (rest, header.next_offset());
+    }
+    bytes.is_empty() && start == end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_budget_bounds_bytes_and_checks() {
+        for (bytes, expected) in [(1_000_000, 48), (10, 3000)] {
+            let budget = Budget::default();
+            let times = (0..20_000).map(|tick| Duration::from_micros(tick * 100));
+            assert_eq!(times.filter(|now| budget.take(*now, bytes)).count(), expected);
+        }
+    }
+
+    #[test]
+    fn a_stuck_reader_is_told_from_those_that_move() {
+        let (mut lowest, mut repeated) = (LowestFetch::default(), Vec::new());
+        for tick in 0..10_u8 {
+            for offset in [100 + i64::from(tick), 7] {
+                let now = Duration::from_millis(100) * u32::from(tick);
+                repeated.extend(lowest.is_repeated(Offset(offset), now).then_some(offset));
+            }
+        }
+        assert_eq!(repeated, [7; 4]);
+    }
+}

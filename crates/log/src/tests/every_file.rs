@@ -1,0 +1,390 @@
+//! Every file of a log's directory, with every fault, at every moment: what is served is right, and what is not is reported.
+
+use std::collections::BTreeMap;
+
+use semel_env::DiskFile;
+use semel_model::{CoordinatorEpoch, OffsetRange, ProducerEpoch, ProducerId, Sequence};
+use semel_record::{EndTransactionMarker, Outcome, control::end_txn_marker};
+
+use super::*;
+use crate::{AbortedTransaction, CleanRequest, CleanupPolicy, EpochEntry, ReadError};
+
+type Log = PartitionLog<SimDisk>;
+type Files = BTreeMap<String, Vec<u8>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    Flip { at: usize, mask: u8 },
+    Zero,
+    Truncate,
+    Empty,
+    Delete,
+    PutBack,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Moment {
+    Running,
+    CleanStop,
+    PowerCut,
+    /// All was synced, but the checkpoint does not say so.
+    PowerCutBeforeCheckpoint,
+}
+
+/// What was written, as it has to be read.
+#[derive(Default)]
+struct Model {
+    batches: BTreeMap<Offset, Batch>,
+    aborted: Vec<AbortedTransaction>,
+    open: BTreeMap<ProducerId, Offset>,
+    epochs: Vec<EpochEntry>,
+    /// The directory at an earlier clean stop.
+    earlier: Files,
+}
+
+impl Model {
+    fn producers(&self) -> Vec<ProducerSnapshotEntry> {
+        let row = |(id, first): (&ProducerId, &Offset)| ProducerSnapshotEntry {
+            producer_id: *id,
+            producer_epoch: ProducerEpoch(0),
+            last_sequence: Sequence(0),
+            last_offset: *first,
+            offset_delta: 0,
+            timestamp: NOW,
+            coordinator_epoch: CoordinatorEpoch(0),
+            current_txn_first_offset: Some(*first),
+        };
+        self.open.iter().map(row).collect()
+    }
+
+    /// Two producers take turns: two batches of records, then a marker, of which two in three abort.
+    fn write(&mut self, log: &mut Log, steps: std::ops::Range<i64>) {
+        for step in steps {
+            let (id, offset) = (ProducerId(1 + step % 2), log.log_end_offset());
+            let (ends, time) = (step / 2 % 3 == 2, Timestamp(NOW.get() + offset.get()));
+            let outcome = if (step / 6 + step % 2) % 3 == 1 { Outcome::Commit } else { Outcome::Abort };
+            let batch = if ends {
+                let marker = EndTransactionMarker { outcome, coordinator_epoch: CoordinatorEpoch(0) };
+                end_txn_marker(marker, id, ProducerEpoch(0), time)
+            } else {
+                let mut builder =
+                    BatchBuilder::new().producer(id, ProducerEpoch(0), Sequence(0)).transactional();
+                builder.push(time, Some(b"a"), Some(&[7; 30]), &[]);
+                builder.push(time, Some(format!("{}", step % 7).as_bytes()), Some(&[7; 30]), &[]);
+                builder.build().unwrap()
+            };
+            let epoch = LeaderEpoch(i32::try_from(step / 14 * 3).unwrap());
+            log.append(&batch, offset, epoch, NOW, &|| self.producers()).unwrap();
+            if !ends {
+                self.open.entry(id).or_insert(offset);
+            } else if let Some(first_offset) = self.open.remove(&id).filter(|_| outcome == Outcome::Abort) {
+                let last_stable_offset = self.open.values().min().copied().unwrap_or(offset.next());
+                let aborted = AbortedTransaction {
+                    producer_id: id,
+                    first_offset,
+                    last_offset: offset,
+                    last_stable_offset,
+                };
+                log.append_aborted(&aborted).unwrap();
+                self.aborted.push(aborted);
+            }
+        }
+        log.flush().unwrap();
+        self.remember(log);
+    }
+
+    fn remember(&mut self, log: &Log) {
+        self.batches =
+            read_all(log, Offset(0), 300).into_iter().map(|one| (one.header.base_offset, one)).collect();
+        self.epochs = log.epoch_history().to_vec();
+    }
+
+    /// Reads as a broker does, with a check of each slice.
+    fn compare(&self, log: &mut Log, case: &str) {
+        let (mut at, end) = (Offset(0), log.log_end_offset());
+        let mut served = Vec::new();
+        while at < end {
+            let slice = match log.read(at, 400, end, true) {
+                Err(ReadError::Corrupt { to, .. }) if to > at => {
+                    at = to;
+                    continue;
+                }
+                read => read.expect(case),
+            };
+            let check = log.scrub_slice(&slice);
+            if log.scrubbed(&check, check.run(&mut || true).expect(case)) {
+                continue;
+            }
+            assert!(slice.next_offset > at, "{case}: stuck at {at}");
+            let aborted = log.aborted_transactions(at, slice.next_offset, usize::MAX).or_else(|_| {
+                log.repair_aborted()?;
+                log.aborted_transactions(at, slice.next_offset, usize::MAX)
+            });
+            let aborted = aborted.expect(case);
+            for batch in Batches::new(slice.read().unwrap()).map(Result::unwrap) {
+                let (id, base) = (batch.header.producer_id, batch.header.base_offset);
+                assert_eq!(
+                    self.batches.get(&base).map(|one| &one.bytes),
+                    Some(&batch.bytes),
+                    "{case}: {base}"
+                );
+                let covers = |one: &AbortedTransaction| {
+                    one.producer_id == id && (one.first_offset..one.last_offset).contains(&base)
+                };
+                if batch.header.record_count > 0 {
+                    assert_eq!(aborted.iter().any(covers), self.aborted.iter().any(covers), "{case}: {base}");
+                }
+                served.push(base);
+            }
+            at = slice.next_offset;
+        }
+        assert_eq!(log.log_start_offset(), Offset(0), "{case}");
+        for (base, batch) in &self.batches {
+            assert!(
+                served.contains(base) || log.has_damage(*base, base.next()),
+                "{case}: {base} is gone in silence"
+            );
+            if case.contains("index") && batch.header.record_count == 2 {
+                let found = log.offset_for_timestamp(batch.header.max_timestamp).expect(case);
+                assert_eq!(found.map(|found| found.offset), Some(*base), "{case}");
+            }
+        }
+        assert!(log.epoch_history() == self.epochs || !log.corrupt_ranges().is_empty(), "{case}");
+    }
+}
+
+fn files(disk: &SimDisk) -> Files {
+    let names = disk.read_dir(Path::new(DIR)).unwrap().into_iter();
+    names
+        .map(|entry| (file(disk, &Path::new(DIR).join(&entry.name)), entry.name))
+        .map(|(bytes, name)| (name, bytes))
+        .collect()
+}
+
+fn config(is_compacted: bool) -> Config {
+    Config { cleanup_policy: CleanupPolicy { delete: !is_compacted, compact: is_compacted }, ..small() }
+}
+
+fn compaction(log: &Log, producers: Vec<ProducerSnapshotEntry>) -> CleanRequest {
+    let last_stable_offset = log.log_end_offset();
+    CleanRequest {
+        now: NOW,
+        last_stable_offset,
+        producers,
+        map_bytes_max: 1 << 16,
+        hash_seed: [1, 2],
+        force: true,
+    }
+}
+
+/// A log of several segments and leaderships that was stopped once, and is as `moment` finds it.
+fn history(is_compacted: bool, moment: Moment) -> (SimDisk, Log, Model) {
+    let (disk, mut model) = (disk(1), Model::default());
+    let mut log = fresh(&disk, config(is_compacted));
+    model.write(&mut log, 0..12);
+    log.close(&model.producers()).unwrap();
+    model.earlier = files(&disk);
+    let mut log = open(&disk, config(is_compacted), clean(log.log_end_offset())).0;
+    model.write(&mut log, 12..42);
+    if is_compacted {
+        scrub(&mut log);
+        let plan = log.plan_cleaning(compaction(&log, model.producers())).unwrap().unwrap();
+        log.install_cleaned(plan.run(&mut || true).unwrap()).unwrap();
+        log.flush().unwrap();
+        model.remember(&log);
+    }
+    match moment {
+        Moment::Running => {}
+        Moment::CleanStop => log.close(&model.producers()).unwrap(),
+        Moment::PowerCut | Moment::PowerCutBeforeCheckpoint => disk.crash(),
+    }
+    (disk, log, model)
+}
+
+fn scrub(log: &mut Log) {
+    for base in log.segments().collect::<Vec<_>>() {
+        log.scrub_now(base).unwrap();
+    }
+}
+
+/// Whether it changed anything.
+fn inject(disk: &SimDisk, name: &str, fault: Fault, earlier: &Files) -> bool {
+    let path = Path::new(DIR).join(name);
+    let (before, opened) = (files(disk), disk.open(&path, Open::Write).unwrap());
+    let len = opened.len().unwrap();
+    match fault {
+        Fault::Flip { at, mask } => drop(disk.rot(&path, at as u64, mask)),
+        Fault::Zero => opened.write_all_at(&vec![0; usize::try_from(len / 2).unwrap()], len / 4).unwrap(),
+        Fault::Truncate => opened.set_len(len / 2).unwrap(),
+        Fault::Empty => opened.set_len(0).unwrap(),
+        Fault::Delete => disk.remove_file(&path).unwrap(),
+        // A seal's content is its name.
+        Fault::PutBack if name.starts_with("semel-seal-") => {
+            let seals = earlier.keys().filter(|name| name.starts_with("semel-seal-"));
+            seals.for_each(|name| overwrite(disk, &Path::new(DIR).join(name), &[]));
+        }
+        Fault::PutBack => earlier.get(name).into_iter().for_each(|bytes| overwrite(disk, &path, bytes)),
+    }
+    files(disk) != before
+}
+
+fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
+    let case = &format!("{name} {fault:?} {moment:?}, compacted: {is_compacted}");
+    let (disk, mut log, model) = history(is_compacted, moment);
+    let (end, is_segment) = (log.log_end_offset(), name.ends_with(".log"));
+    if !inject(&disk, name, fault, &model.earlier) {
+        return;
+    }
+    let known = match moment {
+        Moment::Running => None,
+        Moment::CleanStop => Some(clean(end)),
+        Moment::PowerCut => Some(unclean(end)),
+        Moment::PowerCutBeforeCheckpoint => Some(unclean(Offset(0))),
+    };
+    if let Some(known) = known {
+        log = PartitionLog::open(disk.clone(), DIR.into(), config(is_compacted), known, NOW).expect(case).0;
+    }
+    // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction.
+    if !(is_compacted && is_segment) {
+        model.compare(&mut log, case);
+    }
+    scrub(&mut log);
+    log.repair_state(&|| model.producers()).expect(case);
+    model.compare(&mut log, case);
+    assert_eq!(log.corrupt_ranges().is_empty(), !is_segment, "{case}: {:?}", log.corrupt_ranges());
+    assert_eq!(log.log_end_offset(), end, "{case}");
+    log.close(&model.producers()).expect(case);
+    let (mut log, recovery) = open(&disk, config(is_compacted), clean(end));
+    assert_eq!(recovery.corrupt.is_empty(), !is_segment, "{case}");
+    model.compare(&mut log, case);
+}
+
+#[test]
+fn no_fault_of_one_file_falsifies_records_or_loses_them_in_silence() {
+    use Moment::*;
+    let moments =
+        [Running, CleanStop, PowerCut].into_iter().flat_map(|moment| [(false, moment), (true, moment)]);
+    for (is_compacted, moment) in moments.chain([(false, PowerCutBeforeCheckpoint)]) {
+        for (name, bytes) in files(&history(is_compacted, moment).0) {
+            let (len, is_segment) = (bytes.len(), name.ends_with(".log"));
+            let places = [0, 7, 9, len / 2, len.saturating_sub(2), len.saturating_sub(1)];
+            let mut faults: Vec<_> =
+                places.into_iter().filter(|at| *at < len).map(|at| Fault::Flip { at, mask: 1 }).collect();
+            faults.extend((len > 0).then_some(Fault::Flip { at: len / 2, mask: 0x80 }));
+            // A crash may have left the others, so the log alone can't tell.
+            if !(is_segment && moment == PowerCutBeforeCheckpoint) {
+                faults.extend([Fault::Delete, Fault::PutBack]);
+                faults.extend([Fault::Zero, Fault::Truncate, Fault::Empty].into_iter().filter(|_| len > 0));
+            }
+            faults.into_iter().for_each(|fault| run(is_compacted, moment, &name, fault));
+        }
+    }
+}
+
+#[test]
+fn fields_outside_of_the_checksum_are_guarded() {
+    for (is_compacted, moment) in
+        [(false, Moment::Running), (false, Moment::CleanStop), (true, Moment::PowerCut)]
+    {
+        for (name, bytes) in
+            files(&history(is_compacted, moment).0).iter().filter(|(name, _)| name.ends_with(".log"))
+        {
+            for (position, _) in semel_record::BatchHeaders::new(bytes).map(Result::unwrap) {
+                for (at, mask) in [(7, 1), (7, 4), (15, 1)] {
+                    run(is_compacted, moment, name, Fault::Flip { at: position + at, mask });
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_segment_that_is_put_back_is_served_again() {
+    for is_compacted in [false, true] {
+        let (disk, log, model) = history(is_compacted, Moment::CleanStop);
+        let (known, bytes) = (clean(log.log_end_offset()), file(&disk, &path(0, "log")));
+        disk.remove_file(&path(0, "log")).unwrap();
+        for _ in 0..2 {
+            assert_eq!(open(&disk, config(is_compacted), known).1.corrupt[0].start, Offset(0));
+        }
+        overwrite(&disk, &path(0, "log"), &bytes);
+        let (mut log, recovery) = open(&disk, config(is_compacted), known);
+        assert_eq!(recovery.corrupt, []);
+        model.compare(&mut log, "put back");
+    }
+}
+
+#[test]
+fn compaction_does_not_seal_what_is_damaged() {
+    let (disk, mut log, mut model) = history(true, Moment::Running);
+    model.write(&mut log, 42..60);
+    disk.rot(&path(0, "log"), 15, 1).unwrap();
+    let plan = log.plan_cleaning(compaction(&log, model.producers())).unwrap().unwrap();
+    assert!(matches!(plan.run(&mut || true), Err(crate::CleanError::Read(ReadError::Corrupt { .. }))));
+}
+
+#[test]
+fn retention_that_no_checkpoint_knows_of_is_no_loss() {
+    for operations in 0..40 {
+        let (disk, mut log, _) = history(false, Moment::Running);
+        let end = log.log_end_offset();
+        log.delete_before(log.segments().last().unwrap(), end).unwrap();
+        disk.halt_after(operations);
+        let _ = log.enforce_retention(NOW, end, &no_producers);
+        disk.kill();
+        assert_eq!(open(&disk, small(), unclean(end)).1.corrupt, [], "after {operations}");
+    }
+}
+
+#[test]
+fn a_power_cut_alone_is_never_taken_for_damage() {
+    for seed in 0..300 {
+        let disk = disk(seed);
+        let config = Config { segment_bytes: 9000, ..small() };
+        let mut log = fresh(&disk, config.clone());
+        for step in 0..40 {
+            let size = usize::try_from((seed * 31 + step * 97) % 700).unwrap();
+            let epoch = LeaderEpoch(i32::try_from(step / 7).unwrap());
+            log.append(&batch(NOW.get(), 2, size), log.log_end_offset(), epoch, NOW, &no_producers).unwrap();
+            if step == seed % 30 {
+                log.flush().unwrap();
+            }
+        }
+        disk.crash();
+        let (mut log, recovery) = open(&disk, config, unclean(log.flushed_end()));
+        scrub(&mut log);
+        assert_eq!((log.corrupt_ranges(), recovery.lost), (vec![], None), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_small_file_that_is_no_text_keeps_no_log_closed() {
+    for name in
+        ["semel-corrupt-ranges", "semel-truncated", "semel-compaction-swap", "leader-epoch-checkpoint"]
+    {
+        let (disk, log, model) = history(false, Moment::CleanStop);
+        disk.rot(&path(0, "log"), 70, 1).unwrap();
+        overwrite(&disk, &Path::new(DIR).join(name), b"0\n1\n\xff 2\n");
+        let (mut log, recovery) = open(&disk, small(), clean(log.log_end_offset()));
+        // What the list of damage may have said is found again.
+        let found =
+            (name == "semel-corrupt-ranges").then_some(OffsetRange { start: Offset(0), end: Offset(2) });
+        assert_eq!(recovery.corrupt, Vec::from_iter(found));
+        model.compare(&mut log, name);
+    }
+}
+
+#[test]
+fn a_log_without_seals_writes_none_and_gets_them_from_a_scrub() {
+    let (disk, mut model) = (disk(1), Model::default());
+    let mut log = open(&disk, small(), Known::default()).0;
+    model.write(&mut log, 0..42);
+    let seals = || files(&disk).keys().filter(|name| name.starts_with("semel-seal-")).count();
+    scrub(&mut log);
+    assert_eq!(seals(), 0);
+    overwrite(&disk, &path(0, "txnindex"), &[]);
+    log.enable_seals();
+    scrub(&mut log);
+    assert_eq!(seals(), log.segment_count(), "one for each closed segment, and one for the epochs");
+    model.compare(&mut log, "sealed late");
+}
