@@ -16,7 +16,7 @@ use opentelemetry::context::FutureExt as _;
 use semel_broker_grpc::{Gate, context};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_proto::v1::{self, ErrorCode, messaging_service_server::SERVICE_NAME};
-use semel_service::{grpc::Server, trace_context};
+use semel_service::{critical, grpc::Server, trace_context};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -75,7 +75,9 @@ impl MessagingApi {
     pub fn open(&self, operations: Operations) {
         let node = Arc::new(Node::new(operations));
         let (orphans, closed) = (abort_orphaned_transactions(&node), self.gate.closed());
-        tokio::spawn(async move { closed.run_until_cancelled(orphans).await });
+        tokio::spawn(async move {
+            closed.run_until_cancelled(critical::task("orphaned transactions", orphans)).await
+        });
         self.gate.open(node);
     }
 

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use semel_env::RealDisk;
 use semel_log::{Journal, JournalTicket, Routing, StorageError};
 use semel_model::TopicPartition;
+use semel_service::critical;
 use semel_store::Commit;
 
 use crate::{
@@ -93,7 +94,10 @@ impl Flusher {
         });
         let spawn = |name: String, run: fn(&Shared)| {
             let shared = shared.clone();
-            std::thread::Builder::new().name(name).stack_size(STACK_BYTES).spawn(move || run(&shared))
+            std::thread::Builder::new()
+                .name(name)
+                .stack_size(STACK_BYTES)
+                .spawn(critical::thread(move || run(&shared)))
         };
         let committer = spawn(format!("journal-{number}"), Shared::run_commits)?;
         let mut syncers = Vec::new();
@@ -137,11 +141,7 @@ impl Flusher {
 
     /// Finishes what is queued, then ends the threads.
     pub(crate) fn stop(&self) {
-        let join = |thread: JoinHandle<()>| {
-            if thread.join().is_err() {
-                tracing::error!("a flusher thread had panicked");
-            }
-        };
+        let join = |thread: JoinHandle<()>| drop(thread.join());
         // First: it may hand partitions on.
         self.shared.commits.stop();
         self.committer.lock().take().into_iter().for_each(join);

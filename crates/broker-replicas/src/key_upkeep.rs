@@ -13,6 +13,7 @@ use std::{
 };
 
 use semel_log::StorageError;
+use semel_service::critical;
 
 use crate::{
     directory::Directory,
@@ -51,7 +52,7 @@ impl KeyUpkeep {
                     stopping: self.stopping.clone(),
                 };
                 let thread = std::thread::Builder::new().name(format!("key-{name}-{number}"));
-                self.threads.push(thread.spawn(move || worker.run(step))?);
+                self.threads.push(thread.spawn(critical::thread(move || worker.run(step)))?);
             }
         }
         Ok(())
@@ -61,11 +62,7 @@ impl KeyUpkeep {
     pub(crate) fn stop(self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.threads.iter().for_each(|thread| thread.thread().unpark());
-        for thread in self.threads {
-            if thread.join().is_err() {
-                tracing::error!("a thread for idempotency keys had panicked");
-            }
-        }
+        self.threads.into_iter().for_each(|thread| drop(thread.join()));
     }
 }
 

@@ -6,8 +6,8 @@ use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser};
 use semel_metadata::config::Role;
 use semel_service::{
-    config, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry,
-    tls,
+    config, critical, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown,
+    telemetry, tls,
 };
 use tokio_util::sync::CancellationToken;
 
@@ -81,12 +81,16 @@ async fn serve(file: &File, telemetry: &telemetry::Guard) -> anyhow::Result<()> 
     let grpc = bind("gRPC", file.grpc.listen.clone()).await?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
     let stop_servers = CancellationToken::new();
-    let http =
-        tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
+    let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
+    let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
     let config = file.broker();
     let door = FrontDoor::with_limits(Limits::of(&config));
     let server = door.add_to(grpc::Server::new(grpc::ServerConfig::default(), &registry, &health));
-    let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
+    let grpc = tokio::spawn(critical::server(
+        "gRPC server",
+        &stop_servers,
+        server.serve(grpc, stop_servers.clone()),
+    ));
 
     let surroundings =
         Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() };

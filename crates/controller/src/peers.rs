@@ -15,6 +15,7 @@ use semel_proto::{
     internal::v1::{ExchangeRequest, raft_service_client::RaftServiceClient},
     version::own_build,
 };
+use semel_service::critical;
 use semel_service::grpc::{self, ChannelConfig};
 use tokio::{
     runtime::Handle,
@@ -86,7 +87,7 @@ impl Peers {
         let (queue, receiver) = mpsc::channel(QUEUE);
         let (addresses, known) = watch::channel(vec![address.to_owned()]);
         let peer = Peer { id, addresses: known, at: 0, queue: receiver, sender: self.sender.clone() };
-        self.runtime.spawn(peer.run());
+        self.runtime.spawn(critical::task("raft peer", peer.run()));
         self.links.insert(id, Link { queue, addresses });
     }
 

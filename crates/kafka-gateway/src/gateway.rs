@@ -12,6 +12,7 @@ use std::{
 
 use semel_kafka_wire::ApiKey;
 use semel_service::{
+    critical,
     metrics::Registry,
     net::{accept_backoff, is_connection_error},
 };
@@ -168,7 +169,7 @@ impl<B: Backend> Gateway<B> {
             let cut = cut.clone();
             tasks.spawn(async move {
                 tokio::select! {
-                    () = accepting => {}
+                    () = critical::task("kafka listener", accepting) => {}
                     () = cut.cancelled() => {}
                 }
             });

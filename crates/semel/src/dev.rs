@@ -20,7 +20,8 @@ use semel_group_coordinator::GroupCoordinator;
 use semel_metadata::config::{Role, broker::GROUP_INITIAL_REBALANCE_DELAY_MS, broker_setting, review};
 use semel_model::ControllerId;
 use semel_service::{
-    grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown, telemetry, tls,
+    critical, grpc, health::Health, http, metrics::Registry, net, node::Identity, runtime, shutdown,
+    telemetry, tls,
 };
 use semel_transaction_coordinator::TransactionCoordinator;
 use tokio_util::sync::CancellationToken;
@@ -98,8 +99,8 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
         None => None,
     };
     let stop_servers = CancellationToken::new();
-    let http =
-        tokio::spawn(http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone()));
+    let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
+    let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
 
     let broker = node.broker(grpc_address);
     let advertised = match &broker.grpc_advertised {
@@ -120,14 +121,15 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
     let door = FrontDoor::with_limits(semel_broker::Limits::of(&broker));
     let server = grpc::Server::new(grpc::ServerConfig::default(), &registry, &health);
     let server = coordinators.add_to(door.add_to(controller.serve_on(server)));
-    let grpc = tokio::spawn(server.serve(grpc, stop_servers.clone()));
+    let grpc = tokio::spawn(critical::server(
+        "gRPC server",
+        &stop_servers,
+        server.serve(grpc, stop_servers.clone()),
+    ));
 
-    let started = Broker::start(
-        broker,
-        Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() },
-        &door,
-    )
-    .await;
+    let surroundings =
+        Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() };
+    let started = while_running(&controller, Broker::start(broker, surroundings, &door)).await;
     let broker = match started {
         Ok(broker) => Some(broker),
         // A signal while it started: that is what was asked for.
@@ -143,9 +145,9 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
         println!("semel ready {}", broker.ready_fields(grpc_address, http_address));
         if let Some(console) = console {
             crate::console::announce(&console);
-            tokio::spawn(console.serve(stop.clone()));
+            tokio::spawn(critical::task("console", console.serve(stop.clone())));
         }
-        stop.cancelled().await;
+        while_running(&controller, stop.cancelled()).await;
         health.set_stopping();
         // They write to the broker's logs until they have left.
         coordinators.stop().await;
@@ -161,6 +163,17 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
     match controller.shutdown().await {
         Stopped::Cleanly => Ok(()),
         Stopped::Failed(why) => anyhow::bail!("controller: {why}"),
+    }
+}
+
+/// The process ends with its controller: the other roles would wait for ever, also to stop.
+async fn while_running<T>(controller: &Controller, work: impl Future<Output = T>) -> T {
+    tokio::select! {
+        done = work => done,
+        stopped = controller.stopped() => match stopped {
+            Stopped::Failed(why) => critical::exit("controller", &why),
+            Stopped::Cleanly => critical::exit("controller", "it has ended"),
+        },
     }
 }
 

@@ -22,6 +22,8 @@ pub mod audit;
 pub mod caller;
 pub mod config;
 pub mod controllers;
+#[doc(hidden)]
+pub mod critical;
 mod denials;
 pub mod grpc;
 pub mod health;

@@ -18,6 +18,8 @@ use tokio::{
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tracing::Instrument as _;
 
+use crate::critical;
+
 /// A token that is cancelled by the first SIGTERM or SIGINT. A second signal ends the process at once with 128 plus
 /// the signal's number, as a shell would report it: whoever sends two doesn't want to wait.
 ///
@@ -27,7 +29,7 @@ pub fn on_signal() -> io::Result<CancellationToken> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let token = CancellationToken::new();
     let stop = token.clone();
-    tokio::spawn(async move {
+    tokio::spawn(critical::task("signals", async move {
         loop {
             let (name, number) = tokio::select! {
                 _ = terminate.recv() => ("SIGTERM", 15),
@@ -40,7 +42,7 @@ pub fn on_signal() -> io::Result<CancellationToken> {
             tracing::info!(signal = name, "stopping");
             stop.cancel();
         }
-    });
+    }));
     Ok(token)
 }
 
@@ -108,6 +110,21 @@ impl ShutdownTracker {
             }
             .instrument(tracing::debug_span!("task", name)),
         )
+    }
+
+    /// As [`spawn`](Self::spawn), for a [critical](crate::critical) task that runs until `stop`.
+    #[doc(hidden)]
+    pub fn spawn_critical<F>(
+        &self,
+        name: &'static str,
+        stop: &CancellationToken,
+        task: F,
+    ) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        self.spawn(name, critical::until(name, stop, task))
     }
 
     /// Counts `name` as running until the guard is dropped.

@@ -5,6 +5,7 @@ mod source;
 use std::{sync::Arc, time::Duration};
 
 use semel_sasl::jwt::KeySet;
+use semel_service::critical;
 use semel_service::metrics::{IntCounterVec, IntGaugeVec, Registry};
 use tokio::{
     sync::{Notify, watch},
@@ -61,7 +62,11 @@ impl Jwks {
         let ((sender, fetched), wanted) = (watch::channel(Fetched::default()), Arc::new(Notify::new()));
         let listener = listener.to_owned();
         let fetcher = Fetcher { listener, source, refresh, metrics, fetched: sender, wanted: wanted.clone() };
-        Self { fetched, wanted, _task: AbortOnDropHandle::new(tokio::spawn(fetcher.run())) }
+        Self {
+            fetched,
+            wanted,
+            _task: AbortOnDropHandle::new(tokio::spawn(critical::task("jwks", fetcher.run()))),
+        }
     }
 
     /// The last good keys.

@@ -20,6 +20,7 @@ use semel_metadata::config::{
     ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, dead_letters::are_enabled, resolve_group,
 };
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_service::critical;
 use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Sessions, Wanted};
 use tokio::sync::{Notify, watch};
 
@@ -128,7 +129,10 @@ impl Shares {
         let (group, work, waiters) = (group.clone(), Notify::new(), Waiters::default());
         let shared = Arc::new(Shared { group, partition, leader_epoch, state, stored, work, waiters });
         queues.insert(key, shared.clone());
-        tokio::spawn(keeper::keep(Arc::downgrade(self), shared.clone(), tell));
+        tokio::spawn(critical::task(
+            "share partition",
+            keeper::keep(Arc::downgrade(self), shared.clone(), tell),
+        ));
         Ok(shared)
     }
 

@@ -53,7 +53,10 @@ impl SecretFile {
                 seen = now;
             }
         };
-        std::thread::Builder::new().name("node-secret".to_owned()).spawn(follow).map(drop)
+        std::thread::Builder::new()
+            .name("node-secret".to_owned())
+            .spawn(crate::critical::thread(follow))
+            .map(drop)
     }
 
     /// Returns the file's bytes, or why they were not taken.

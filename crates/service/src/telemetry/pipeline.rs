@@ -84,7 +84,7 @@ impl Pipeline {
             {
                 Ok(runtime) => {
                     let _ = started.send(Ok(()));
-                    runtime.block_on(self.run());
+                    runtime.block_on(crate::critical::task("telemetry", self.run()));
                     // A lookup of a name, or a disk, may hang.
                     runtime.shutdown_background();
                 }
