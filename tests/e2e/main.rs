@@ -6,6 +6,7 @@
 
 mod acls;
 mod admin;
+mod bad_copy;
 mod bad_input;
 mod bank;
 mod both_protocols;
@@ -21,6 +22,7 @@ mod console;
 mod console_pages;
 mod consumers;
 mod coordinators;
+mod critical_threads;
 mod damage;
 mod dashboards;
 mod databases;
@@ -34,6 +36,7 @@ mod examples;
 mod explain;
 mod failover;
 mod fetch_sessions;
+mod full_disks;
 mod group_protocol;
 mod groups;
 mod health;

@@ -20,6 +20,15 @@ const HALTS: Duration = Duration::from_millis(150);
 /// … and works for so long in between.
 const WORKS: Duration = Duration::from_millis(10);
 
+/// The file systems that Semel supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "their names")]
+pub enum FileSystem {
+    Ext4,
+    Xfs,
+    Btrfs,
+}
+
 /// A mounted file system; dropping it takes it away, even from a process that still uses it.
 #[derive(Debug)]
 pub struct SmallDisk {
@@ -44,7 +53,7 @@ impl SmallDisk {
     /// The folder can't be made. With `CI=true`, ext4 can't be mounted: there no test is left out or made weaker.
     pub fn mount(path: &Path, mebibytes: u32) -> Result<Option<Self>> {
         fs::create_dir_all(path)?;
-        match Self::in_file(path, mebibytes) {
+        match Self::in_file(path, FileSystem::Ext4, mebibytes) {
             Ok(disk) => return Ok(Some(disk)),
             Err(refused) if tools::is_ci() => return Err(refused.context("CI needs a disk in a loop file")),
             Err(refused) => println!("no disk that can be slow, only one in memory: {refused:#}"),
@@ -59,11 +68,35 @@ impl SmallDisk {
         }
     }
 
-    fn in_file(path: &Path, mebibytes: u32) -> Result<Self> {
-        let image = path.with_extension("ext4");
+    /// Mounts that file system on a new folder, with 60 to 130 MiB free; `None`, said aloud, if that can't be.
+    ///
+    /// # Errors
+    /// As [`mount`](Self::mount).
+    pub fn mount_as(path: &Path, kind: FileSystem) -> Result<Option<Self>> {
+        fs::create_dir_all(path)?;
+        // XFS takes no smaller device.
+        match Self::in_file(path, kind, 320) {
+            Ok(disk) => run("fallocate", &["-l", "160M"], &path.join("padding")).map(|()| Some(disk)),
+            Err(refused) if tools::is_ci() => {
+                Err(refused.context(format!("CI needs {kind:?} in a loop file")))
+            }
+            Err(refused) => {
+                println!("SKIPPED: this test mounts {kind:?}, and that failed: {refused:#}");
+                Ok(None)
+            }
+        }
+    }
+
+    fn in_file(path: &Path, kind: FileSystem, mebibytes: u32) -> Result<Self> {
+        let (name, options): (_, &[_]) = match kind {
+            // All of its space is for whoever uses it.
+            FileSystem::Ext4 => ("ext4", &["-q", "-F", "-m", "0"]),
+            FileSystem::Xfs => ("xfs", &["-q"]),
+            FileSystem::Btrfs => ("btrfs", &["-q"]),
+        };
+        let image = path.with_extension(name);
         File::create(&image)?.set_len(u64::from(mebibytes) << 20)?;
-        // All of its space is for whoever uses it.
-        let mounted = run("mkfs.ext4", &["-q", "-F", "-m", "0"], &image).and_then(|()| {
+        let mounted = run(&format!("mkfs.{name}"), options, &image).and_then(|()| {
             run("mount", &["-o", "loop", image.to_str().context("a path that is text")?], path)
         });
         if let Err(refused) = mounted {
@@ -71,24 +104,30 @@ impl SmallDisk {
             return Err(refused);
         }
         let disk = Self { path: path.to_owned(), image: Some(image), slow: None };
-        // It is no broker's.
-        fs::remove_dir(path.join("lost+found"))?;
+        if kind == FileSystem::Ext4 {
+            // It is no broker's.
+            fs::remove_dir(path.join("lost+found"))?;
+        }
         Ok(disk)
     }
 
-    /// Takes all the space that is left.
+    /// Takes all the space that is left; may be called again.
     ///
     /// # Errors
     /// Anything but a full disk.
     pub fn fill(&self) -> Result<()> {
-        let mut ballast = File::create(self.path.join(BALLAST))?;
-        loop {
-            match ballast.write_all(&[0; 4096]) {
-                Ok(()) => {}
-                Err(full) if full.kind() == ErrorKind::StorageFull => return Ok(()),
-                Err(other) => return Err(other).context("filling a small disk"),
-            }
+        // Twice with small writes: a sync gives back what the file system had set aside for the earlier ones.
+        for size in [1 << 20, 4096, 4096] {
+            let zeros = vec![0; size];
+            let mut ballast = File::options().create(true).append(true).open(self.path.join(BALLAST))?;
+            let refused = std::iter::repeat_with(|| ballast.write_all(&zeros)).find_map(Result::err);
+            ensure!(
+                refused.as_ref().is_some_and(|cause| cause.kind() == ErrorKind::StorageFull),
+                "{refused:?}"
+            );
+            ballast.sync_all()?;
         }
+        Ok(())
     }
 
     /// Gives it back.

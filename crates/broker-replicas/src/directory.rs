@@ -6,12 +6,13 @@ use std::sync::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use semel_env::{RealDisk, Space};
+use semel_env::{RealDisk, Reserve, Space};
+use semel_kafka_wire::ErrorCode;
 use semel_log::{LogDir, Reach, StorageError};
 use semel_model::causes::one_line;
 use semel_store::Checkpoints;
 
-use crate::{disk_monitor::DiskMonitor, flusher::Flusher};
+use crate::{disk_monitor::DiskMonitor, disk_space::DiskSpace, failure::Failure, flusher::Flusher};
 
 /// While syncs take so long, a write to the page cache may wait for the file system's own journal.
 const SLOW_SYNC: std::time::Duration = std::time::Duration::from_millis(500);
@@ -26,8 +27,7 @@ pub struct Directory {
     /// What the checkpoint files say. The lock is held while they are collected and written: two writers at once would
     /// tear them, and the later one might say the older thing.
     pub(crate) checkpoints: Mutex<Checkpoints>,
-    /// Whether the last write found the disk full: told once when it begins and once when it ends.
-    full: AtomicBool,
+    disk_space: DiskSpace,
     /// Whether a sync has lately taken [`SLOW_SYNC`].
     slow: AtomicBool,
     /// As last logged.
@@ -48,18 +48,20 @@ impl Directory {
         attention: Arc<Attention>,
         found: Checkpoints,
     ) -> Self {
-        Self {
+        let directory = Self {
             space: Mutex::new(dir.space().ok()),
+            disk_space: DiskSpace::of(dir.path()),
             dir,
             flusher,
             attention,
             checkpoints: Mutex::new(found),
-            full: AtomicBool::new(false),
             slow: AtomicBool::new(false),
             stalled: AtomicBool::new(false),
             health,
             upkeep: Attention::default(),
-        }
+        };
+        directory.check_space();
+        directory
     }
 
     /// The disk refused. What that spoils is told by the error's reach: a full disk refuses appends until there is
@@ -71,9 +73,10 @@ impl Directory {
             Reach::Directory => self.fail(error),
             Reach::DiskFull => {
                 self.health.refused_write();
-                // The health monitor logs the error: a disk that is nearly full refuses only the larger writes, again and again.
-                if !self.full.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(directory = %path, error = one_line(error), "disk is full, appends are refused");
+                self.disk_space.refused(0);
+                if !self.is_full() {
+                    tracing::warn!(directory = %path, error = one_line(error), "a write found no space");
+                    self.upkeep.call(Call::CheckSpace);
                 }
             }
             Reach::Operation => {
@@ -96,7 +99,7 @@ impl Directory {
     }
 
     /// Whether a sync that appends wait for has lasted `timeout`, now or lately. Logs when that begins and ends.
-    pub(crate) fn is_stalled(&self, timeout: std::time::Duration) -> bool {
+    fn is_stalled(&self, timeout: std::time::Duration) -> bool {
         let is_stalled = self.flusher.longest_wait() >= timeout;
         if self.stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
             let directory = self.dir.path().display();
@@ -115,20 +118,52 @@ impl Directory {
     }
 
     /// Runs a write to the page cache, as a blocking call if the disk is slow.
-    pub(crate) fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
+    fn writing<T>(&self, write: impl FnOnce() -> T) -> T {
         if self.slow.load(Ordering::Relaxed) { crate::wakeups::blocking(write) } else { write() }
     }
 
-    /// Whether the last write found the disk full.
+    /// Whether its disk was full when that was last checked, which is done every second and after a refused write.
     pub fn is_full(&self) -> bool {
-        self.full.load(Ordering::Relaxed)
+        self.disk_space.is_full()
     }
 
-    /// A write went through again.
-    pub(crate) fn fine(&self) {
-        if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::Relaxed) {
-            tracing::info!(directory = %self.dir.path().display(), "disk has free space again");
+    /// See [`DiskSpace::check`].
+    pub(crate) fn check_space(&self) -> bool {
+        let space = *self.space.lock();
+        self.disk_space.check(self.dir.partition_count(), space)
+    }
+
+    /// For the writes without which no space can be freed, or nothing can be read.
+    #[doc(hidden)]
+    pub fn reserve(&self) -> &Reserve {
+        &self.disk_space.reserve
+    }
+
+    /// Before producers' records are appended. Errors: KAFKA_STORAGE_ERROR if the disk is full.
+    pub(crate) fn admit_append(&self) -> Result<(), Failure> {
+        if self.disk_space.refuses_appends() {
+            let why = format!("no space left in log directory {}", self.dir.path().display());
+            return Err(Failure::new(ErrorCode::KafkaStorageError, why));
         }
+        Ok(())
+    }
+
+    /// Runs an append. That of a coordinator may use the reserve: without it no group could read, and no transaction could end
+    /// that holds retention back.
+    pub(crate) fn appending<T>(&self, is_coordinated: bool, append: impl FnOnce() -> T) -> T {
+        self.writing(|| if is_coordinated { self.reserve().cover_with_half(append) } else { append() })
+    }
+
+    /// Notes the size of an append that has failed: the disk is full until that fits.
+    pub(crate) fn append_failed(&self, error: &StorageError, bytes: usize) {
+        if error.is_disk_full() {
+            self.disk_space.refused(bytes as u64);
+        }
+    }
+
+    /// Whether its replicas step aside where they can be spared: its disk is full or has [stalled](Self::is_stalled).
+    pub(crate) fn holds_writes_up(&self, stall_timeout: std::time::Duration) -> bool {
+        self.is_stalled(stall_timeout) || self.is_full()
     }
 
     /// Something that is only in the checkpoints changed.
@@ -143,6 +178,8 @@ pub(crate) enum Call {
     /// A log or a directory has failed.
     Heal,
     Checkpoint,
+    /// A write found no space.
+    CheckSpace,
     /// For the cleaner: a replica is to move.
     Relocate,
     Stop,
@@ -153,6 +190,7 @@ pub(crate) enum Call {
 pub(crate) struct Calls {
     pub(crate) heal: bool,
     pub(crate) checkpoint: bool,
+    pub(crate) check_space: bool,
     relocate: bool,
     pub(crate) stop: bool,
 }
@@ -170,6 +208,7 @@ impl Attention {
         match call {
             Call::Heal => calls.heal = true,
             Call::Checkpoint => calls.checkpoint = true,
+            Call::CheckSpace => calls.check_space = true,
             Call::Relocate => calls.relocate = true,
             Call::Stop => calls.stop = true,
         }

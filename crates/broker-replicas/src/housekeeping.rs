@@ -1,5 +1,5 @@
-//! What a broker does by the clock. Each log directory has a thread for what waits for its disk: checkpoints, retention, syncs by time
-//! and for the journal. One more expires producers and takes failed replicas offline. Each is woken early when something calls for it.
+//! What a broker does by the clock. Each log directory has a thread for what waits for its disk: checkpoints, retention, free space,
+//! syncs by time and for the journal. One more expires producers and takes failed replicas offline. Each is woken early when something calls for it.
 
 use std::{
     io,
@@ -12,6 +12,7 @@ use semel_log::RetentionError;
 use semel_metadata::config::broker::*;
 use semel_model::{Millis, Timestamp, TopicPartition, causes::one_line};
 use semel_partition::RoleKind;
+use semel_service::critical;
 
 use crate::{
     directory::{Call, Directory},
@@ -33,6 +34,11 @@ const HEAL: Duration = Duration::from_secs(5);
 const ROLLED: Duration = Duration::from_secs(5);
 /// How often the files of deleted segments and topics are looked for.
 const REMOVAL: Duration = Duration::from_secs(1);
+
+/// How often a directory's reserve is refilled, and a full disk is tested.
+const SPACE: Duration = Duration::from_secs(1);
+/// How often retention runs where a replica is out of sync: its disk may be full, and it deletes only what its leader has.
+const RETENTION_FOR_FOLLOWERS: Duration = Duration::from_secs(5);
 
 /// Few enough that the journal's commits hardly notice them.
 const SYNCS_PER_CHECKPOINT: usize = 16;
@@ -84,11 +90,13 @@ impl Housekeeping {
 
     fn spawn(&mut self) -> io::Result<()> {
         let (named, all) = (|name| std::thread::Builder::new().name(name), self.partitions.clone());
-        self.threads.push(named("housekeeping".to_owned()).spawn(move || run(&all))?);
+        self.threads.push(named("housekeeping".to_owned()).spawn(critical::thread(move || run(&all)))?);
         for (number, directory) in self.partitions.directories().iter().cloned().enumerate() {
             let all = self.partitions.clone();
-            self.threads
-                .push(named(format!("upkeep-{number}")).spawn(move || run_directory(&all, &directory))?);
+            self.threads.push(
+                named(format!("upkeep-{number}"))
+                    .spawn(critical::thread(move || run_directory(&all, &directory)))?,
+            );
         }
         self.keys.spawn(&self.partitions)
     }
@@ -98,11 +106,7 @@ impl Housekeeping {
         self.partitions.attention.call(Call::Stop);
         self.partitions.directories().iter().for_each(|directory| directory.upkeep.call(Call::Stop));
         self.keys.stop();
-        for thread in self.threads {
-            if thread.join().is_err() {
-                tracing::error!("a housekeeping thread had panicked");
-            }
-        }
+        self.threads.into_iter().for_each(|thread| drop(thread.join()));
     }
 }
 
@@ -138,7 +142,7 @@ fn run(partitions: &Partitions) {
 
 fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
     let Partitions { settings, metrics, .. } = partitions;
-    let [mut checkpoints, mut rolled, mut retention, mut removal] =
+    let [mut checkpoints, mut rolled, mut retention, mut for_followers, mut removal, mut space_check] =
         std::array::from_fn(|_| Periodic { last: partitions.clock.monotonic() });
     let mut unsynced = Vec::new();
     loop {
@@ -149,6 +153,10 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         let (now, wall) = (partitions.clock.monotonic(), partitions.clock.now());
         let space = directory.dir.space().ok();
         *directory.space.lock() = space;
+        let checks_space = (space_check.due(SPACE, now) || calls.check_space) && !directory.dir.has_failed();
+        if checks_space && directory.check_space() {
+            partitions.given_up.look();
+        }
         for partition in directory.dir.journal().due().into_iter().flat_map(|id| partitions.by_id(id)) {
             directory.flusher.enqueue_in_background(&partition);
         }
@@ -174,11 +182,16 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             let now = partitions.clock.monotonic_stamp();
             partitions.all_in(directory).iter().for_each(|partition| flush_by_time(partition, now));
         }
-        if retention.due(settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS), now) {
+        let interval = settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS);
+        let interval = if directory.is_full() { interval.min(spaced(REMOVAL, partitions)) } else { interval };
+        let is_due = retention.due(interval, now);
+        if is_due || for_followers.due(spaced(RETENTION_FOR_FOLLOWERS, partitions), now) {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
             // Retention may roll, and write a snapshot of producers from a state that is broken.
             for partition in partitions.all_in(directory).iter().filter(|partition| !partition.is_offline()) {
-                enforce_retention(partition, wall, late, metrics);
+                if is_due || partitions.lacks_follower(partition.id) {
+                    enforce_retention(partition, wall, late, metrics);
+                }
             }
         }
         if removal.due(spaced(REMOVAL, partitions), now) {
@@ -241,13 +254,18 @@ fn flush_by_time(partition: &Arc<Partition>, now: Timestamp) {
 }
 
 fn enforce_retention(partition: &Partition, now: Timestamp, late: Millis, metrics: &PartitionMetrics) {
+    let directory = partition.directory();
     let outcome = partition.tend(|replica, log| {
         let bound = match replica.role() {
             // What its leader has deleted, and no more: a consumer that the leader sends here must find its place.
             RoleKind::Follower => replica.log_start_offset(),
             RoleKind::Unassigned | RoleKind::Leader | RoleKind::Offline => replica.retention_bound(now, late),
         };
-        let outcome = log.enforce_retention(now, bound, &|| replica.snapshot_producers());
+        let producers = || replica.snapshot_producers();
+        let outcome = directory.reserve().cover(|| match directory.is_full() {
+            true => log.free_space(now, bound, &producers),
+            false => log.enforce_retention(now, bound, &producers),
+        });
         let log_start_offset = log.log_start_offset();
         replica.log_start_moved(log_start_offset);
         (outcome, log_start_offset)
@@ -261,10 +279,10 @@ fn enforce_retention(partition: &Partition, now: Timestamp, late: Millis, metric
                     partition = partition.name(), segments = deleted.segments, bytes = deleted.bytes, %log_start_offset,
                     "deleted old segments"
                 );
-                partition.waiters().changed();
+                partition.log_start_moved();
             }
         }
-        (Err(RetentionError::Storage(error)), _) => partition.directory().trouble(&error),
+        (Err(RetentionError::Storage(error)), _) => directory.trouble(&error),
         (Err(error), _) => {
             tracing::warn!(
                 partition = partition.name(),

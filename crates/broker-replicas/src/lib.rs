@@ -15,6 +15,7 @@
 mod cleaner;
 mod directory;
 mod disk_monitor;
+mod disk_space;
 mod failure;
 mod flusher;
 mod gauges;
@@ -40,6 +41,8 @@ pub use disk_monitor::{DiskMonitor, DiskStatus, SLOW_OPERATION};
 pub use failure::Failure;
 pub use gauges::register_gauges;
 pub use given_up::GivenUp;
+#[doc(hidden)]
+pub use given_up::LogReports;
 pub use housekeeping::Housekeeping;
 pub use metrics::PartitionMetrics;
 pub use news::{Inbox, Subscription, Update};

@@ -227,7 +227,9 @@ fn relocate(
         written
             .write_log_start(&to.dir, &name, partition.watermarks().log_start_offset)
             .map_err(SwitchError::Stayed)?;
-        partition.switch(&mut relocation, to, partitions.entropy.uuid().as_u128(), partitions.clock.now())
+        let (unique, now) = (partitions.entropy.uuid().as_u128(), partitions.clock.now());
+        // A move is a way to free space.
+        from.reserve().cover(|| partition.switch(&mut relocation, to, unique, now))
     };
     let mut switched = Ok(None);
     while matches!(switched, Ok(None)) && pace(0) {

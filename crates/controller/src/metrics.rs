@@ -21,6 +21,7 @@ pub(crate) struct Metrics {
     pub(crate) sync_seconds: Histogram,
     pub(crate) messages_sent: IntCounter,
     pub(crate) messages_dropped: IntCounter,
+    pub(crate) disk_full: IntGauge,
     leaderless: IntGauge,
     absent: IntGauge,
 }
@@ -36,6 +37,10 @@ impl Metrics {
             applied: gauge("applied_index", "The last metadata index applied"),
             first: gauge("first_index", "The first metadata index that is kept in the log"),
             in_flight: gauge("changes_in_flight", "Changes handed to the log and not yet decided"),
+            disk_full: gauge(
+                "disk_full",
+                "1 while this controller's disk is full and it works from its reserve, else 0",
+            ),
             watchers: gauge("watchers", "Nodes that watch the metadata"),
             watchers_cut: counter(
                 "watchers_cut_total",

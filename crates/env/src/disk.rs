@@ -127,6 +127,13 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.write_all_vectored_at(&mut [IoSlice::new(bytes)], offset)
     }
+
+    /// As [`write_all_at`](Self::write_all_at), for bytes that the file may hold already. Where writing over them takes space, as on
+    /// btrfs, it succeeds on a full disk too if the drive has them.
+    #[doc(hidden)]
+    fn write_again_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(bytes, offset)
+    }
 }
 
 /// A file system. Cheap to clone; clones are the same disk.

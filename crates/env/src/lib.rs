@@ -2,7 +2,7 @@
 //!
 //! Everything in Semel that touches a file, reads the time or draws a random number does it through this crate,
 //! so that a simulated disk or clock runs under the same code. This crate must never decide anything: it has no
-//! retry (but for an interrupted system call), no cache, no policy.
+//! retry (but for an interrupted system call, and for one that its caller has given a reserve of disk space), no cache, no policy.
 //!
 //! Invariants:
 //! - A write that returns an error may have written any part of its bytes; one that returns `Ok` wrote all.
@@ -23,6 +23,7 @@ mod inode_pin;
 mod memory;
 mod page_cache;
 mod real;
+mod reserve;
 pub mod sim;
 
 pub use blocking::{HandOver, blocking, set_hand_over};
@@ -32,3 +33,5 @@ pub use disk::{DirEntry, Disk, DiskFile, Open, Space};
 pub use entropy::{Entropy, RealEntropy};
 pub use memory::{keep_freed_memory, prefetch};
 pub use real::{RealDisk, RealFile, RealLock};
+#[doc(hidden)]
+pub use reserve::Reserve;

@@ -3,7 +3,10 @@
 use std::{
     fs::{self, File},
     io::{self, IoSlice},
-    os::fd::{AsFd, BorrowedFd},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::fs::FileExt as _,
+    },
     path::Path,
     sync::{Arc, OnceLock},
     time::{Duration, UNIX_EPOCH},
@@ -17,6 +20,7 @@ use crate::{
     descriptors::{CACHE, CachedFile},
     disk::{DirEntry, Disk, DiskFile, Open, Space},
     page_cache,
+    reserve::{lacks_space, with_reserve},
 };
 
 /// The file system of the operating system.
@@ -77,7 +81,7 @@ fn open(path: &Path, how: Open) -> io::Result<File> {
             options.write(true).create(true).truncate(true);
         }
     }
-    blocking(|| CACHE.with_room(|| options.open(path)))
+    blocking(|| with_reserve(|| CACHE.with_room(|| options.open(path))))
 }
 
 /// Each read behind an append would write the inode's time of access, also under `relatime`. Only a file's owner may turn that off.
@@ -122,21 +126,32 @@ impl DiskFile for RealFile {
         let (file, mut parts) = (self.file()?, parts);
         IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
-            match rustix::io::pwritev(&file, parts, offset) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
+            match with_reserve(|| retry(|| Ok(rustix::io::pwritev(&file, parts, offset)?)))? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => {
                     offset += written as u64;
                     IoSlice::advance_slices(&mut parts, written);
                 }
-                Err(rustix::io::Errno::INTR) => {}
-                Err(cause) => return Err(cause.into()),
             }
         }
         Ok(())
     }
 
+    fn write_again_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let file = self.file()?;
+        match file.write_all_at(bytes, offset) {
+            Err(cause) if lacks_space(&cause) => {}
+            written => return written,
+        }
+        // The page cache proves nothing: it keeps pages whose write-back has failed.
+        self.sync_data()?;
+        let is_stored = page_cache::evict(&file)
+            && self.read_vec_at(bytes.len(), offset).is_ok_and(|found| found == bytes);
+        if is_stored { Ok(()) } else { self.write_all_at(bytes, offset) }
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
-        blocking(|| self.file()?.set_len(len))
+        blocking(|| with_reserve(|| self.file()?.set_len(len)))
     }
 
     // Elsewhere `fallocate` also changes the length, so the hint is not taken.
@@ -209,7 +224,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        blocking(|| fs::create_dir_all(path))
+        blocking(|| with_reserve(|| fs::create_dir_all(path)))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -229,16 +244,16 @@ impl Disk for RealDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         CACHE.unlinking(path)?;
-        blocking(|| fs::remove_file(path))
+        blocking(|| with_reserve(|| fs::remove_file(path)))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         CACHE.unlinking(path)?;
-        blocking(|| CACHE.with_room(|| fs::remove_dir_all(path)))
+        blocking(|| with_reserve(|| CACHE.with_room(|| fs::remove_dir_all(path))))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        blocking(|| CACHE.rename(from, to))
+        blocking(|| with_reserve(|| CACHE.rename(from, to)))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -254,7 +269,8 @@ impl Disk for RealDisk {
     }
 
     fn try_lock(&self, path: &Path) -> io::Result<Option<RealLock>> {
-        let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file =
+            with_reserve(|| File::options().read(true).write(true).create(true).truncate(false).open(path))?;
         match file.try_lock() {
             Ok(()) => Ok(Some(RealLock(file))),
             Err(fs::TryLockError::WouldBlock) => Ok(None),

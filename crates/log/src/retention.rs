@@ -5,7 +5,7 @@ use semel_model::{Offset, Timestamp};
 
 use crate::{
     error::{Doing, ReadError, StorageError},
-    names::LOG,
+    names::{INDEX, LOG, TIME_INDEX, TXN_INDEX},
     partition::{PartitionLog, ProducersNow},
 };
 
@@ -140,7 +140,8 @@ impl<D: Disk> PartitionLog<D> {
 
     /// Lets go what [`expired_segments`](Self::expired_segments) names, and moves the log's start.
     ///
-    /// Files are renamed now and removed by [`remove_due`](Self::remove_due) later; who reads them goes on reading.
+    /// Files are renamed now and removed by [`remove_due`](Self::remove_due) later; who reads them goes on reading. On a full disk the
+    /// active segment may stay, as the next one needs space.
     pub fn enforce_retention(
         &mut self,
         now: Timestamp,
@@ -156,8 +157,12 @@ impl<D: Disk> PartitionLog<D> {
             expired = self.expired_segments(now, bound)?;
         }
         if expired.active_too {
-            expired.segments.push(self.active.base_offset);
-            self.roll(now, producers)?;
+            let active = self.active.base_offset;
+            match self.roll(now, producers) {
+                Ok(()) => expired.segments.push(active),
+                Err(error) if error.is_disk_full() && !self.failed && !expired.segments.is_empty() => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         if !expired.segments.is_empty() {
             self.sync_snapshots()?;
@@ -168,7 +173,11 @@ impl<D: Disk> PartitionLog<D> {
             self.move_start(self.segment_end(*last));
         }
         for base in expired.segments {
-            self.doom_segment(base, now)?;
+            match self.doom_segment(base, now) {
+                // A longer name may need space in the directory.
+                Err(error) if error.is_disk_full() => self.remove_segment_at_once(base)?,
+                renamed => renamed?,
+            }
             if let Some(segment) = self.closed.remove(&base) {
                 deleted.segments += 1;
                 deleted.bytes += u64::from(segment.size);
@@ -182,5 +191,40 @@ impl<D: Disk> PartitionLog<D> {
         self.flushed_end = self.flushed_end.max(first);
         self.unsynced.retain(|segment| segment.end_offset > first);
         Ok(deleted)
+    }
+
+    /// [Retention](Self::enforce_retention) for a full disk: files are removed without their delay, and the active segment goes too
+    /// if all its records were deleted.
+    #[doc(hidden)]
+    pub fn free_space(
+        &mut self,
+        now: Timestamp,
+        high_watermark: Offset,
+        producers: ProducersNow<'_>,
+    ) -> Result<Deleted, RetentionError> {
+        const EVER: Timestamp = Timestamp(i64::MAX);
+        self.remove_due(EVER)?;
+        let closed = self.enforce_retention(now, high_watermark, producers)?;
+        self.remove_due(EVER)?;
+        // Now there may be space for the next segment.
+        if self.log_start_offset >= self.log_end_offset() {
+            self.roll(now, producers)?;
+        }
+        let last = self.enforce_retention(now, high_watermark, producers)?;
+        self.remove_due(EVER)?;
+        Ok(Deleted { segments: closed.segments + last.segments, bytes: closed.bytes + last.bytes })
+    }
+
+    fn remove_segment_at_once(&mut self, base_offset: Offset) -> Result<(), StorageError> {
+        self.unseal(base_offset)?;
+        for path in [LOG, INDEX, TIME_INDEX, TXN_INDEX].map(|kind| self.file_path(base_offset, kind)) {
+            match self.disk.remove_file(&path) {
+                Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
+                removed => removed.doing("remove", &path)?,
+            }
+        }
+        self.dir_changes += 1;
+        self.cache().forget(base_offset);
+        Ok(())
     }
 }

@@ -14,7 +14,7 @@ use semel_log::ReadError;
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::Acks;
 use semel_record::{
-    Batch,
+    Batch, BatchHeader,
     idempotency::{Inspected, inspect_produced},
     refused_records,
 };
@@ -292,23 +292,35 @@ impl Partition {
 
     /// One write to the log and the replica's note of it; under the lock.
     pub(super) fn write(&self, store: &mut DiskStore, to: ToWrite<'_>) -> Result<(), Failure> {
-        let written = self.directory().writing(|| store.write_checked(to));
+        let (directory, is_coordinated) = (self.directory(), self.is_coordinated(&to.batch.header));
+        if !is_coordinated {
+            directory.admit_append()?;
+        }
+        let written = directory.appending(is_coordinated, || store.write_checked(to));
         let written = written.map_err(|error| {
             if let Some(error) = error.pending_acks() {
                 self.waiters.fail(error);
             }
             match error.storage() {
-                Some(cause) => self.directory().trouble(cause),
+                Some(cause) => {
+                    self.note_storage_failure(Some(store.replica.log_end_offset()), cause);
+                    directory.append_failed(cause, to.batch.bytes.len());
+                    directory.trouble(cause);
+                }
                 None => self.note_if_broken(store),
             }
             Failure::new(error.code(), one_line(&error))
         })?;
-        self.directory().fine();
         self.metrics.appended(to.batch.bytes.len(), to.batch.header.record_count);
         if let Some(high_watermark) = written.high_watermark {
             self.waiters.moved(high_watermark);
         }
         Ok(())
+    }
+
+    /// Whether a batch is a coordinator's: a record of its topic, or a transaction's marker.
+    pub(super) fn is_coordinated(&self, header: &BatchHeader) -> bool {
+        header.attributes.is_control() || self.topic.is_internal()
     }
 
     /// Lets the lock go after something was appended, and sees to it that it is synced.

@@ -47,7 +47,8 @@ impl Partition {
         }
         let mut state = self.lock_untimed();
         let start_before = state.store.log.log_start_offset();
-        let deleted = state.store.delete_records(before).map_err(|error| {
+        let deleted = self.directory().reserve().cover(|| state.store.delete_records(before));
+        let deleted = deleted.map_err(|error| {
             self.note_if_broken(&state.store);
             if let DeleteRecordsError::Log(RetentionError::Storage(cause)) = &error {
                 self.directory().trouble(cause);
@@ -58,10 +59,15 @@ impl Partition {
         drop(state);
         if deleted.is_ok() || has_moved {
             self.directory().checkpoint_soon();
-            self.waiters.changed();
-            self.subscribers.tell();
+            self.log_start_moved();
         }
         deleted
+    }
+
+    /// Tells readers and followers, which delete only what their leader has.
+    pub(crate) fn log_start_moved(&self) {
+        self.waiters.changed();
+        self.subscribers.tell();
     }
 
     /// Errors: NOT_LEADER_OR_FOLLOWER; REQUEST_TIMED_OUT, and the deletion goes on.
@@ -95,8 +101,7 @@ impl Partition {
         let before = std::mem::replace(&mut state.starts.own, log_start_offset);
         drop(state);
         if before != log_start_offset {
-            self.waiters.changed();
-            self.subscribers.tell();
+            self.log_start_moved();
         }
     }
 }

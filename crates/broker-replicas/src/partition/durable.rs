@@ -23,7 +23,7 @@ impl Partition {
         let _flushing = self.flushing.lock();
         let Some(ticket) = self.lock_untimed().store.flush_ticket() else { return Ok(()) };
         let directory = self.directory.load_full();
-        let synced = directory.health.timed(|| ticket.sync());
+        let synced = directory.health.timed(|| directory.reserve().cover_with_half(|| ticket.sync()));
         let mut state = self.lock_untimed();
         let moved = state
             .store

@@ -7,9 +7,11 @@
 //! Invariants:
 //! - A file is written over only when every log has synced what it holds. A failed sync ends the journal's use, so it stays.
 //! - Before a log's segments are cut or replaced, or its name is freed, its entries are made void, on stable storage.
-//! - There is always room for that, also on a full disk: a sector is set aside for each log with entries.
+//! - There is always room for that, also on a full disk: a sector is set aside for each log with entries. Where writing over
+//!   it takes space (btrfs), that comes from the caller's reserve; without one the entries stay, and so does the log.
 
 mod format;
+mod repair;
 mod replay;
 mod routing;
 mod slot;
@@ -35,7 +37,7 @@ use self::{
 };
 pub use self::{replay::Replayed, routing::Routing, slot::JournalTicket};
 pub(crate) use self::{
-    replay::replay,
+    replay::{JournalPosition, replay},
     slot::{DurableEnd, Link},
 };
 use crate::{
@@ -274,11 +276,13 @@ impl<D: Disk> Journal<D> {
         self.check()?;
         format::begin(&mut state.frame);
         format::put_forget(&mut state.frame, &slot.name);
-        if let Err(WriteError::Refused(error) | WriteError::Failed(error)) =
-            state.writer.write(&mut state.frame)
-        {
-            self.fail();
-            return Err(error);
+        match state.writer.write(&mut state.frame) {
+            Ok(()) => {}
+            Err(WriteError::Refused(error)) => return Err(error),
+            Err(WriteError::Failed(error)) => {
+                self.fail();
+                return Err(error);
+            }
         }
         let mut known = lock(&slot.state);
         state.logs -= u64::from(known.has_entries());
@@ -298,9 +302,24 @@ impl<D: Disk> Journal<D> {
         if segments.is_empty() { Ok(()) } else { self.disk.sync_dir(&dir).doing("sync", &dir) }
     }
 
-    /// Removes its files, after every log was closed.
-    pub(crate) fn close(&self) -> Result<(), StorageError> {
-        let mut state = lock(&self.state);
+    /// How far it is on stable storage. One that is in use gets its first file with this, so that its absence means a loss.
+    pub(crate) fn position(&self) -> Result<JournalPosition, StorageError> {
+        let state = &mut *lock(&self.state);
+        if self.is_enabled() && !self.has_failed() && state.writer.used().is_none() {
+            match self.switch(state) {
+                // The first commit tries again.
+                Ok(_) | Err(WriteError::Refused(_)) => {}
+                Err(WriteError::Failed(error)) => {
+                    self.fail();
+                    return Err(error);
+                }
+            }
+        }
+        Ok(state.writer.position())
+    }
+
+    /// Errors: it has failed, or a log needs it.
+    pub(crate) fn check_closable(&self) -> Result<(), StorageError> {
         self.check()?;
         if !self.unsynced().is_empty() {
             return Err(StorageError::new(
@@ -309,6 +328,13 @@ impl<D: Disk> Journal<D> {
                 io::Error::other("a log is not synced"),
             ));
         }
+        Ok(())
+    }
+
+    /// Removes its files, after every log was closed.
+    pub(crate) fn close(&self) -> Result<(), StorageError> {
+        let mut state = lock(&self.state);
+        self.check_closable()?;
         self.file_bytes.store(0, Ordering::Release);
         state.writer.remove(&self.disk, &self.dir)
     }

@@ -8,11 +8,12 @@ use semel_model::SplitMix64;
 use super::{
     FILES,
     format::{self, Header, SECTOR},
-    replay::remove,
+    replay::{JournalPosition, remove},
 };
 use crate::error::{Doing, StorageError};
 
-/// A file grows by zeros, ahead of its frames: most syncs then change no length, and writing needs no new room on the disk.
+/// A file grows by zeros, ahead of its frames: most syncs then change no length, and writing needs no new room on the disk,
+/// unless its file system copies on write.
 const GROWTH: u64 = 256 << 10;
 /// Writes end at a page's end, or the system would first read the page.
 const PAGE: u64 = 4096;
@@ -20,7 +21,7 @@ const PAGE: u64 = 4096;
 /// Why a frame or a header is not on stable storage.
 #[derive(Debug)]
 pub(super) enum WriteError {
-    /// The journal is as it was.
+    /// The journal holds what it held. Behind that may lie a part of the frame, which the next one replaces.
     Refused(StorageError),
     /// Nobody knows what the journal holds.
     Failed(StorageError),
@@ -56,6 +57,12 @@ impl<D: Disk> Writer<D> {
     /// The index of the file in use.
     pub(super) const fn current(&self) -> usize {
         (self.header.generation % 2) as usize
+    }
+
+    /// Where the next frame goes.
+    pub(super) fn position(&self) -> JournalPosition {
+        let Header { generation, salt } = self.header;
+        self.used().map(|bytes| JournalPosition { generation, bytes, salt }).unwrap_or_default()
     }
 
     /// Bytes of the file in use that are taken; `None` before the first.
@@ -137,7 +144,9 @@ impl<D: Disk> JournalFile<D> {
     }
 
     fn write(&self, bytes: &[u8], position: u64) -> Result<(), WriteError> {
-        self.file.write_all_at(bytes, position).doing("write", &self.path).map_err(WriteError::Failed)?;
+        self.file.write_all_at(bytes, position).doing("write", &self.path).map_err(|error| {
+            if error.is_disk_full() { WriteError::Refused(error) } else { WriteError::Failed(error) }
+        })?;
         self.file.sync_data().doing("sync", &self.path).map_err(WriteError::Failed)
     }
 }

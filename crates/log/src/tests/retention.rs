@@ -35,6 +35,25 @@ fn old_segments_go_and_the_active_one_is_rolled_first() {
 }
 
 #[test]
+fn a_full_disk_is_freed_by_retention_and_by_deleted_records() {
+    for by_time in [true, false] {
+        let disk = disk(1);
+        let retention_ms = by_time.then_some(Millis(1000));
+        let mut log = fresh(&disk, Config { retention_ms, file_delete_delay_ms: Millis(60_000), ..small() });
+        fill(&mut log, 20);
+        let (end, size, used) = (log.log_end_offset(), log.size_in_bytes(), disk.used());
+        disk.set_capacity(Some(used));
+        if !by_time {
+            log.delete_before(end, end).unwrap();
+        }
+        assert_eq!(log.free_space(NOW.plus(Millis(10_000)), end, &no_producers).unwrap().bytes, size);
+        assert_eq!(bases(&log), [end.get()]);
+        assert!(disk.used() <= used - size);
+        fill(&mut log, 1);
+    }
+}
+
+#[test]
 fn too_large_a_log_loses_its_oldest() {
     let disk = disk(1);
     let mut log = fresh(&disk, Config { retention_bytes: Some(2000), ..small() });
@@ -128,6 +147,8 @@ fn truncation_takes_whole_batches_epochs_and_segments() {
             assert!(keep == 0 || log.latest_epoch() == epoch);
         }
     }
+    // The last crash may have kept some of the batches.
+    log.truncate_to(Offset(0), NOW).unwrap();
     assert_eq!(log.epoch_history().len(), 0);
 }
 
