@@ -242,7 +242,8 @@ impl ClusterImage {
 
     /// Whom the election of a partition in restored metadata waits for, given the `unreported` replicas.
     ///
-    /// Any broker may hold its log by now. One that is down is waited for only if there is a sign that the partition has moved.
+    /// Any broker may hold its log by now. Without a sign that the partition has moved, one that is down is waited for only until the
+    /// reports time out.
     pub(crate) fn awaited_after_restore(
         &self,
         id: TopicPartition,
@@ -254,10 +255,11 @@ impl ClusterImage {
         let may_have_moved = state.is_reassigning()
             || self.log_reports(id).any(is_empty)
             || state.replicas.iter().any(|broker| !restore.has_broker(*broker));
+        let waits_for_all = may_have_moved || !self.log_reports(id).any(|(_, report)| report.has_timed_out);
         unreported.retain(|broker| restore.has_broker(*broker));
         let others =
             restore.brokers.difference(&restore.inventoried).filter(|one| !state.replicas.contains(one));
-        unreported.extend(others.filter(|broker| may_have_moved || self.is_alive(**broker)));
+        unreported.extend(others.filter(|broker| waits_for_all || self.is_alive(**broker)));
         unreported
     }
 }

@@ -49,8 +49,12 @@ fn replicas(cluster: &Cluster, topic: &str, partition: usize) -> Result<Vec<i64>
 
 /// Three brokers with coordinators, and a load of transactions.
 fn busy_cluster(voters: usize) -> Result<(Cluster, append::Load)> {
-    let shards = [("offsets.topic.num.partitions", "2"), ("transaction.state.log.num.partitions", "2")];
-    let mut cluster = Cluster::of(voters, 3, &shards)?;
+    let settings = [
+        ("semel.unclean.recovery.timeout.ms", "1000"),
+        ("offsets.topic.num.partitions", "2"),
+        ("transaction.state.log.num.partitions", "2"),
+    ];
+    let mut cluster = Cluster::of(voters, 3, &settings)?;
     Kind::ALL.into_iter().try_for_each(|kind| cluster.add(kind).map(drop))?;
     cluster.create_topic("lists-0", 2, 3)?;
     for topic in ["moved --assign 0=1", "widened --assign 0=1,2", "shrunk --assign 0=1,2,3", "deleted"] {

@@ -12,7 +12,7 @@ use semel_metadata::{
 };
 use semel_model::{
     BrokerId, Completeness, EpochEnd, LeaderEpoch, MetadataIndex, Offset, PartitionIndex, ProducerId,
-    TopicPartition,
+    Timestamp, TopicPartition,
 };
 use semel_rsm::{Ctx, StateMachine as _};
 
@@ -47,7 +47,8 @@ fn restored(replicas: &[i32]) -> Bench {
     bench
 }
 
-/// A broker reports that it holds these partitions of `t` unasked, and then the end of its log of the first.
+/// A broker reports that it holds these partitions of `t` unasked, and then the end of its log of the first. It has timed out once the
+/// bench's time has moved.
 fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
     let (broker, epoch, first) = (BrokerId(id), bench.epoch(id), bench.first("t"));
     let logs = unassigned
@@ -66,7 +67,10 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
         epochs: (end > Offset::ZERO).then_some(tip).into_iter().collect(),
     };
     let leader_epoch = bench.image().partition(first).unwrap().leader_epoch;
-    let logs = vec![(first, LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out: false })];
+    let logs = vec![(
+        first,
+        LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out: bench.now > Timestamp(0) },
+    )];
     bench.ask(Request::ReportLogs(ReportLogs { broker, epoch, logs, objections: Vec::new() })).unwrap();
 }
 
@@ -78,6 +82,7 @@ fn is_led(bench: &Bench) -> bool {
 fn a_moved_partition_waits_for_a_broker_that_is_down_and_is_led_where_it_is() {
     let mut bench = restored(&[1, 2, 3]);
     bench.fence(4);
+    bench.now = Timestamp(1);
     for (broker, end) in [(1, 0), (2, 70), (3, 70)] {
         reports(&mut bench, broker, &[], Some(end));
     }
@@ -88,13 +93,15 @@ fn a_moved_partition_waits_for_a_broker_that_is_down_and_is_led_where_it_is() {
 }
 
 #[test]
-fn a_partition_that_has_not_moved_waits_only_for_running_brokers_and_trusts_no_isr() {
+fn a_partition_that_has_not_moved_waits_for_other_brokers_until_the_timeout_and_trusts_no_isr() {
     let mut bench = restored(&[1, 2]);
     reports(&mut bench, 1, &[], Some(70));
     reports(&mut bench, 2, &[], Some(100));
     reports(&mut bench, 3, &[], None);
-    assert!(!is_led(&bench));
     bench.fence(4);
+    assert!(!is_led(&bench));
+    bench.now = Timestamp(1);
+    reports(&mut bench, 2, &[], Some(100));
     assert_eq!(bench.whole_state("t"), "2 1 [2] of [1, 2]");
 }
 
