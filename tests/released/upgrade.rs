@@ -54,7 +54,7 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     let raised = wait::until("every node's version to be known", LIMIT, || {
         Ok(cluster.json(&["cluster", "upgrade"]).ok())
     })?;
-    ensure!(raised["from"] == 25 && raised["metadata_version"] == 29, "{raised}");
+    ensure!(raised["from"] == 25 && raised["metadata_version"] == 30, "{raised}");
     for verb in ["delete", "restore"] {
         cluster.semel(30, &["topic", verb, "after-b1"])?.ok()?;
     }
@@ -72,7 +72,7 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     let mut command = Programs::released().command("semel-broker")?;
     command.arg("--config").arg(cluster.path("b3.toml"));
     let earlier = Process::spawn("broker", command, &cluster.path("earlier.log"))?;
-    wait::until("its refusal", LIMIT, || Ok(earlier.tail().contains("metadata.version 29").then_some(())))?;
+    wait::until("its refusal", LIMIT, || Ok(earlier.tail().contains("metadata.version 30").then_some(())))?;
     drop(earlier);
     cluster.start_broker(2)?;
     cluster.stop()

@@ -13,7 +13,7 @@ use semel_metadata::{
     ClusterImage, Partition, Record, Topic,
     config::{broker, topic as keys},
     feature::ELIGIBLE_LEADER_REPLICAS,
-    recovery::{Verdict, assess_state},
+    recovery::{Verdict, assess, assess_state},
 };
 use semel_model::{BrokerId, Regression, TopicPartition};
 
@@ -359,12 +359,20 @@ pub(crate) fn overrule_objections(changes: &mut Changes<'_>, id: TopicPartition,
 
 /// Records a partition's new state, and with it the decision that lets followers truncate.
 fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk: Risk) {
+    let image = changes.image();
+    let before = image.recovery(id).cloned().unwrap_or_default();
+    let mut recovery = before.clone();
+    if !before.objections.is_empty()
+        && next.leader.is_some()
+        && let Some(assessment) = assess(image, id)
+    {
+        // One whose log was not compared objects again.
+        recovery.objections.retain(|broker, _| !assessment.awaited.contains(broker));
+    }
     changes.push(Record::PartitionState(next.to_state(id)));
     if !changes.image().has_recoveries() {
         return;
     }
-    let before = changes.image().recovery(id).cloned().unwrap_or_default();
-    let mut recovery = before.clone();
     match risk {
         Risk::None => {}
         Risk::Unverified => recovery.unverified_epoch = Some(next.leader_epoch),

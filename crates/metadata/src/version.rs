@@ -19,8 +19,10 @@ pub const JOURNAL: i16 = 27;
 pub const ACLS: i16 = 28;
 /// Topics can check idempotency keys, whose index an earlier build would not keep. Kafka's tools call it 4.2-IV1.
 pub const IDEMPOTENCY_KEYS: i16 = 29;
+/// Replicas report their logs before one is elected, and log directories have checksummed checkpoints. Kafka's tools call it 4.3-IV0.
+pub const RECOVERY: i16 = 30;
 /// The newest level that this build supports.
-pub const LATEST: i16 = IDEMPOTENCY_KEYS;
+pub const LATEST: i16 = RECOVERY;
 
 /// A process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -12,6 +12,7 @@
 pub mod backoff;
 pub mod causes;
 pub mod cluster;
+mod completeness;
 pub mod epoch;
 pub mod invariant;
 pub mod offset;
@@ -24,6 +25,8 @@ pub use backoff::Backoff;
 pub use cluster::{
     ANONYMOUS, BrokerId, ControllerId, PartitionIndex, TopicId, TopicName, TopicNameError, TopicPartition,
 };
+#[doc(hidden)]
+pub use completeness::Completeness;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, CoordinatorEpoch, EpochEnd, LeaderEpoch, MetadataIndex, PartitionEpoch,
 };

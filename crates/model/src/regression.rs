@@ -45,6 +45,8 @@ pub enum Regression {
     AbortedKeysKept,
     /// A conditional append is stored wherever the log ends.
     ConditionUnchecked,
+    /// A replica whose files were damaged passes for complete, and is elected.
+    DamageBelieved,
 }
 
 #[cfg(feature = "regressions")]
@@ -54,7 +56,7 @@ thread_local! {
 
 impl Regression {
     /// Every regression.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::SecondRoundSkipped,
         Self::HeartbeatRepeated,
         Self::CommitGoesBack,
@@ -75,6 +77,7 @@ impl Regression {
         Self::DuplicateAnsweredEarly,
         Self::AbortedKeysKept,
         Self::ConditionUnchecked,
+        Self::DamageBelieved,
     ];
 
     /// Whether this thread runs without the fix.

@@ -271,6 +271,13 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn report_logs(
+        &self,
+        _: Request<pb::ReportLogsRequest>,
+    ) -> Result<Response<pb::ReportLogsResponse>, Status> {
+        unused()
+    }
+
     async fn unregister_broker(
         &self,
         _: Request<pb::UnregisterBrokerRequest>,

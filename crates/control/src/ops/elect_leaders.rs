@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use semel_metadata::{ClusterImage, Partition};
+use semel_metadata::{ClusterImage, Partition, recovery::assess};
 use semel_model::{BrokerId, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
-    election::{Draft, Election, is_eligible, settle_one},
+    election::{Draft, Election, is_eligible, overrule_objections, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
     ops::{alter_partition::AlteredPartitions, find_partition},
@@ -18,7 +18,8 @@ use crate::{
 pub struct ElectLeaders {
     /// Empty: every partition, of which those that need no election are not answered.
     pub partitions: Vec<TopicPartition>,
-    /// Where nobody leads, any replica that lives shall: records may be lost. Else the preferred replica shall lead.
+    /// Where nobody leads, the most complete replica that lives shall, and followers that object to their leader are overruled: records
+    /// may be lost. Else the preferred replica shall lead.
     pub unclean: bool,
 }
 
@@ -37,7 +38,9 @@ impl Control {
         let mut results = Vec::new();
         if request.partitions.is_empty() {
             let needed = self.image.topics().flat_map(|topic| topic.iter());
-            for (id, _) in needed.filter(|(_, partition)| needs(partition, election)) {
+            for (id, _) in
+                needed.filter(|(id, one)| needs(one, election) || is_contested(&self.image, *id, election))
+            {
                 results.push((id, elect(&mut changes, id, election)));
             }
         } else {
@@ -83,12 +86,25 @@ pub(crate) fn imbalanced(image: &ClusterImage, percentage: u32) -> Vec<TopicPart
 fn needs(partition: &Partition, election: Election) -> bool {
     match election {
         Election::Unclean => partition.leader.is_none(),
-        Election::Preferred | Election::Needed => partition.leader != partition.replicas.first().copied(),
+        Election::Preferred | Election::Needed | Election::Contested => {
+            partition.leader != partition.replicas.first().copied()
+        }
     }
+}
+
+/// Whether an unclean election is what a follower waits for, which has committed records that its leader lacks.
+fn is_contested(image: &ClusterImage, id: TopicPartition, election: Election) -> bool {
+    let mut objections = image.recovery(id).into_iter().flat_map(|recovery| recovery.objections.values());
+    election == Election::Unclean && objections.any(|objection| objection.committed_offsets() > 0)
 }
 
 fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> Result<(), Error> {
     let (_, current) = find_partition(changes.image(), id)?;
+    if current.leader.is_some() && is_contested(changes.image(), id, election) {
+        let current = current.clone();
+        overrule_objections(changes, id, &current);
+        return Ok(());
+    }
     if !needs(current, election) {
         return Err(Error::ElectionNotNeeded(format!("{id} has the leader it shall have")));
     }
@@ -96,7 +112,13 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
     match settle_one(changes, id, draft) {
         Some(next) if !needs(&next, election) => Ok(()),
         _ if election == Election::Unclean => {
-            Err(Error::EligibleLeadersNotAvailable(format!("no replica of {id} is online")))
+            let image = changes.image();
+            let awaited = assess(image, id).filter(|_| image.has_recoveries()).map(|one| one.awaited);
+            let is_online = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+            Err(Error::EligibleLeadersNotAvailable(match awaited.into_iter().flatten().find(is_online) {
+                Some(broker) => format!("broker {broker} has not reported its log of {id} yet; try again"),
+                None => format!("no replica of {id} is online"),
+            }))
         }
         _ => Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} is not in sync"))),
     }

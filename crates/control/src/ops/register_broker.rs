@@ -102,7 +102,9 @@ impl Control {
         }
         let broker_epoch = BrokerEpoch(i64::try_from(ctx.position).unwrap_or(i64::MAX));
         changes.push(Record::RegisterBroker(request.broker));
-        if kept == Kept::Nothing {
+        // A clean shutdown of another registration than the last: the directories may be older copies.
+        let is_stale = kept == Kept::Synced && request.previous_epoch != BrokerEpoch::NONE;
+        if kept == Kept::Nothing || (is_stale && self.image.has_recoveries()) {
             hold_back(&mut changes, id);
         }
         Ok(changes.finish(false, Reply::Registered(Registered { broker_epoch, cluster_id })))
@@ -137,10 +139,16 @@ impl Control {
 
 /// Keeps a broker whose disk may be empty from leading what it alone was in sync with: the others would cut their logs to
 /// its own, and lose what they still have. It says itself which logs it has found
-/// ([`GiveUpReplicas`](crate::ops::give_up_replicas::GiveUpReplicas)); for the rest somebody must choose an unclean leader.
+/// ([`GiveUpReplicas`](crate::ops::give_up_replicas::GiveUpReplicas)), and takes none of them for complete.
 fn hold_back(changes: &mut Changes<'_>, broker: BrokerId) {
     let image = changes.image().clone();
-    let is_last = |partition: &Partition| partition.isr[..] == [broker] && partition.replicas.len() > 1;
+    let is_last = |partition: &Partition| {
+        if image.has_recoveries() {
+            partition.isr.contains(&broker) || partition.elr.contains(&broker)
+        } else {
+            partition.isr[..] == [broker] && partition.replicas.len() > 1
+        }
+    };
     for (id, _) in image.replicas_of(broker).filter(|(_, partition)| is_last(partition)) {
         changes.push(Record::ReplicaOffline { partition: id, broker, offline: true });
     }

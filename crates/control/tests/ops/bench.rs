@@ -13,9 +13,14 @@ use semel_control::{
         create_topics::{Assignment, CreateTopics, NewTopic},
         heartbeat::{Fence, Heartbeat},
         register_broker::RegisterBroker,
+        report_logs::ReportLogs,
     },
 };
-use semel_metadata::{ClusterImage, IncarnationId, Partition, Record};
+use semel_metadata::{
+    ClusterImage, IncarnationId, Partition, Record,
+    recovery::{LogReport, ReplicaLog},
+    version,
+};
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, PartitionIndex, Timestamp, TopicPartition,
 };
@@ -52,6 +57,23 @@ impl Bench {
             bench.start(id);
         }
         bench
+    }
+
+    /// As [`with_brokers`](Self::with_brokers), in a cluster that has not been upgraded to elections by reports.
+    pub(crate) fn without_reports(count: i32) -> Self {
+        let mut bench = Self::with_brokers(count);
+        let record = Record::FeatureLevel { name: "metadata.version".into(), level: version::RECOVERY - 1 };
+        let (index, controller_epoch) = (MetadataIndex(bench.index), ControllerEpoch(1));
+        bench.control.apply(&Entry { index, controller_epoch, record: Some(record) });
+        bench
+    }
+
+    /// A broker reports its log of a partition without a leader.
+    pub(crate) fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog, has_timed_out: bool) {
+        let (epoch, leader_epoch) = (self.epoch(broker), self.image().partition(id).unwrap().leader_epoch);
+        let logs = vec![(id, LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out })];
+        let request = ReportLogs { broker: BrokerId(broker), epoch, logs, objections: Vec::new() };
+        self.ask(Request::ReportLogs(request)).unwrap();
     }
 
     pub(crate) fn ask(&mut self, request: Request) -> Result<Reply, Error> {
@@ -251,7 +273,13 @@ fn check_step(before: Option<&Partition>, after: &Partition) {
     let has_lost_one = before.replicas.iter().any(|broker| !after.replicas.contains(broker));
     let leader_epoch =
         if has_moved || has_lost_one { before.leader_epoch.next() } else { before.leader_epoch };
-    assert_eq!(after.leader_epoch, leader_epoch, "{before:?} {after:?}");
+    // Overruling an objection changes nothing but the epochs.
+    let overruled = Partition {
+        leader_epoch: before.leader_epoch.next(),
+        partition_epoch: after.partition_epoch,
+        ..before.clone()
+    };
+    assert!(after.leader_epoch == leader_epoch || *after == overruled, "{before:?} {after:?}");
 }
 
 pub(crate) fn named(name: &str) -> NewTopic {

@@ -16,8 +16,11 @@ use semel_control::{
         update_features::{FeatureUpdate, UpdateFeatures},
     },
 };
-use semel_metadata::{DirectoryId, Partition};
-use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch};
+use semel_metadata::{
+    DirectoryId, Partition,
+    recovery::{EPOCHS_MAX, ReplicaLog},
+};
+use semel_model::{BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset};
 
 use crate::bench::Bench;
 
@@ -30,6 +33,17 @@ struct Disk {
     /// How much of the log a crash leaves.
     synced: usize,
     directory: u8,
+    /// `None`: complete.
+    doubt: Option<Completeness>,
+}
+
+impl Disk {
+    fn crash(&mut self, fsync: bool) {
+        self.log.truncate(self.synced);
+        if self.doubt.is_none_or(|doubt| doubt == Completeness::Unverified) {
+            self.doubt = Some(if fsync { Completeness::Unverified } else { Completeness::Unsynced });
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +70,8 @@ enum Action {
     Move([bool; 4], Index),
     CancelMove,
     Elect(bool),
+    /// With whether it has waited for the others.
+    Report(BrokerId, bool),
     Balance,
     SetMinimum(usize),
     SetDurability(bool),
@@ -79,6 +95,7 @@ fn action() -> impl Strategy<Value = Action> {
         2 => any::<([bool; 4], Index)>().prop_map(|(who, first)| Action::Move(who, first)),
         1 => Just(Action::CancelMove),
         1 => any::<bool>().prop_map(Action::Elect),
+        10 => (one(), any::<bool>()).prop_map(|(id, has_waited)| Action::Report(id, has_waited)),
         1 => Just(Action::Balance),
         2 => (1..4_usize).prop_map(Action::SetMinimum),
         1 => any::<bool>().prop_map(Action::SetDurability),
@@ -91,7 +108,8 @@ struct Model {
     disks: [Disk; 4],
     /// What consumers may have seen.
     committed: Vec<u32>,
-    next: u32,
+    /// The leader epoch of each record.
+    written: Vec<LeaderEpoch>,
     minimum: usize,
     fsync: bool,
     /// Of the present leader: its epoch, the log's end when it began, and whom it has heard since.
@@ -106,12 +124,12 @@ fn at(id: BrokerId) -> usize {
 }
 
 impl Model {
-    fn new() -> Self {
+    fn new(has_reports: bool) -> Self {
         let mut model = Self {
-            bench: Bench::new(),
+            bench: if has_reports { Bench::new() } else { Bench::without_reports(0) },
             disks: Default::default(),
             committed: Vec::new(),
-            next: 0,
+            written: Vec::new(),
             minimum: 2,
             fsync: true,
             leader_epoch: LeaderEpoch(0),
@@ -138,8 +156,11 @@ impl Model {
         let disk = &mut self.disks[at(id)];
         match end {
             End::InOrder => disk.synced = disk.log.len(),
-            End::Crash => disk.log.truncate(disk.synced),
-            End::DiskReplaced => *disk = Disk { directory: self.incarnation, ..Disk::default() },
+            End::Crash => disk.crash(self.fsync),
+            End::DiskReplaced => {
+                let doubt = Some(Completeness::Incomplete { high_watermark: Offset::ZERO, tip: None });
+                *disk = Disk { directory: self.incarnation, doubt, ..Disk::default() };
+            }
         }
         let mut request = Bench::registration(id.0, self.incarnation);
         request.broker.directories = [DirectoryId([100 + disk.directory; 16])].into();
@@ -167,8 +188,8 @@ impl Model {
         match action {
             Action::Produce => {
                 if let Some(leader) = partition.leader {
-                    self.disks[at(leader)].log.push(self.next);
-                    self.next += 1;
+                    self.disks[at(leader)].log.push(self.written.len() as u32);
+                    self.written.push(partition.leader_epoch);
                 }
             }
             Action::Sync(broker) => {
@@ -192,11 +213,14 @@ impl Model {
                 let Some(known) = self.bench.image().broker(broker) else { return };
                 let epoch = known.epoch;
                 let gives_up = matches!(action, Action::GiveUp(_));
+                if !gives_up {
+                    // A broker lets a replica return only after that.
+                    self.report(broker, false);
+                }
                 let (partitions, returned) = if gives_up { (vec![id], vec![]) } else { (vec![], vec![id]) };
                 if gives_up {
                     // It is opened again as after a crash.
-                    let disk = &mut self.disks[at(broker)];
-                    disk.log.truncate(disk.synced);
+                    self.disks[at(broker)].crash(self.fsync);
                     self.heard.remove(&broker);
                 }
                 let request = GiveUpReplicas { broker, epoch, partitions, returned, stalled: Vec::new() };
@@ -226,6 +250,7 @@ impl Model {
                     self.lose_to(leader);
                 }
             }
+            Action::Report(broker, has_waited) => self.report(broker, has_waited),
             Action::Balance => drop(self.bench.ask(Request::BalanceLeaders(BalanceLeaders)).unwrap()),
             Action::SetMinimum(minimum) => {
                 self.minimum = minimum;
@@ -247,6 +272,29 @@ impl Model {
                 self.bench.ask(Request::UpdateFeatures(request)).unwrap();
             }
         }
+    }
+
+    fn report(&mut self, broker: BrokerId, has_waited: bool) {
+        if self.bench.image().broker(broker).is_none() {
+            return;
+        }
+        let disk = &self.disks[at(broker)];
+        let mut epochs: Vec<EpochEnd> = Vec::new();
+        for (end, record) in (1..).zip(&disk.log) {
+            let leader_epoch = self.written[*record as usize];
+            epochs.pop_if(|last| last.leader_epoch == leader_epoch);
+            epochs.push(EpochEnd { leader_epoch, end_offset: Offset(end) });
+        }
+        let left_out = epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX)).next_back();
+        let log = ReplicaLog {
+            completeness: disk.doubt.unwrap_or(Completeness::Complete),
+            is_damaged: false,
+            // The least that it may know.
+            high_watermark: Offset::ZERO,
+            epochs_start: left_out.map_or(Offset::ZERO, |last| last.end_offset),
+            epochs: epochs.into(),
+        };
+        self.bench.report(self.bench.first("t"), broker.0, log, has_waited);
     }
 
     fn reassign(&mut self, replicas: Vec<BrokerId>) {
@@ -313,6 +361,7 @@ impl Model {
     fn settle(&mut self) {
         let partition = self.partition();
         let Some(leader) = partition.leader else { return };
+        partition.isr.iter().for_each(|id| self.disks[at(*id)].doubt = None);
         let log = &self.disks[at(leader)].log;
         assert!(
             log.starts_with(&self.committed),
@@ -339,7 +388,7 @@ impl Model {
 
 #[test]
 fn an_unclean_leader_answers_only_for_what_it_had_synced() {
-    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new());
+    let (one, two, mut model) = (BrokerId(1), BrokerId(2), Model::new(false));
     for action in [
         Action::SetMinimum(1),
         Action::Start(one, End::InOrder),
@@ -354,15 +403,15 @@ fn an_unclean_leader_answers_only_for_what_it_had_synced() {
         model.act(action);
         model.settle();
     }
-    assert_eq!((model.partition().leader, model.next, model.committed.len()), (Some(one), 1, 0));
+    assert_eq!((model.partition().leader, model.written.len(), model.committed.len()), (Some(one), 1, 0));
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 1000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 1500, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_leader_has_every_committed_record(actions in prop::collection::vec(action(), 1..80)) {
-        let mut model = Model::new();
+    fn a_leader_has_every_committed_record(has_reports: bool, actions in prop::collection::vec(action(), 1..100)) {
+        let mut model = Model::new(has_reports);
         for action in actions {
             model.act(action);
             model.settle();

@@ -381,6 +381,9 @@ settings! {
     SEMEL_TRANSACTION_GUARD: bool = plain("semel.transaction.guard", "true").decided_by(TransactionCoordinator);
     /// The transaction.version that clients are told: below 2 they add partitions themselves.
     SEMEL_TRANSACTION_VERSION: i32 = plain("semel.transaction.version", "2").within(0, 2);
+    /// How long a replica that was recovered after a crash waits for the other replicas of its partition before it leads without
+    /// having been compared with them.
+    SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = millis("semel.unclean.recovery.timeout.ms", "15000").at_least(0).live();
     /// The largest request accepted.
     SOCKET_REQUEST_MAX_BYTES: i32 = bytes("socket.request.max.bytes", "104857600").at_least(1).of_node();
     /// Whether Kafka clients must show a certificate of a trusted CA.

@@ -10,4 +10,4 @@ await holds orders alice:10
 run docs/upgrade/upgrading.sh
 printed healthy metadata.version
 capture semel cluster features
-grep -qE 'metadata.version +29' "$OUTPUT"
+grep -qE 'metadata.version +30' "$OUTPUT"

@@ -1,0 +1,65 @@
+//! A broker reports its logs of partitions that have no leader, and its refusals to truncate: see [`semel_metadata::recovery`].
+
+use semel_metadata::{
+    Record,
+    recovery::{LogReport, Objection},
+};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
+use semel_rsm::{Ctx, Outcome};
+
+use crate::{
+    election::{Draft, Election, settle_one},
+    error::Error,
+    machine::{Changes, Control, Reply},
+    ops::give_up_replicas::GivenUpReplicas,
+};
+
+/// One broker's reports. Those of an earlier leader epoch are passed over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportLogs {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its broker epoch.
+    pub epoch: BrokerEpoch,
+    /// Its logs of partitions without a leader.
+    pub logs: Vec<(TopicPartition, LogReport)>,
+    /// Its refusals to truncate for the leaders of these epochs.
+    pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
+}
+
+impl Control {
+    /// Errors: [`Error::StaleBrokerEpoch`].
+    pub(crate) fn report_logs(&self, ctx: &Ctx, request: ReportLogs) -> Result<Outcome<Self>, Error> {
+        let broker = request.broker;
+        self.live_broker(broker, request.epoch)?;
+        let mut changes = Changes::on(self, ctx);
+        let current = |changes: &Changes<'_>, id, leader_epoch| {
+            let image = changes.image();
+            let state = image.partition(id).filter(|state| {
+                image.has_recoveries()
+                    && state.leader_epoch == leader_epoch
+                    && state.replicas.contains(&broker)
+            })?;
+            Some((state.clone(), image.recovery(id).cloned().unwrap_or_default()))
+        };
+        for (id, report) in request.logs {
+            let Some((state, mut recovery)) = current(&changes, id, report.leader_epoch) else { continue };
+            if state.leader.is_none() && recovery.reports.get(&broker) != Some(&report) {
+                recovery.reports.insert(broker, report);
+                changes.push(Record::PartitionRecovery { partition: id, recovery });
+                settle_one(&mut changes, id, Draft::of(state));
+            }
+        }
+        for (id, leader_epoch, objection) in request.objections {
+            let Some((state, mut recovery)) = current(&changes, id, leader_epoch) else { continue };
+            // Once for each follower: if the leader wins again, another election would not help.
+            if state.leader.is_some() && !recovery.objections.contains_key(&broker) {
+                recovery.objections.insert(broker, objection);
+                changes.push(Record::PartitionRecovery { partition: id, recovery });
+                settle_one(&mut changes, id, Draft { election: Election::Contested, ..Draft::of(state) });
+            }
+        }
+        let index = changes.index();
+        Ok(changes.finish(false, Reply::GivenUpReplicas(GivenUpReplicas { index })))
+    }
+}

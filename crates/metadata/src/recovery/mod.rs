@@ -1,0 +1,167 @@
+//! The recovery of a partition that has lost its leader (the unclean recovery of KIP-966).
+//!
+//! The ISR and the ELR say who has acknowledged every committed record, not who still has it. So a partition without a leader gets
+//! one only after brokers have [reported](LogReport) what their logs hold. [`assess`] compares the reports; the controller elects by
+//! it, and tools show it. An election that may lose records is recorded, and only that lets a follower truncate committed ones.
+
+mod assess;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use semel_model::{
+    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, TopicId, TopicPartition,
+};
+
+pub use self::assess::{Assessment, Verdict, assess, assess_state};
+use crate::{ClusterImage, Partition, version};
+
+/// The most leader epochs in a [`ReplicaLog`].
+pub const EPOCHS_MAX: usize = 16;
+
+/// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PartitionRecovery {
+    /// While it has no leader: each broker's latest report. See [`ClusterImage::log_reports`].
+    pub reports: BTreeMap<BrokerId, LogReport>,
+    /// The followers that have refused to truncate their logs, until they are in sync or an operator overrules them.
+    pub objections: BTreeMap<BrokerId, Objection>,
+    /// The leader epoch of the last election that may have lost committed records. Followers give up older records for it.
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last election on the word of a single [unverified](Completeness::Unverified) replica.
+    pub unverified_epoch: Option<LeaderEpoch>,
+    /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.
+    pub restored: bool,
+}
+
+/// A broker's report of its replica of a partition that has no leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogReport {
+    /// The registration under which it was made.
+    pub broker_epoch: BrokerEpoch,
+    /// The partition's leader epoch when it was made. The log does not change within it.
+    pub leader_epoch: LeaderEpoch,
+    /// The log.
+    pub log: ReplicaLog,
+    /// Whether the broker has waited `semel.unclean.recovery.timeout.ms` for the other replicas.
+    pub has_timed_out: bool,
+}
+
+/// What a replica's log holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaLog {
+    /// Whether it has all that it has acknowledged.
+    pub completeness: Completeness,
+    /// Whether batches or idempotency keys in it are damaged or missing.
+    pub is_damaged: bool,
+    /// Exclusive.
+    pub high_watermark: Offset,
+    /// Where the first of `epochs` begins; the log's end if there are none.
+    pub epochs_start: Offset,
+    /// The last leader epochs that wrote to it, at most [`EPOCHS_MAX`], each with its end. In order.
+    pub epochs: Arc<[EpochEnd]>,
+}
+
+/// A follower's refusal to truncate its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Objection {
+    /// Where its leader's log diverges.
+    pub truncate_to: Offset,
+    /// The follower's, exclusive.
+    pub high_watermark: Offset,
+    /// The follower's, exclusive.
+    pub log_end_offset: Offset,
+}
+
+impl Objection {
+    /// How many offsets the follower knows as committed and the leader lacks. With none, the objection only asks for a new election,
+    /// after which the follower truncates.
+    #[must_use]
+    pub fn committed_offsets(&self) -> i64 {
+        self.high_watermark.since(self.truncate_to).max(0)
+    }
+}
+
+impl ReplicaLog {
+    /// Exclusive.
+    #[must_use]
+    pub fn log_end_offset(&self) -> Offset {
+        self.tip().end_offset
+    }
+
+    /// Its end, and the leader epoch of its last batch.
+    #[must_use]
+    pub fn tip(&self) -> EpochEnd {
+        let empty = EpochEnd { leader_epoch: LeaderEpoch::NONE, end_offset: self.epochs_start };
+        self.epochs.last().copied().unwrap_or(empty)
+    }
+}
+
+impl PartitionRecovery {
+    /// Drops what has served its purpose once the partition is in `state`.
+    pub fn settle(&mut self, state: &Partition) {
+        self.reports.retain(|broker, _| state.leader.is_none() && state.replicas.contains(broker));
+        let follows = |broker: &BrokerId| state.leader.is_some() && state.isr.contains(broker);
+        self.objections.retain(|broker, _| state.replicas.contains(broker) && !follows(broker));
+        self.restored &= state.leader.is_none();
+        if state.replicas.iter().all(follows) {
+            (self.unclean_epoch, self.unverified_epoch) = (None, None);
+        }
+    }
+}
+
+impl ClusterImage {
+    /// Whether the cluster's `metadata.version` has recoveries.
+    #[must_use]
+    pub fn has_recoveries(&self) -> bool {
+        self.metadata_version() >= version::RECOVERY
+    }
+
+    /// A partition's recovery, if it has one.
+    #[must_use]
+    pub fn recovery(&self, id: TopicPartition) -> Option<&PartitionRecovery> {
+        self.recoveries.get(&id)
+    }
+
+    /// Every recovery of a partition that is not in the trash.
+    pub fn recoveries(&self) -> impl Iterator<Item = (TopicPartition, &PartitionRecovery)> {
+        self.recoveries.iter().filter(|(id, _)| self.topic(id.topic).is_some()).map(|(id, one)| (*id, one))
+    }
+
+    /// The reports that were made since a partition lost its leader, also those of brokers that have stopped since.
+    pub fn log_reports(&self, id: TopicPartition) -> impl Iterator<Item = (BrokerId, &LogReport)> {
+        let leader_epoch = self.partition(id).map(|state| state.leader_epoch);
+        let reports = self.recovery(id).into_iter().flat_map(|recovery| &recovery.reports);
+        reports
+            .filter(move |(_, report)| Some(report.leader_epoch) == leader_epoch)
+            .map(|(id, one)| (*id, one))
+    }
+
+    /// Whether a partition without a leader gets one by reports. A single replica has nothing to be compared with, and leads at once
+    /// unless it has reported a loss.
+    #[must_use]
+    pub fn elects_by_reports(&self, id: TopicPartition, state: &Partition) -> bool {
+        let is_restored = || self.recovery(id).is_some_and(|recovery| recovery.restored);
+        self.has_recoveries()
+            && (state.replicas.len() > 1 || is_restored() || self.log_reports(id).next().is_some())
+    }
+
+    pub(crate) fn set_recovery(&mut self, id: TopicPartition, recovery: &PartitionRecovery) {
+        let topic = self.topic(id.topic).or_else(|| Some(&self.trashed(id.topic)?.topic));
+        let exists = topic.is_some_and(|topic| topic.partition(id.partition).is_some());
+        if exists && *recovery != PartitionRecovery::default() {
+            self.recoveries.insert(id, recovery.clone());
+        } else {
+            self.recoveries.remove(&id);
+        }
+    }
+
+    pub(crate) fn end_recoveries_of(&mut self, topic: TopicId) {
+        let first = TopicPartition { topic, partition: semel_model::PartitionIndex(0) };
+        let ended = self.recoveries.range(first..).map(|(id, _)| *id).take_while(|id| id.topic == topic);
+        for id in ended.collect::<Vec<_>>() {
+            self.recoveries.remove(&id);
+        }
+    }
+}
