@@ -108,6 +108,7 @@ fn a_replica_leaves_a_full_disk() -> Result<()> {
 #[test]
 fn a_start_that_is_refused_leaves_the_mark_of_a_clean_shutdown_as_it_was() -> Result<()> {
     let mut cluster = Cluster::of(1, 1, &[])?;
+    cluster.create_topic("t", 1, 1)?;
     let [mark, meta] =
         [".kafka_cleanshutdown", "meta.properties"].map(|name| cluster.log_dirs(0)[0].join(name));
     let own = fs::read_to_string(&meta)?;
@@ -123,6 +124,10 @@ fn a_start_that_is_refused_leaves_the_mark_of_a_clean_shutdown_as_it_was() -> Re
         let epoch = kafkas.and_then(|rest| rest.strip_suffix('}')?.parse::<u64>().ok());
         ensure!(if is_clean { epoch.is_some() } else { before.is_none() }, "{before:?}");
 
+        // Else the file would be rebuilt.
+        for copy in ["semel-checkpoint-0", "semel-checkpoint-1"] {
+            fs::remove_file(meta.with_file_name(copy))?;
+        }
         fs::write(&meta, own.replace(id, "cluster.id=AAAAAAAAAAAAAAAAAAAAAw"))?;
         let refusal = format!("{:#}", cluster.start_broker(0).err().context("it has started")?);
         ensure!(refusal.contains("exit status") && refusal.contains("AAAAAAAAAAAAAAAAAAAAAw"), "{refusal}");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use semel_broker_replicas::UnusableDir;
-use semel_env::{Entropy, RealDisk};
+use semel_env::{Entropy, RealDisk, Reserve};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
 use semel_model::{BrokerEpoch, causes::one_line};
 
@@ -34,17 +34,18 @@ impl LogDirs {
                 node_id: config.id,
                 new_directory_id: DirectoryId::from_bytes(entropy.uuid().into_bytes()),
             };
-            let (dir, found) = match LogDir::open(RealDisk, path.clone(), &identity) {
-                Ok(opened) => opened,
-                Err(error @ LogDirError::Storage(_)) => {
-                    dirs.leave_out(path.clone(), error);
-                    continue;
-                }
-                Err(error) => {
-                    dirs.give_back();
-                    return Err(error.into());
-                }
-            };
+            let (dir, found) =
+                match Reserve::of(path).cover(|| LogDir::open(RealDisk, path.clone(), &identity)) {
+                    Ok(opened) => opened,
+                    Err(error @ LogDirError::Storage(_)) => {
+                        dirs.leave_out(path.clone(), error);
+                        continue;
+                    }
+                    Err(error) => {
+                        dirs.give_back();
+                        return Err(error.into());
+                    }
+                };
             for name in &found.damaged_checkpoints {
                 tracing::warn!(
                     directory = %path.display(), checkpoint = name,
@@ -52,7 +53,7 @@ impl LogDirs {
                 );
             }
             if found.replayed.is_damaged {
-                tracing::error!(directory = %path.display(), "the journal is damaged: after a power cut, logs here may lack their last records until replicas refill them");
+                tracing::error!(directory = %path.display(), "the journal is damaged or missing, so logs here may lack their last records");
             }
             if !found.clean && !found.partitions.is_empty() {
                 tracing::info!(directory = %path.display(), journal_bytes = found.replayed.bytes, "was not closed properly, recovering");
@@ -152,7 +153,7 @@ fn clean_mark(found: &Opened) -> Option<BrokerEpoch> {
 /// Writes the mark back that the opening took, if there was one.
 pub(crate) fn mark_again(dir: &LogDir<RealDisk>, mark: Option<BrokerEpoch>) {
     let Some(epoch) = mark else { return };
-    if let Err(error) = dir.mark_clean(epoch) {
+    if let Err(error) = Reserve::of(dir.path()).cover(|| dir.mark_clean(epoch)) {
         tracing::warn!(error = one_line(&error), "cannot write the clean shutdown file");
     }
 }

@@ -1,6 +1,9 @@
 //! Taking offsets off the log's end or start.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use semel_env::{Disk, DiskFile, Open};
 use semel_model::{Offset, Timestamp};
@@ -101,14 +104,40 @@ impl<D: Disk> PartitionLog<D> {
         if offset < self.log_start_offset {
             return Err(TruncateError::BelowLogStart { offset, log_start_offset: self.log_start_offset });
         }
-        let cut = self.cut_to(offset, now).and_then(|()| Ok(self.keys_after_truncation()?));
+        let cut = self.cut_to(offset, None, now).and_then(|()| Ok(self.keys_after_truncation()?));
         if cut.is_err() {
             self.failed = true;
         }
         cut
     }
 
-    fn cut_to(&mut self, offset: Offset, now: Timestamp) -> Result<(), TruncateError> {
+    /// As [`truncate_to`](Self::truncate_to), but what goes is [kept](crate::cut_off) in the directory that is returned. An `offset`
+    /// before the log's start leaves it empty.
+    #[doc(hidden)]
+    pub fn truncate_and_keep(
+        &mut self,
+        offset: Offset,
+        now: Timestamp,
+    ) -> Result<Option<PathBuf>, TruncateError> {
+        let offset = offset.max(self.log_start_offset);
+        if offset >= self.log_end_offset() {
+            return Ok(None);
+        }
+        // So that the truncation is noted on disk, wherever the checkpointed high watermark lies.
+        self.flush()?;
+        let aside = self.keep_from(offset, now)?;
+        let cut = self.cut_to(offset, Some(&aside), now).and_then(|()| Ok(self.keys_after_truncation()?));
+        cut.inspect_err(|_| self.failed = true).map(|()| Some(aside))
+    }
+
+    /// The lowest end that the log was cut to since a checkpoint may have been written.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn truncated_to(&self) -> Option<Offset> {
+        self.truncated.map(|truncated| truncated.end_offset)
+    }
+
+    fn cut_to(&mut self, offset: Offset, aside: Option<&Path>, now: Timestamp) -> Result<(), TruncateError> {
         // Found before anything is changed.
         let (base, size, end) = {
             let place = self.place_of(offset)?;
@@ -121,6 +150,10 @@ impl<D: Disk> PartitionLog<D> {
         self.note_truncation(end, self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
+        // If this fails halfway, what is gone was not lost.
+        let durable = self.durable;
+        (self.durable.offset, self.flushed_end) = (durable.offset.min(end), self.flushed_end.min(end));
+        aside.map_or(Ok(()), |aside| self.move_later_segments(base, aside))?;
         // From the end, so that whatever a crash leaves is a log without a hole.
         let later: Vec<Offset> = self.segments().filter(|other| *other > base).collect();
         for other in later.into_iter().rev() {
@@ -153,11 +186,8 @@ impl<D: Disk> PartitionLog<D> {
         self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         self.dir_synced = self.dir_changes;
         // With an earlier segment that is not durable in full, only a sync can go on from here.
-        self.durable = if self.durable.offset >= end {
-            self.end_now()
-        } else {
-            DurableEnd { place: None, ..self.durable }
-        };
+        self.durable =
+            if durable.offset >= end { self.end_now() } else { DurableEnd { place: None, ..self.durable } };
         Ok(())
     }
 
@@ -260,6 +290,10 @@ impl<D: Disk> PartitionLog<D> {
         self.note_truncation(all.first().map_or(offset, |first| offset.min(*first)), self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
+        // If this fails halfway, what is gone was not lost.
+        let first = all.first().map_or(offset, |first| offset.min(*first));
+        (self.durable.offset, self.flushed_end) =
+            (self.durable.offset.min(first), self.flushed_end.min(first));
         for base in all.into_iter().rev() {
             self.doom_segment(base, now)?;
         }

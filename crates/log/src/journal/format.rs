@@ -14,6 +14,9 @@
 
 use bytes::{Buf as _, BufMut as _};
 use semel_model::{Offset, TopicId};
+use semel_record::Batches;
+
+use super::repair::correct;
 
 /// The unit that a disk writes as a whole.
 pub(super) const SECTOR: u64 = 512;
@@ -58,8 +61,9 @@ impl Header {
             return Err(NoHeader::Blank);
         }
         let (fields, mut rest) = sector.split_at(HEADER_BYTES);
-        let fields = fields.strip_prefix(MAGIC).filter(|_| rest.get_u32() == crc32c::crc32c(fields));
-        let mut fields = fields.ok_or(NoHeader::Damaged)?;
+        let mut fields = fields.to_vec();
+        let is_valid = correct(&mut fields, rest.get_u32());
+        let mut fields = fields.strip_prefix(MAGIC).filter(|_| is_valid).ok_or(NoHeader::Damaged)?;
         match fields.get_u32() {
             VERSION => Ok(Self { generation: fields.get_u64(), salt: fields.get_u64() }),
             version => Err(NoHeader::Version(version)),
@@ -128,6 +132,35 @@ pub(super) fn seal(frame: &mut [u8], salt: u64) {
 pub(super) fn frame_size(mut head: &[u8], salt: u64) -> Option<usize> {
     let (found, _crc, len) = (head.try_get_u64().ok()?, head.try_get_u32().ok()?, head.try_get_u32().ok()?);
     (found == salt).then_some(FRAME_HEAD + len as usize)
+}
+
+/// Whether `head` begins a frame of this salt, if one bit may be wrong.
+pub(super) fn is_near(mut head: &[u8], salt: u64) -> bool {
+    head.try_get_u64().is_ok_and(|found| (found ^ salt).count_ones() <= 1)
+}
+
+/// The frame at the start of `bytes`, if one flipped bit is all that is wrong with it.
+pub(super) fn repaired(bytes: &[u8], salt: u64) -> Option<Vec<u8>> {
+    let mut head = bytes.get(8..FRAME_HEAD)?;
+    let (crc, len) = (head.get_u32(), head.get_u32());
+    // The bit may be one of the length.
+    [len].into_iter().chain((0..32).map(|bit| len ^ (1 << bit))).find_map(|tried| {
+        let mut frame = bytes.get(..FRAME_HEAD + tried as usize)?.to_vec();
+        frame[12..FRAME_HEAD].copy_from_slice(&tried.to_be_bytes());
+        let is_valid =
+            if tried == len { correct(&mut frame[12..], crc) } else { crc32c::crc32c(&frame[12..]) == crc };
+        seal(&mut frame, salt);
+        // In a large torn frame some bit may fit by chance; the batches' own checksums tell.
+        let is_intact = |entry: &Entry<'_>| match entry {
+            Entry::Append { bytes, .. } => {
+                let mut batches = Batches::new(bytes::Bytes::copy_from_slice(bytes));
+                batches.all(|batch| batch.is_ok_and(|batch| batch.verify_crc().is_ok()))
+                    && batches.remainder().is_empty()
+            }
+            Entry::Forget { .. } => true,
+        };
+        (is_valid && entries(&frame)?.iter().all(is_intact)).then_some(frame)
+    })
 }
 
 /// The entries of a frame; `None` if it is torn or damaged.
@@ -201,6 +234,8 @@ mod tests {
         let mut bytes = header.encode();
         assert_eq!(Header::decode(&bytes), Ok(header));
         assert_eq!(Header::decode(&[0; 512]), Err(NoHeader::Blank));
+        bytes[11] = 0;
+        assert_eq!(Header::decode(&bytes), Ok(header), "one bit is corrected");
         bytes[11] = 2;
         assert_eq!(Header::decode(&bytes), Err(NoHeader::Damaged));
         let crc = crc32c::crc32c(&bytes[..HEADER_BYTES]);

@@ -10,7 +10,7 @@ use semel_env::{Disk, DiskFile, Open};
 use semel_model::{Offset, TopicId};
 
 use super::{
-    FILES,
+    COMMIT_BYTES, FILES,
     format::{self, Entry, Extent, FRAME_HEAD, Header, NoHeader, SECTOR, VERSION},
 };
 use crate::{
@@ -34,11 +34,25 @@ pub struct Replayed {
     pub is_damaged: bool,
 }
 
+/// A place in the journal; the default one lies before its first file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct JournalPosition {
+    pub generation: u64,
+    /// In the file of that generation.
+    pub bytes: u64,
+    /// Of that file: each start counts its generations anew.
+    pub salt: u64,
+}
+
 /// Writes the journal of `dir` to its segments, syncs them, and removes it. May be repeated after a crash.
+///
+/// The journal is known to have reached `expected`. `before_removal` stores what must outlast it.
 pub(crate) fn replay<D: Disk>(
     disk: &D,
     dir: &Path,
     recovery_points: &Offsets,
+    expected: JournalPosition,
+    before_removal: &mut dyn FnMut(Replayed) -> Result<(), StorageError>,
 ) -> Result<Replayed, StorageError> {
     let mut replayed = Replayed::default();
     let mut files = Vec::new();
@@ -47,14 +61,33 @@ pub(crate) fn replay<D: Disk>(
     }
     files.sort_by_key(|file| file.header.ok().map(|header| header.generation));
     let (mut number, mut forgotten_at) = (0_u64, BTreeMap::new());
+    let mut reached = Vec::new();
     for file in &files {
-        replayed.is_damaged |= file.walk(&mut |entry| {
+        let walked = file.walk(&mut |entry| {
             number += 1;
             if let Entry::Forget { name } = entry {
                 forgotten_at.insert(name.to_owned(), number);
             }
             Ok(())
         })?;
+        replayed.is_damaged |= walked.is_damaged;
+        reached.extend(file.header.map(|header| JournalPosition {
+            generation: header.generation,
+            bytes: walked.end,
+            salt: header.salt,
+        }));
+        if walked.corrected > 0 {
+            tracing::warn!(path = %file.path.display(), bits = walked.corrected, "flipped bits in the journal were corrected; check the disk");
+        }
+    }
+    if expected != JournalPosition::default() {
+        let last = reached.last().copied().unwrap_or_default();
+        let lacks_older = last.generation > 1 && reached[0].generation + 1 != last.generation;
+        let is_older = |one: &JournalPosition| {
+            one.generation == expected.generation && (one.salt != expected.salt || one.bytes < expected.bytes)
+        };
+        replayed.is_damaged |=
+            last.generation < expected.generation || lacks_older || reached.iter().any(is_older);
     }
     let mut logs =
         Logs { disk, dir, recovery_points, is_damaged: replayed.is_damaged, by_name: BTreeMap::new() };
@@ -72,6 +105,7 @@ pub(crate) fn replay<D: Disk>(
         })?;
     }
     logs.sync()?;
+    before_removal(replayed)?;
     for file in &files {
         remove(disk, dir, &file.path)?;
     }
@@ -109,27 +143,40 @@ impl<D: Disk> JournalFile<D> {
         }
     }
 
-    /// Visits the entries of all whole frames. Returns whether there is damage: only the last frame can be torn, as each is synced
-    /// before the next is written.
+    /// Visits the entries of all whole frames. Only the last frame can be torn, as each is synced before the next is written.
     fn walk(
         &self,
         visit: &mut dyn FnMut(Entry<'_>) -> Result<(), StorageError>,
-    ) -> Result<bool, StorageError> {
-        let Ok(Header { salt, .. }) = self.header else { return Ok(self.header == Err(NoHeader::Damaged)) };
+    ) -> Result<Walked, StorageError> {
+        let mut walked =
+            Walked { end: SECTOR, is_damaged: self.header == Err(NoHeader::Damaged), corrected: 0 };
+        let Ok(Header { salt, .. }) = self.header else { return Ok(walked) };
         let (mut window, mut position) = (Window::default(), SECTOR);
-        let (mut has_gap, mut is_damaged) = (false, false);
         while position < self.len {
-            let size = format::frame_size(self.read(&mut window, position, FRAME_HEAD)?, salt);
-            let size = size.filter(|size| *size as u64 <= self.len - position).unwrap_or(0);
-            let Some(entries) = format::entries(self.read(&mut window, position, size)?) else {
-                (has_gap, position) = (true, position + SECTOR);
+            let head = self.read(&mut window, position, FRAME_HEAD)?;
+            let (size, is_near) = (format::frame_size(head, salt), format::is_near(head, salt));
+            let mut size = size.filter(|size| *size as u64 <= self.len - position).unwrap_or(0);
+            let repaired;
+            let mut entries = format::entries(self.read(&mut window, position, size)?);
+            if entries.is_none() && is_near {
+                let len = (self.len - position).min(2 * COMMIT_BYTES) as usize;
+                repaired =
+                    format::repaired(&self.file.read_vec_at(len, position).doing("read", &self.path)?, salt);
+                if let Some(frame) = &repaired {
+                    (entries, size) = (format::entries(frame), frame.len());
+                    walked.corrected += 1;
+                }
+            }
+            let Some(entries) = entries else {
+                position += SECTOR;
                 continue;
             };
             entries.into_iter().try_for_each(&mut *visit)?;
-            is_damaged |= has_gap;
+            walked.is_damaged |= position > walked.end;
             position += (size as u64).next_multiple_of(SECTOR);
+            walked.end = position;
         }
-        Ok(is_damaged)
+        Ok(walked)
     }
 
     /// `len` bytes from `position` on, or as many as there are. Positions only grow.
@@ -143,6 +190,16 @@ impl<D: Disk> JournalFile<D> {
         }
         Ok(&window.bytes[(position - window.start) as usize..][..len])
     }
+}
+
+/// What a walk through a journal file found.
+struct Walked {
+    /// Behind its last whole frame.
+    end: u64,
+    /// Whether frames are missing before that.
+    is_damaged: bool,
+    /// How many frames had a flipped bit.
+    corrected: usize,
 }
 
 #[derive(Default)]
@@ -194,7 +251,7 @@ impl<D: Disk> Logs<'_, D> {
         if self.is_damaged && holds_others(file, extent.position.into(), bytes).doing("read", &path())? {
             return Ok(false);
         }
-        file.write_all_at(bytes, extent.position.into())
+        file.write_again_at(bytes, extent.position.into())
             .map_err(|cause| StorageError::new("write", &path(), cause))?;
         log.has_new_segment |= extent.position == 0;
         Ok(true)

@@ -198,7 +198,8 @@ fn damage_is_reported_and_brings_back_nothing_that_was_replaced() {
         node.logs[0].flush().unwrap();
         node.append_to_all_and_commit();
         let before = node.contents();
-        node.disk.rot(Path::new("/data/semel-journal-1"), damaged, 1).unwrap();
+        // One bit would be corrected.
+        node.disk.rot(Path::new("/data/semel-journal-1"), damaged, 3).unwrap();
         let node = node.restart(SimDisk::kill, 1 << 20);
         assert!(node.replayed.is_damaged);
         assert_eq!(node.contents(), before);

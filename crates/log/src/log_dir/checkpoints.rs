@@ -1,0 +1,173 @@
+//! A log directory's checkpoints: the [manifest](crate::manifest), and the text files that follow from it.
+
+use std::{
+    io,
+    path::Path,
+    sync::{MutexGuard, PoisonError},
+};
+
+use semel_env::Disk;
+use semel_model::{Offset, causes::one_line};
+
+use super::{
+    CLEANED, HIGH_WATERMARKS, LOG_STARTS, LogDir, META, Opened, RECOVERY_POINTS, read_topic_id,
+    write_topic_id,
+};
+use crate::{
+    checkpoint::{self, Offsets},
+    error::{Doing, StorageError},
+    journal::{self, JournalPosition},
+    manifest::{ListedLog, ListedLogs, Manifest},
+};
+
+/// A directory's manifest as it is to be.
+#[derive(Debug)]
+pub(super) struct ManifestState {
+    pub(super) manifest: Manifest,
+    /// Whether the directory had one when it was opened.
+    was_found: bool,
+    /// Whether it is written: an earlier release would let it go stale.
+    pub(super) is_enabled: bool,
+    /// Whether both copies are known to say the same as `manifest`.
+    pub(super) is_stored: bool,
+}
+
+impl ManifestState {
+    pub(super) fn new(found: Option<Manifest>, meta: &super::MetaProperties) -> Self {
+        let was_found = found.is_some();
+        let manifest = found.unwrap_or_else(|| Manifest {
+            sequence: 0,
+            is_closed: false,
+            journal: JournalPosition::default(),
+            meta: meta.clone(),
+            logs: ListedLogs::new(),
+        });
+        Self { manifest, was_found, is_enabled: was_found, is_stored: false }
+    }
+}
+
+impl<D: Disk> LogDir<D> {
+    /// From now on the directory keeps a manifest.
+    #[doc(hidden)]
+    pub fn enable_manifest(&self) {
+        self.manifest().is_enabled = true;
+    }
+
+    /// Whether it had a manifest when it was opened, so that a log which is neither there nor listed has never been here.
+    #[doc(hidden)]
+    pub fn had_manifest(&self) -> bool {
+        self.manifest().was_found
+    }
+
+    /// The logs in its manifest.
+    #[doc(hidden)]
+    pub fn listed_logs(&self) -> ListedLogs {
+        self.manifest().manifest.logs.clone()
+    }
+
+    /// Changes the logs in its manifest, and stores that if it is new. `change` returns whether it changed any.
+    #[doc(hidden)]
+    pub fn update_manifest(&self, change: impl FnOnce(&mut ListedLogs) -> bool) -> Result<(), StorageError> {
+        let state = &mut *self.manifest();
+        state.is_stored &= !change(&mut state.manifest.logs);
+        if !state.is_enabled || (state.is_stored && !state.manifest.is_closed) {
+            return Ok(());
+        }
+        (state.manifest.is_closed, state.is_stored) = (false, false);
+        state.manifest.meta.clone_from(&self.meta);
+        state.manifest.journal = self.journal.position()?;
+        state.manifest.write(&self.disk, &self.path)?;
+        state.is_stored = true;
+        Ok(())
+    }
+
+    /// Reads the manifest, so that the next checkpoint writes it again if a copy has been damaged.
+    #[doc(hidden)]
+    pub fn scrub_manifest(&self) {
+        let mut state = self.manifest();
+        if state.is_stored && !state.manifest.is_intact(&self.disk, &self.path) {
+            tracing::warn!(directory = %self.path.display(), "a copy of the checkpoint is damaged, and is written again");
+            state.is_stored = false;
+        }
+    }
+
+    pub(super) fn manifest(&self) -> MutexGuard<'_, ManifestState> {
+        self.manifest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Writes `meta.properties` again if it differs from the manifest.
+pub(super) fn repair_meta<D: Disk>(disk: &D, dir: &Path, manifest: &Manifest) -> Result<(), StorageError> {
+    let path = dir.join(META);
+    let found = checkpoint::read_text(disk, &path).ok().flatten();
+    if found.and_then(|text| super::MetaProperties::parse(&text).ok()).as_ref() != Some(&manifest.meta) {
+        tracing::warn!(path = %path.display(), "the file differs from the checkpoint, and is written again");
+        disk.write_atomic(&path, manifest.meta.render().as_bytes()).doing("write", &path)?;
+    }
+    Ok(())
+}
+
+/// Fills `opened` from the manifest, after it has been held against the directory, and replays the journal.
+pub(super) fn open_by_manifest<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    manifest: &mut Manifest,
+    opened: &mut Opened,
+) -> Result<(), StorageError> {
+    let mut has_new_loss = false;
+    // Before the replay, which passes over a log whose topic it cannot tell.
+    for (name, log) in &mut manifest.logs {
+        let (Some(topic_id), path) = (log.topic_id, dir.join(name.to_string())) else { continue };
+        match read_topic_id(disk, &path) {
+            Ok(Some(found)) if found == topic_id => {}
+            Err(error) if error.lacks_descriptors() => return Err(error),
+            _ if disk.read_dir(&path).is_err_and(|cause| cause.kind() == io::ErrorKind::NotFound) => {
+                has_new_loss |= !log.completeness.is_incomplete();
+                log.mark_incomplete(opened.clean);
+            }
+            _ => {
+                tracing::warn!(partition = %name, "partition.metadata differs from the checkpoint, and is written again");
+                write_topic_id(disk, &path, topic_id)?;
+            }
+        }
+    }
+    opened.replayed = manifest.replay_journal(disk, dir)?;
+    // An empty log in its place must not pass for it after a crash.
+    if has_new_loss {
+        manifest.write(disk, dir)?;
+    }
+    let column = |file: &'static str, of: fn(&ListedLog) -> Option<Offset>| {
+        let (path, offsets) = (dir.join(file), manifest.offsets(of));
+        if checkpoint::read_offsets(disk, &path).ok().as_ref() != Some(&offsets)
+            && let Err(error) = checkpoint::write_offsets(disk, &path, &offsets)
+        {
+            tracing::warn!(error = one_line(&error), "cannot rebuild a checkpoint");
+        }
+        offsets
+    };
+    opened.recovery_points = column(RECOVERY_POINTS, |log| log.recovery_point);
+    opened.log_starts = column(LOG_STARTS, |log| Some(log.log_start_offset));
+    opened.high_watermarks = column(HIGH_WATERMARKS, |log| Some(log.high_watermark));
+    opened.cleaned = column(CLEANED, |log| Some(log.cleaned_to));
+    Ok(())
+}
+
+/// Fills `opened` from Kafka's checkpoints, and replays the journal.
+pub(super) fn open_by_text<D: Disk>(disk: &D, dir: &Path, opened: &mut Opened) -> Result<(), StorageError> {
+    let mut damaged = Vec::new();
+    let mut read = |name: &'static str| match checkpoint::read_offsets(disk, &dir.join(name)) {
+        Err(error) if error.cause.kind() == io::ErrorKind::InvalidData => {
+            damaged.push(name);
+            Ok(Offsets::new())
+        }
+        other => other,
+    };
+    opened.recovery_points = read(RECOVERY_POINTS)?;
+    opened.log_starts = read(LOG_STARTS)?;
+    opened.high_watermarks = read(HIGH_WATERMARKS)?;
+    opened.cleaned = read(CLEANED)?;
+    opened.damaged_checkpoints = damaged;
+    opened.replayed =
+        journal::replay(disk, dir, &opened.recovery_points, JournalPosition::default(), &mut |_| Ok(()))?;
+    Ok(())
+}

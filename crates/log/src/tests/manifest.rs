@@ -1,0 +1,119 @@
+//! One fault in the files at the top of a log directory, against what the directory said before.
+
+use semel_env::DiskFile as _;
+use semel_model::{BrokerId, Completeness, EpochEnd, PartitionIndex, TopicId, TopicPartition};
+
+use super::*;
+use crate::{DirectoryId, Identity, ListedLog, LogDir, Opened, PartitionName};
+
+const TOPIC: TopicId = TopicId::from_bytes([9; 16]);
+
+fn open_dir(disk: &SimDisk) -> (LogDir<SimDisk>, Opened) {
+    let identity = Identity {
+        cluster_id: None,
+        node_id: BrokerId(1),
+        new_directory_id: DirectoryId::from_bytes([7; 16]),
+    };
+    LogDir::open(disk.clone(), "/data".into(), &identity).unwrap()
+}
+
+fn name() -> PartitionName {
+    PartitionName::parse("t-0").unwrap()
+}
+
+/// A log with 6 offsets that are durable only in the journal, or with them in its segment after a clean shutdown.
+fn stopped(is_clean: bool) -> (SimDisk, ListedLog) {
+    let disk = disk(1);
+    let (dir, _) = open_dir(&disk);
+    dir.create_partition(&name(), TOPIC).unwrap();
+    dir.enable_manifest();
+    dir.journal().enable(1 << 20, 5);
+    let mut log = fresh(&disk, Config::default());
+    log.flush().unwrap();
+    log.attach(dir.journal(), TopicPartition { topic: TOPIC, partition: PartitionIndex(0) });
+    for _ in 0..3 {
+        fill(&mut log, 1);
+        assert!(dir.journal().commit(&[log.journal_ticket(dir.journal()).unwrap()]).unwrap());
+    }
+    if is_clean {
+        log.close(&[]).unwrap();
+    }
+    let listed = ListedLog {
+        topic_id: Some(TOPIC),
+        recovery_point: Some(log.flushed_end()),
+        high_watermark: Offset(6),
+        tip: Some(EpochEnd { leader_epoch: LeaderEpoch(0), end_offset: Offset(6) }),
+        completeness: Completeness::Complete,
+        ..ListedLog::arriving(Offset(2))
+    };
+    dir.update_manifest(|logs| logs.insert(name(), listed).is_none()).unwrap();
+    dir.write_log_starts(&[(name(), Offset(2))].into()).unwrap();
+    if is_clean {
+        dir.mark_clean(semel_model::BrokerEpoch(4)).unwrap();
+    }
+    drop((dir, log));
+    disk.crash_losing_all();
+    (disk, listed)
+}
+
+#[test]
+fn no_single_flipped_bit_changes_what_a_directory_says() {
+    for is_clean in [false, true] {
+        let (intact, listed) = stopped(is_clean);
+        let entries = intact.read_dir(Path::new("/data")).unwrap().into_iter().filter(|entry| !entry.is_dir);
+        for file_name in entries.map(|entry| entry.name).chain(["t-0/partition.metadata".to_owned()]) {
+            let path = Path::new("/data").join(&file_name);
+            let used = file(&intact, &path).iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+            for at in 0..used as u64 {
+                let (disk, _) = stopped(is_clean);
+                disk.rot(&path, at, 1 << (at % 8)).unwrap();
+                let (dir, opened) = open_dir(&disk);
+                let found =
+                    (dir.listed_logs()[&name()], opened.log_starts[&name()], opened.partitions[0].topic_id);
+                assert_eq!(found, (listed, Offset(2), Some(TOPIC)), "{file_name} at {at}");
+                let (log, _) = open(&disk, Config::default(), unclean(Offset(0)));
+                assert_eq!(log.log_end_offset(), Offset(6), "{file_name} at {at}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lost_journal_or_log_is_remembered_through_a_crash() {
+    let journal = Path::new("/data/semel-journal-1");
+    let faults: [(bool, &dyn Fn(&SimDisk)); 5] = [
+        (false, &|disk| disk.remove_file(journal).unwrap()),
+        (false, &|disk| disk.open(journal, Open::Write).unwrap().set_len(1024).unwrap()),
+        (false, &|disk| disk.open(journal, Open::Write).unwrap().write_all_at(&[0; 512], 512).unwrap()),
+        (false, &|disk| disk.remove_dir_all(Path::new(DIR)).unwrap()),
+        (true, &|disk| disk.remove_dir_all(Path::new(DIR)).unwrap()),
+    ];
+    for (number, (is_clean, fault)) in faults.into_iter().enumerate() {
+        let (disk, listed) = stopped(is_clean);
+        fault(&disk);
+        open_dir(&disk).0.create_partition(&name(), TOPIC).unwrap();
+        disk.crash_losing_all();
+        let lost =
+            Completeness::Incomplete { high_watermark: Offset(6), tip: listed.tip.filter(|_| is_clean) };
+        assert_eq!(open_dir(&disk).0.listed_logs()[&name()].completeness, lost, "fault {number}");
+    }
+}
+
+#[test]
+fn truncated_records_are_kept_whole_and_for_a_while() {
+    let disk = disk(1);
+    let (dir, _) = open_dir(&disk);
+    let mut log = fresh(&disk, small());
+    fill(&mut log, 40);
+    let cut_off: Vec<u8> =
+        contents(&log).into_iter().filter(|(base, _)| *base >= 10).flat_map(|(_, bytes)| bytes).collect();
+    let aside = log.truncate_and_keep(Offset(10), NOW).unwrap().unwrap();
+    disk.crash_losing_all();
+    assert_eq!(open(&disk, small(), unclean(Offset(80))).0.log_end_offset(), Offset(10));
+    let segments = crate::survey::segments(&disk, &aside).unwrap();
+    assert_eq!(segments.iter().flat_map(|(_, path)| file(&disk, path)).collect::<Vec<u8>>(), cut_off);
+    for (before, is_kept) in [(NOW, true), (NOW.plus(Millis(1)), false)] {
+        dir.remove_truncated_before(before).unwrap();
+        assert_eq!(disk.read_dir(&aside).is_ok(), is_kept);
+    }
+}
