@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use semel_model::TopicPartition;
-use semel_partition::FailedLogs;
+use semel_partition::{FailedLogs, LogReporter};
 use tokio::sync::Notify;
 
 /// Which logs failed while this broker lived.
@@ -11,6 +11,18 @@ pub struct GivenUp {
     /// Those that the controller has yet to hear of, or to act on.
     pub failed: Mutex<FailedLogs>,
     changed: Notify,
+    /// What the controller has to know to elect a leader.
+    #[doc(hidden)]
+    pub reports: std::sync::Arc<LogReports>,
+}
+
+/// This broker's logs of partitions without a leader, and its refusals to truncate.
+#[derive(Default)]
+pub struct LogReports {
+    /// What there is to report.
+    pub reporter: Mutex<LogReporter>,
+    /// Notified when that changes without a change of the metadata.
+    pub changed: Notify,
 }
 
 impl GivenUp {
@@ -21,7 +33,8 @@ impl GivenUp {
     }
 
     /// Something can't be served, or can again.
-    pub(crate) fn look(&self) {
+    #[doc(hidden)]
+    pub fn look(&self) {
         self.changed.notify_one();
     }
 

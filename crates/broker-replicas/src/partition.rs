@@ -10,12 +10,14 @@ mod append;
 mod coordinated;
 mod deleted;
 mod durable;
+mod failures;
 mod key_snapshot;
 mod keys;
 mod offsets;
 mod readable;
 mod relocated;
 mod replicated;
+mod verified;
 
 use std::sync::{
     Arc,
@@ -57,6 +59,7 @@ pub use self::coordinated::{Coordinated, Ending, Written};
 pub(crate) use self::keys::KeyIndex;
 pub use self::offsets::{Found, Position};
 pub use self::readable::ReadableRecords;
+pub(crate) use self::verified::ReadChecks;
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;
@@ -88,10 +91,13 @@ pub struct Partition {
     /// sync beside it would come back with success.
     flushing: Mutex<()>,
     last_fed: Mutex<Option<replicated::LastFed>>,
+    failures: Mutex<Option<failures::FailureRun>>,
     /// Whether housekeeping was called for damage in this log.
     is_damage_told: AtomicBool,
     /// Whether the replica is offline for a broken invariant; readable without the lock.
     is_broken: AtomicBool,
+    /// Where its refusals to truncate go.
+    pub(crate) reports: Arc<crate::LogReports>,
     metrics: Arc<PartitionMetrics>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -104,6 +110,7 @@ struct State {
     /// Records that were dropped for their idempotency keys since the replica was opened.
     duplicates_dropped: u64,
     starts: deleted::DurableStarts,
+    lowest_fetch: verified::LowestFetch,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -144,8 +151,10 @@ impl Partition {
             turns: Turns::default(),
             flushing: Mutex::new(()),
             last_fed: Mutex::default(),
+            failures: Mutex::default(),
             is_damage_told: AtomicBool::new(false),
             is_broken: AtomicBool::new(false),
+            reports: Arc::default(),
             metrics,
             clock,
             state: Mutex::new(State {
@@ -153,6 +162,7 @@ impl Partition {
                 store,
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
+                lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,
                 retired: false,
             }),
@@ -204,11 +214,18 @@ impl Partition {
 
     /// Finds what a reader may see at an offset. The records stay in the page cache, and leave by `sendfile`.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
-        let mut state = self.lock_untimed();
-        let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
-        drop(state);
-        read.slice.iter().for_each(page_in);
-        Ok(read)
+        // Each round but the last notes damage, before which the next one ends.
+        loop {
+            let mut state = self.lock_untimed();
+            let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
+            let Some(slice) = &read.slice else { return Ok(read) };
+            let check = self.check_due(&mut state, slice);
+            drop(state);
+            page_in(slice);
+            if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))? {
+                return Ok(read);
+            }
+        }
     }
 
     /// Counts bytes that go to a consumer. A long poll may read them several times before.
@@ -225,7 +242,10 @@ impl Partition {
 
     fn read_failed(&self, error: &ReadError) -> Failure {
         match error {
-            ReadError::Storage(cause) => self.directory().trouble(cause),
+            ReadError::Storage(cause) => {
+                self.note_storage_failure(None, cause);
+                self.directory().trouble(cause);
+            }
             ReadError::Corrupt { .. } => self.found_damage(),
             _ => {}
         }
@@ -467,7 +487,7 @@ impl Partition {
         if state.retired {
             return Ok(());
         }
-        let closed = state.store.close();
+        let closed = self.directory().reserve().cover_with_half(|| state.store.close());
         drop(state);
         let closed = closed.map(|moved| self.high_watermark_moved(moved));
         self.waiters.fail(WaitError::NoLongerLeader);

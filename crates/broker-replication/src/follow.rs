@@ -522,6 +522,7 @@ impl Fetcher {
     fn failed(&self, id: TopicPartition, partition: &Partition, failure: &Failure) {
         let pause = backoff_after(failure.code).unwrap_or_else(|| {
             tracing::warn!(partition = partition.name(), leader = %self.leader, %failure, "cannot fetch from the leader");
+            partition.note_fetch_failure(failure.to_string());
             self.common.backoff
         });
         tracing::debug!(partition = partition.name(), leader = %self.leader, %failure, "following again");

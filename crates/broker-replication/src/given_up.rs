@@ -18,12 +18,19 @@ const ATTEMPT: Duration = Duration::from_secs(5);
 /// How often it is looked whether replicas are back. Whoever loses one says so at once.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Reports offline replicas to the controller, and those that are back, until `stop`.
+/// Reports offline replicas to the controller, those that are back, and the logs of partitions without a leader, until `stop`.
 pub async fn report_offline_replicas(
     membership: &Membership,
     partitions: &Partitions,
     stop: CancellationToken,
 ) {
+    tokio::select! {
+        () = report_offline(membership, partitions, stop) => {}
+        () = crate::log_reports::report_logs(membership, partitions) => {}
+    }
+}
+
+async fn report_offline(membership: &Membership, partitions: &Partitions, stop: CancellationToken) {
     loop {
         tokio::select! {
             () = partitions.given_up.changed() => {}

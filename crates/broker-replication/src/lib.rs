@@ -12,6 +12,7 @@ mod follow;
 mod given_up;
 mod isr;
 mod leader;
+mod log_reports;
 mod throttle;
 mod uncopied;
 

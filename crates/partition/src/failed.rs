@@ -51,6 +51,20 @@ impl FailedLogs {
         self.0.insert(id);
     }
 
+    /// This log was opened, and lacks records. Unless the metadata is known not to count on it, that is as if it had failed.
+    #[doc(hidden)]
+    pub fn insert_incomplete(
+        &mut self,
+        id: TopicPartition,
+        (me, broker_epoch): (BrokerId, BrokerEpoch),
+        image: &ClusterImage,
+    ) {
+        let is_eligible = |state: &Partition| state.isr.contains(&me) || state.elr.contains(&me);
+        if !image.has_registration(me, broker_epoch) || image.partition(id).is_some_and(is_eligible) {
+            self.insert(id);
+        }
+    }
+
     /// Whether the replica on `me` must leave the role that `state` gives it.
     #[must_use]
     pub fn may_not_lead(&self, id: TopicPartition, me: BrokerId, state: &Partition) -> bool {
@@ -85,15 +99,19 @@ impl FailedLogs {
     ) -> bool {
         let Some(state) = image.partition(id) else { return false };
         // Older metadata may not know that it has become the last in sync. After a failure, the change that takes it out of the ISR
-        // gives it its role.
-        let damage_waits = || !is_current || (state.isr.contains(&me) && self.is_untold(id, me, image));
+        // gives it its role. Without a leader it can't tell whether to drop the damage.
+        let damage_waits = || {
+            !is_current
+                || state.leader.is_none()
+                || (state.isr.contains(&me) && self.is_untold(id, me, image))
+        };
         !(self.may_not_lead(id, me, state) || (is_damaged && damage_waits()))
     }
 
     /// What broker `me` has to tell the controllers of its offline replicas; `None` if nothing, or not by this image.
     ///
     /// `unavailable` are its replicas that could not be opened or are offline. `is_empty` says whether one is open and has never
-    /// had a record.
+    /// had a record, or has lost records; that counts only in a cluster whose elections do not go by reports.
     pub fn offline_report(
         &mut self,
         me: BrokerId,
@@ -107,7 +125,8 @@ impl FailedLogs {
         let listed: BTreeSet<TopicPartition> = image.offline_replicas_of(me).collect();
         unavailable.extend(self.untold(me, image));
         // Listed because a log directory is new, and rightly: nothing was found here, and others may have more.
-        unavailable.extend(listed.iter().filter(|id| stays_out_if_empty(**id, me, image) && is_empty(**id)));
+        let stays_out = |id| !image.has_recoveries() && stays_out_if_empty(id, me, image) && is_empty(id);
+        unavailable.extend(listed.iter().filter(|id| stays_out(**id)));
         (unavailable != listed).then(|| OfflineReport {
             offline: unavailable.difference(&listed).copied().collect(),
             returned: listed.difference(&unavailable).copied().collect(),

@@ -27,6 +27,7 @@ pub mod acks;
 pub mod alter_partition;
 pub mod append;
 pub mod assignment;
+mod completeness;
 pub mod config;
 pub mod error;
 mod failed;
@@ -39,9 +40,11 @@ pub mod leader;
 pub mod lease;
 pub mod producers;
 pub mod replica;
+mod reports;
 pub mod role;
 pub mod throttle;
 mod transactions;
+mod truncation;
 pub mod verification;
 
 #[cfg(test)]
@@ -59,6 +62,8 @@ pub use append::{
     Acks, AppendContext, Applied, CompletedTransaction, MarkerContext, MarkerVerdict,
     TransactionVerification, TransactionVersion, Verdict,
 };
+#[doc(hidden)]
+pub use completeness::Evidence;
 pub use config::{Config, ConfigError, Durability};
 pub use error::Error;
 pub use failed::{FailedLogs, OfflineReport, steps_aside};
@@ -67,4 +72,8 @@ pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
 pub use producers::BATCHES_REMEMBERED;
 pub use replica::{Isolation, RecoveredLog, Replica, RoleKind, ServedBy};
+#[doc(hidden)]
+pub use reports::{DueReports, LogReporter};
+#[doc(hidden)]
+pub use truncation::{Truncation, TruncationRules};
 pub use verification::{Held, Question, Settled, Verifications};

@@ -1,9 +1,13 @@
 //! The state of a replica, its positions and its reads.
 
-use semel_model::{BrokenInvariant, BrokerId, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp};
+use semel_model::{
+    BrokenInvariant, BrokerId, Completeness, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp,
+};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
 
-use crate::{Config, Error, leader::Leadership, producers::ProducerTable, transactions::Transactions};
+use crate::{
+    Config, Error, TruncationRules, leader::Leadership, producers::ProducerTable, transactions::Transactions,
+};
 
 /// What recovery found on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +77,12 @@ pub struct Replica {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
     pub(crate) role: Role,
+    /// Which committed records it may give up as a follower.
+    #[doc(hidden)]
+    pub truncation_rules: TruncationRules,
+    /// Whether its log has all that it has acknowledged.
+    #[doc(hidden)]
+    pub completeness: Completeness,
     // Positions in the log.
     pub(crate) log_start_offset: Offset,
     pub(crate) log_end_offset: Offset,
@@ -109,6 +119,8 @@ impl Replica {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             role: Role::Unassigned,
+            truncation_rules: TruncationRules::default(),
+            completeness: Completeness::Complete,
             log_start_offset: log.log_start_offset,
             log_end_offset,
             flushed_end: log.flushed_end.min(log_end_offset),

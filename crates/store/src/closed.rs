@@ -2,9 +2,13 @@
 
 use semel_env::Disk;
 use semel_log::{
-    Known, LogDir, LogDirError, Opened, PartitionLog, PartitionName, ReadError, Recovery, StorageError,
+    Known, ListedLog, LogDir, LogDirError, Opened, PartitionLog, PartitionName, ReadError, Recovery,
+    StorageError,
 };
-use semel_model::{BrokerId, Offset, Regression, Timestamp, TopicId, TopicPartition};
+use semel_model::{
+    BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Regression, Timestamp, TopicId, TopicPartition,
+};
+use semel_partition::Evidence;
 
 use crate::Store;
 
@@ -19,6 +23,24 @@ pub struct ClosedLog {
     pub high_watermark: Offset,
     /// Everything below was compacted.
     pub cleaned_to: Offset,
+    /// The evidence of what it has acknowledged.
+    #[doc(hidden)]
+    pub history: History,
+}
+
+/// What is known of the records that a closed log has acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct History {
+    /// The verdict of its last opening, or a loss that has shown since.
+    pub completeness: Completeness,
+    /// The end of what it had acknowledged when it was last seen.
+    pub tip: Option<EpochEnd>,
+    /// Whether it has acknowledged nothing since.
+    pub is_tip_final: bool,
+    /// Whether its directory is gone.
+    pub is_missing: bool,
+    /// Whether the controllers listed its replica as offline when this broker started.
+    pub is_doubted: bool,
 }
 
 /// The replica that a [`ClosedLog`] is opened for.
@@ -67,29 +89,94 @@ impl ClosedLog {
         Self::of(Known { recovery_point: Some(Offset::ZERO), log_start_offset: Offset::ZERO, clean: true });
 
     const fn of(known: Known) -> Self {
-        Self { topic_id: None, known, high_watermark: Offset::ZERO, cleaned_to: Offset::ZERO }
+        let tip = match known.recovery_point {
+            Some(end_offset) => Some(EpochEnd { leader_epoch: LeaderEpoch::NONE, end_offset }),
+            None => None,
+        };
+        let completeness = Completeness::Complete;
+        let history =
+            History { completeness, tip, is_tip_final: known.clean, is_missing: false, is_doubted: false };
+        Self { topic_id: None, known, high_watermark: Offset::ZERO, cleaned_to: Offset::ZERO, history }
     }
 
-    /// The logs that were in a directory when it was opened.
+    /// In place of a log that the metadata counts on, and of which there is no trace.
+    #[doc(hidden)]
+    pub const LOST: Self = Self {
+        history: History {
+            completeness: Completeness::Incomplete { high_watermark: Offset::ZERO, tip: None },
+            ..Self::NEW.history
+        },
+        ..Self::NEW
+    };
+
+    /// The logs that were in a directory when it was opened, and those that should have been.
     pub fn found<'a, D: Disk>(
         dir: &'a LogDir<D>,
         opened: &'a Opened,
     ) -> impl Iterator<Item = (PartitionName, Self)> + 'a {
-        opened.partitions.iter().map(|at| {
-            let name = &at.name;
+        let mut listed = dir.listed_logs();
+        let closed = |name: &PartitionName, topic_id, listed: Option<ListedLog>| {
             let noted_start = || dir.noted_known(name).log_start_offset;
-            let log = Self {
-                topic_id: at.topic_id,
-                known: Known {
-                    recovery_point: opened.recovery_points.get(name).copied(),
-                    log_start_offset: opened.log_starts.get(name).copied().unwrap_or_else(noted_start),
-                    clean: opened.clean,
-                },
+            let known = Known {
+                recovery_point: opened.recovery_points.get(name).copied(),
+                log_start_offset: opened.log_starts.get(name).copied().unwrap_or_else(noted_start),
+                clean: opened.clean,
+            };
+            let mut log = Self {
+                topic_id,
                 high_watermark: opened.high_watermarks.get(name).copied().unwrap_or(Offset::ZERO),
                 cleaned_to: opened.cleaned.get(name).copied().unwrap_or(Offset::ZERO),
+                ..Self::of(known)
             };
-            (name.clone(), log)
-        })
+            if let Some(listed) = listed {
+                log.history = History { completeness: listed.completeness, tip: listed.tip, ..log.history };
+            } else if opened.replayed.is_damaged {
+                log.history.completeness = Self::LOST.history.completeness;
+            }
+            log
+        };
+        let there = opened
+            .partitions
+            .iter()
+            .map(|at| (at.name.clone(), closed(&at.name, at.topic_id, listed.remove(&at.name))));
+        let mut logs: Vec<_> = there.collect();
+        for (name, listed) in listed.into_iter().filter(|(_, listed)| listed.topic_id.is_some()) {
+            let mut log = closed(&name, listed.topic_id, Some(listed));
+            log.history.is_missing = true;
+            logs.push((name, log));
+        }
+        logs.into_iter()
+    }
+
+    /// Whether this copy of a log is used rather than an `other` in another directory, as after a disk was not mounted for a while.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supersedes(&self, other: &Self) -> bool {
+        let rank = |Self { history, .. }: &Self| {
+            let tip = history.tip.map(|tip| (tip.leader_epoch, tip.end_offset));
+            (!history.is_missing, !history.completeness.is_incomplete(), tip)
+        };
+        rank(self) >= rank(other)
+    }
+
+    /// Whether it only stood in for a log that was missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_placeholder(&self) -> bool {
+        let is_empty = self.history.tip.is_some_and(|tip| tip.end_offset <= self.known.log_start_offset);
+        self.history.completeness.is_incomplete() && is_empty
+    }
+
+    pub(crate) const fn listed(&self) -> ListedLog {
+        ListedLog {
+            topic_id: self.topic_id,
+            log_start_offset: self.known.log_start_offset,
+            recovery_point: self.known.recovery_point,
+            high_watermark: self.high_watermark,
+            cleaned_to: self.cleaned_to,
+            tip: self.history.tip,
+            completeness: self.history.completeness,
+        }
     }
 
     /// A log that has come into the directory since it was opened, if there is one: left by a failure, or `is_restored` from the
@@ -103,7 +190,7 @@ impl ClosedLog {
     /// Whether it keeps its directory from being marked as cleanly shut down.
     #[must_use]
     pub const fn needs_recovery(&self) -> bool {
-        !self.known.clean
+        !self.known.clean && !self.history.is_missing
     }
 
     /// Creates or recovers the log, and builds its replica from what is in it.
@@ -121,8 +208,20 @@ impl ClosedLog {
         log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());
-        let mut store =
-            Store::open(opening.broker, opening.replica, log, self.high_watermark, opening.monotonic)?;
+        // A checkpoint from before a truncation names offsets that may hold other records now.
+        let truncated_to = log.truncated_to().filter(|_| !self.known.clean);
+        let high_watermark = truncated_to.map_or(self.high_watermark, |end| end.min(self.high_watermark));
+        let evidence = Evidence {
+            earlier: self.history.completeness,
+            tip: self.history.tip.filter(|_| self.history.is_tip_final),
+            high_watermark,
+            has_lost_end: recovery.lost.is_some(),
+            is_doubted: self.history.is_doubted,
+            durability: opening.replica.durability,
+            log_end_offset: log.log_end_offset(),
+        };
+        let mut store = Store::open(opening.broker, opening.replica, log, high_watermark, opening.monotonic)?;
+        store.replica.completeness = evidence.completeness();
         store.replica.set_monotonic(opening.monotonic);
         Ok((store, recovery))
     }

@@ -63,6 +63,7 @@ impl FollowError {
     pub const fn code(&self) -> ErrorCode {
         match self {
             Self::Refused(error) => error.code(),
+            Self::Objected(_) => ErrorCode::InvalidRequest,
             Self::Batch(_) | Self::KeysIncomplete => ErrorCode::CorruptMessage,
             Self::Write(_)
             | Self::Keys(_)

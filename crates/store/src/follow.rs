@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use bytes::Bytes;
 use semel_env::Disk;
 use semel_log::{AppendError, ReadError, RetentionError, Slice, StorageError, TruncateError};
+use semel_metadata::recovery::Objection;
 use semel_model::{EpochEnd, LeaderEpoch, Offset, Regression, Timestamp};
 use semel_partition::{
-    Applied, Durability, FlowStart, RoleKind,
+    Applied, Durability, FlowStart, RoleKind, Truncation,
     feed::LeaderOffsets,
     fetcher::FollowerOffsets,
     flow::{compare, cut, refill_from},
@@ -50,6 +51,10 @@ pub enum FollowError {
     /// The leader's snapshot of idempotency keys ended early.
     #[error("the leader's idempotency keys are incomplete")]
     KeysIncomplete,
+    /// The leader lacks records that may be committed, and no recorded decision gives them up.
+    #[doc(hidden)]
+    #[error("the leader lacks offsets {} to {}, which may be committed", .0.truncate_to, .0.log_end_offset.plus(-1))]
+    Objected(Objection),
 }
 
 impl FollowError {
@@ -57,7 +62,7 @@ impl FollowError {
     #[must_use]
     pub fn storage(&self) -> Option<&StorageError> {
         match self {
-            Self::Refused(_) | Self::Batch(_) | Self::KeysIncomplete => None,
+            Self::Refused(_) | Self::Batch(_) | Self::KeysIncomplete | Self::Objected(_) => None,
             Self::Write(WriteError::Append(AppendError::Storage(cause)) | WriteError::Aborted(cause))
             | Self::Cut(TruncateError::Storage(cause) | TruncateError::Read(ReadError::Storage(cause)))
             | Self::Read(ReadError::Storage(cause))
@@ -73,7 +78,11 @@ impl<D: Disk> Store<D> {
     /// Where this log ends, and who led when its last batch was written.
     #[must_use]
     pub fn tip(&self) -> EpochEnd {
-        let end_offset = self.log.log_end_offset();
+        self.tip_at(self.log.log_end_offset())
+    }
+
+    /// The tip that it would have if it ended at `end_offset`.
+    pub(crate) fn tip_at(&self, end_offset: Offset) -> EpochEnd {
         let leader_epoch = if end_offset > self.log.log_start_offset() {
             self.log.epoch_at(end_offset.plus(-1))
         } else {
@@ -134,8 +143,32 @@ impl<D: Disk> Store<D> {
     }
 
     /// A follower cuts its log by what its leader answered. Durable when it returns.
+    ///
+    /// Errors: it refuses to drop committed records, unless a recorded decision covers that.
     pub fn diverged(&mut self, leader: EpochEnd, now: Timestamp) -> Result<(), FollowError> {
-        self.cut_to(cut(leader, self.log.end_offset_for_epoch(leader.leader_epoch)), now)
+        let (to, tip) = (cut(leader, self.log.end_offset_for_epoch(leader.leader_epoch)), self.tip());
+        let (truncate_to, high_watermark) =
+            (to.max(self.log.log_start_offset()), self.replica.high_watermark());
+        match self.replica.truncation_rules.decide(tip.leader_epoch, truncate_to < high_watermark) {
+            _ if truncate_to >= tip.end_offset => {}
+            Truncation::Discard => {}
+            Truncation::SetAside => {
+                if let Some(path) = self.log.truncate_and_keep(to, now)? {
+                    tracing::warn!(
+                        from = %truncate_to, to = %tip.end_offset, %high_watermark, path = %path.display(),
+                        "the leader was elected without these offsets, so they are set aside; read them with `semel log read`"
+                    );
+                }
+            }
+            Truncation::Refuse => {
+                return Err(FollowError::Objected(Objection {
+                    truncate_to,
+                    high_watermark,
+                    log_end_offset: tip.end_offset,
+                }));
+            }
+        }
+        self.cut_to(to, now)
     }
 
     /// A replica that may not lead, and has told no leader yet what it has, drops what is damaged: else it would pass for one that

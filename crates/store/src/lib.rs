@@ -31,6 +31,7 @@ mod lifecycle;
 mod once;
 pub mod produced;
 pub mod read;
+mod recovery;
 #[cfg(test)]
 mod testing;
 
@@ -46,6 +47,8 @@ use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
 use semel_record::{Batch, ControlRecord, EndTransactionMarker, idempotency::KeyedRecord};
 
 pub use checkpoints::Checkpoints;
+#[doc(hidden)]
+pub use closed::History;
 pub use closed::{ClosedLog, OpenError, Opening};
 pub use coordinated::{Coordinated, Ending, Refusal, ToWrite};
 pub use delete_records::DeleteRecordsError;

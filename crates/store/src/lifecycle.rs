@@ -4,9 +4,9 @@ use semel_env::Disk;
 use semel_log::{Known, StorageError};
 use semel_metadata::Partition;
 use semel_model::Offset;
-use semel_partition::RoleKind;
+use semel_partition::{Durability, RoleKind};
 
-use crate::{ClosedLog, Standing, Store};
+use crate::{ClosedLog, History, Standing, Store};
 
 /// What a replica needs after trouble with its disk or its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,10 +20,11 @@ pub enum Health {
 }
 
 impl<D: Disk> Store<D> {
-    /// Whether it was opened with damage, and has had no role since.
+    /// Whether it was opened with damage or has lost records, and has had no role since.
     #[must_use]
     pub fn was_opened_damaged(&self) -> bool {
-        self.replica.role() == RoleKind::Unassigned && !self.log.corrupt_ranges().is_empty()
+        self.replica.role() == RoleKind::Unassigned
+            && (self.replica.completeness.is_incomplete() || !self.log.corrupt_ranges().is_empty())
     }
 
     /// Whether [`drop_damage`](Self::drop_damage) comes before the role that `state` gives: another replica leads, and this one
@@ -48,11 +49,18 @@ impl<D: Disk> Store<D> {
     /// The log as it is to be opened again without having been closed.
     #[must_use]
     pub fn after_failure(&self) -> ClosedLog {
+        let end = match self.replica.config().durability {
+            Durability::Fsync => self.log.durable_end(),
+            Durability::Interval | Durability::Os => self.log.log_end_offset(),
+        };
+        let (completeness, tip) = (self.replica.completeness, Some(self.tip_at(end)));
         ClosedLog {
             topic_id: None,
             known: self.known_after_failure(),
-            high_watermark: self.replica.high_watermark(),
+            // That of a follower which is not in sync may be ahead of its own syncs.
+            high_watermark: self.replica.high_watermark().min(end),
             cleaned_to: self.log.cleaned_to(),
+            history: History { completeness, tip, is_tip_final: true, is_missing: false, is_doubted: false },
         }
     }
 

@@ -18,6 +18,7 @@ use semel_partition::{
     feed::{FollowerProgress, LeaderOffsets},
     fetcher::FollowerOffsets,
 };
+use semel_record::BatchHeader;
 use semel_store::FollowError;
 
 use super::{Fed, Partition, Slice, page_in, storage_failure};
@@ -207,7 +208,21 @@ impl Partition {
         let mut state = self.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (start, before) = (state.store.log.log_start_offset(), state.store.log.log_end_offset());
-        let taken = self.directory().writing(|| state.store.take_replicated(batches, leader, now));
+        let directory = self.directory();
+        let is_coordinated = || BatchHeader::parse(batches).is_ok_and(|first| self.is_coordinated(&first));
+        let admitted = directory.admit_append();
+        let taken = match admitted {
+            // The leader's offsets still count: they say what may be deleted.
+            Err(_) if !is_coordinated() => {
+                directory.reserve().cover(|| state.store.take_replicated(&Bytes::new(), leader, now))
+            }
+            _ => directory.appending(admitted.is_err() || self.topic.is_internal(), || {
+                state.store.take_replicated(batches, leader, now)
+            }),
+        };
+        if let Some(cause) = taken.as_ref().err().and_then(FollowError::storage) {
+            directory.append_failed(cause, batches.len());
+        }
         self.note_if_broken(&state.store);
         if state.store.log.log_start_offset() > start {
             self.directory().checkpoint_soon();
@@ -219,18 +234,22 @@ impl Partition {
             drop(state);
         }
         let moved = taken.map_err(|error| self.follow_failed(&error))?;
-        if !batches.is_empty() {
-            self.metrics.replicated_bytes.inc_by(batches.len() as u64);
-            self.directory().fine();
-        }
         // Its leader knows.
         moved.into_iter().for_each(|high_watermark| self.waiters.moved(high_watermark));
+        if admitted.is_err() && !batches.is_empty() && !is_coordinated() {
+            return admitted;
+        }
+        self.metrics.replicated_bytes.inc_by(batches.len() as u64);
         Ok(())
     }
 
     /// Cuts the log where the leader of `leader_epoch` says that it parts from its own. Blocks: the cut is synced.
     pub fn cut(&self, leader_epoch: LeaderEpoch, leader: EpochEnd, now: Timestamp) -> Result<(), Failure> {
-        self.change_log(leader_epoch, |store| store.diverged(leader, now))
+        // What is cut off may be copied aside first.
+        let directory = self.directory.load_full();
+        self.change_log(leader_epoch, |store| {
+            directory.reserve().cover_with_half(|| store.diverged(leader, now))
+        })
     }
 
     /// Drops the log and begins anew at `offset`, as the leader of `leader_epoch` says. Blocks: it is synced.
@@ -293,10 +312,30 @@ impl Partition {
         let mut state = self.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;
         let (from, high_watermark) = (state.store.tip().end_offset, state.store.replica.high_watermark());
-        let changed = change(&mut state.store);
+        let changed = self.directory().reserve().cover(|| change(&mut state.store));
         let to = state.store.tip().end_offset;
         drop(state);
+        if let Err(FollowError::Objected(objection)) = changed
+            && self.reports.reporter.lock().object(self.id, leader_epoch, objection)
+        {
+            self.reports.changed.notify_one();
+            let partition = self.name();
+            if objection.committed_offsets() > 0 {
+                tracing::error!(
+                    partition, from = %objection.truncate_to, %high_watermark, %leader_epoch,
+                    "the leader lacks committed records that this replica has, so it refuses to truncate; see `semel cluster health`"
+                );
+            } else {
+                tracing::warn!(
+                    partition, from = %objection.truncate_to, to = %from, %leader_epoch,
+                    "the leader was elected without a comparison with this replica, which has more, so a new election is asked for"
+                );
+            }
+        }
         changed.map_err(|error| self.follow_failed(&error))?;
+        if to < high_watermark {
+            self.directory().checkpoint_soon();
+        }
         tracing::info!(
             partition = self.name(), %from, %to, %high_watermark, %leader_epoch,
             "truncated the log to match the leader's"

@@ -4,9 +4,12 @@ use semel_store::{ClosedLog, Health};
 use std::{sync::Arc, time::Duration};
 
 use semel_log::PartitionName;
-use semel_metadata::{ClusterImage, config::broker::SEMEL_DISK_STALL_TIMEOUT_MS};
+use semel_metadata::{
+    ClusterImage,
+    config::broker::{SEMEL_DISK_STALL_TIMEOUT_MS, SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS},
+};
 use semel_model::{BrokerEpoch, Offset, TopicPartition};
-use semel_partition::{OfflineReport, steps_aside};
+use semel_partition::{DueReports, OfflineReport, steps_aside};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
 use crate::partition::Partition;
@@ -15,6 +18,7 @@ impl Partitions {
     /// Takes the partitions of failed directories offline, gives up logs that failed by themselves or are damaged, and opens what
     /// could not be opened before.
     pub(crate) fn heal(&self) {
+        self.sweep_directories();
         // An older one would give a log that is opened now a role that is over, and nobody would give it another.
         let obeyed = self.obeyed.lock();
         let image = &*obeyed;
@@ -47,6 +51,7 @@ impl Partitions {
         for id in again {
             self.take_role(id, image);
         }
+        self.given_up.reports.changed.notify_one();
     }
 
     /// A log is closed as a crash would, to be opened and recovered.
@@ -60,6 +65,7 @@ impl Partitions {
             log: ClosedLog { topic_id: Some(partition.id.topic), ..store.after_failure() },
         });
         let Some(log) = log else { return };
+        self.given_up.reports.reporter.lock().forget(partition.id);
         self.given_up.log_failed(partition.id);
         self.fetchers.leave(partition.id);
         partition.retire();
@@ -70,7 +76,7 @@ impl Partitions {
         self.unopened.lock().insert(partition.id);
     }
 
-    /// The replicas that ask to step aside, as their disks have stalled.
+    /// The replicas that ask to step aside, as their disks have stalled or are full.
     pub fn stalled(&self, image: &ClusterImage) -> Vec<TopicPartition> {
         self.directories.iter().for_each(|directory| directory.note_speed());
         let aside = self
@@ -84,8 +90,21 @@ impl Partitions {
             .map_or(Duration::MAX, Duration::from_millis);
         self.directories
             .iter()
-            .filter(move |directory| directory.is_stalled(timeout))
+            .filter(move |directory| directory.holds_writes_up(timeout))
             .flat_map(|directory| self.all_in(directory))
+    }
+
+    /// What the controllers have to be told of this broker's logs, by `image`.
+    #[doc(hidden)]
+    pub fn due_reports(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<DueReports> {
+        let timeout =
+            Duration::from_millis(self.settings.value(SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS).unsigned_abs());
+        self.given_up.reports.reporter.lock().due(
+            (self.me, broker_epoch),
+            image,
+            self.clock.monotonic(),
+            timeout,
+        )
     }
 
     /// What the controllers have to be told of this broker's offline replicas, by `image`.
@@ -93,10 +112,17 @@ impl Partitions {
         let mut unavailable = self.unopened.lock().clone();
         let hosted = self.hosted.load_full();
         unavailable.extend(hosted.all().filter(|one| one.is_offline()).map(|one| one.id));
-        // Those that have stepped aside stay there.
-        unavailable
-            .extend(self.on_stalled_disks().map(|one| one.id).filter(|id| image.is_offline(*id, self.me)));
-        let is_empty = |id| hosted.get(id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO);
+        // Those that have stepped aside stay there, unless nobody else is left to serve reads.
+        let is_led = |id| image.partition(id).is_some_and(|state| state.leader.is_some());
+        let aside = self.on_stalled_disks().map(|one| one.id);
+        unavailable.extend(aside.filter(|id| image.is_offline(*id, self.me) && is_led(*id)));
+        let reporter = self.given_up.reports.reporter.lock();
+        let listed = image.offline_replicas_of(self.me);
+        unavailable.extend(listed.filter(|id| reporter.is_unreported(*id, (self.me, broker_epoch), image)));
+        let is_empty = |id| {
+            reporter.is_incomplete(id)
+                || hosted.get(id).is_some_and(|one| one.watermarks().log_end_offset == Offset::ZERO)
+        };
         self.given_up.failed.lock().offline_report(self.me, broker_epoch, image, unavailable, is_empty)
     }
 }

@@ -11,7 +11,7 @@ use semel_metadata::{
     ClusterImage, Topic,
     config::{broker, resolve_topic},
 };
-use semel_model::{Millis, TopicId, TopicName, TopicPartition};
+use semel_model::{Completeness, Millis, TopicId, TopicName, TopicPartition};
 use semel_store::{ClosedLog, OpenError, Opening};
 
 use super::{FoundLog, Partitions, hosted::Hosted};
@@ -80,11 +80,12 @@ impl Partitions {
         let mut hosted = Hosted::clone(&self.hosted.load());
         let mut unopened = self.unopened.lock();
         unopened.extend(wanted.iter().map(|(id, _, _)| *id));
+        let opened: Vec<Arc<Partition>> = opened.into_iter().map(Arc::new).collect();
         let mut names = Vec::with_capacity(opened.len());
-        for partition in opened {
+        for partition in &opened {
             unopened.remove(&partition.id);
             names.push(PartitionName { topic: partition.topic.clone(), partition: partition.id.partition });
-            hosted.insert(Arc::new(partition));
+            hosted.insert(partition.clone());
         }
         if !unopened.is_empty() {
             self.given_up.look();
@@ -94,6 +95,8 @@ impl Partitions {
         // Only now: a checkpoint looks at the closed logs first, and must find each in one place at least.
         let mut found = self.found.lock();
         names.iter().for_each(|name| drop(found.remove(name)));
+        drop(found);
+        self.checkpoint_opened(&opened);
     }
 
     /// Opens or creates the log of a partition, and builds its replica from what is in it.
@@ -109,6 +112,16 @@ impl Partitions {
         // It stays listed until the log is open: what is known of it must not be lost with a failure.
         let found = self.found.lock().get(&name).cloned();
         let found = match found {
+            // It was not lost but deleted, or lies in the trash.
+            Some(FoundLog { directory, log })
+                if log.history.is_missing
+                    && (log.topic_id != Some(id.topic)
+                        || directory.dir.trashed_log(&name, id.topic)?.is_some()) =>
+            {
+                self.found.lock().remove(&name);
+                self.forget_name(&directory, &name)?;
+                None
+            }
             // Deleted and created again while this broker was away.
             Some(FoundLog { directory, log }) if log.topic_id.is_some_and(|found| found != id.topic) => {
                 self.discard(&directory, &name, log.topic_id, Some(log.known), image)?;
@@ -119,7 +132,7 @@ impl Partitions {
             other => other,
         };
         let mut is_back = self.restored.lock().contains(&id);
-        let FoundLog { directory, log } = match found {
+        let FoundLog { directory, mut log } = match found {
             // Not somewhere else: there it would begin empty.
             Some(found) if found.directory.dir.has_failed() => anyhow::bail!("its log directory has failed"),
             Some(found) => found,
@@ -134,9 +147,18 @@ impl Partitions {
                     );
                     self.forget_name(&directory, &name)?;
                 }
-                FoundLog { directory, log: unlisted.unwrap_or(ClosedLog::NEW) }
+                let new =
+                    if is_back || self.may_have_lost(id, image) { ClosedLog::LOST } else { ClosedLog::NEW };
+                let log = ClosedLog { topic_id: Some(id.topic), ..unlisted.unwrap_or(new) };
+                if log.history.completeness.is_incomplete() {
+                    // A failure from here on must not make the empty log pass for the lost one.
+                    self.found.lock().insert(name.clone(), FoundLog { directory: directory.clone(), log });
+                }
+                FoundLog { directory, log }
             }
         };
+        log.history.is_doubted |=
+            !self.is_up_to_date.load(Ordering::Relaxed) && image.is_offline(id, self.me);
         let opening = Opening {
             broker: self.me,
             name: &name,
@@ -145,7 +167,8 @@ impl Partitions {
             replica: self.partition_config(&settings),
             monotonic: self.clock.monotonic_stamp(),
         };
-        let (mut store, recovery) = match log.open(&directory.dir, opening, now) {
+        let opened = directory.reserve().cover_with_half(|| log.open(&directory.dir, opening, now));
+        let (mut store, recovery) = match opened {
             Ok(opened) => opened,
             Err(OpenError::Directory(LogDirError::InconsistentTopicId { found, .. })) => {
                 self.discard(&directory, &name, Some(found), None, image)?;
@@ -161,7 +184,7 @@ impl Partitions {
         if recovery.truncated_bytes > 0 {
             tracing::warn!(
                 partition = %name, bytes = recovery.truncated_bytes, log_end_offset = %store.log.log_end_offset(),
-                "truncated an incomplete write that was never acknowledged"
+                "truncated an incomplete write at the end of the log"
             );
         }
         for damaged in &recovery.corrupt {
@@ -186,15 +209,30 @@ impl Partitions {
             store.replica.doubt_open_transactions();
             self.restored.lock().remove(&id);
         }
-        Ok(Partition::new(
-            id,
-            topic.clone(),
-            directory,
-            settings,
-            self.metrics.clone(),
-            self.clock.clone(),
-            store,
-        ))
+        if let Completeness::Incomplete { high_watermark, .. } = store.replica.completeness {
+            tracing::error!(
+                partition = %name, log_end_offset = %store.log.log_end_offset(), known_committed = %high_watermark,
+                "this replica may have lost records, and does not lead before it has been compared with the others"
+            );
+            self.given_up.failed.lock().insert_incomplete(id, (self.me, self.registration.epoch()), image);
+            self.given_up.look();
+        }
+        let (metrics, clock) = (self.metrics.clone(), self.clock.clone());
+        if image.metadata_version() >= semel_metadata::version::RECOVERY {
+            store.log.enable_seals();
+        }
+        let mut partition = Partition::new(id, topic.clone(), directory, settings, metrics, clock, store);
+        partition.reports = self.given_up.reports.clone();
+        Ok(partition)
+    }
+
+    /// Whether a partition of which there is no trace may have been here: it is older than this start, and a log directory is new or
+    /// has been taken away. A manifest would list it otherwise.
+    fn may_have_lost(&self, id: TopicPartition, image: &ClusterImage) -> bool {
+        let is_new = |directory: &Arc<Directory>| !directory.dir.had_manifest();
+        !self.is_up_to_date.load(Ordering::Relaxed)
+            && (image.is_offline(id, self.me)
+                || image.has_recoveries() && self.directories.iter().any(is_new))
     }
 
     pub(super) fn partition_config(&self, settings: &TopicSettings) -> semel_partition::Config {
@@ -225,13 +263,18 @@ impl Partitions {
         missing.contains(&id)
     }
 
-    /// Where a partition that was not found at the start goes: where it lies, else where the fewest are.
+    /// Where a partition that was not found at the start goes: where it lies, else where the fewest are, if possible with free space.
     fn place(&self, name: &PartitionName) -> Result<Arc<Directory>, anyhow::Error> {
         let mut usable = self.directories.iter().filter(|directory| !directory.dir.has_failed());
         let there = usable.find(|directory| {
             directory.dir.disk().read_dir(&directory.dir.path().join(name.to_string())).is_ok()
         });
         there
+            .or_else(|| {
+                semel_log::pick(self.directories.iter().filter(|one| !one.is_full()), |directory| {
+                    &directory.dir
+                })
+            })
             .or_else(|| semel_log::pick(&self.directories, |directory| &directory.dir))
             .cloned()
             .ok_or_else(|| anyhow::anyhow!("every log directory has failed"))

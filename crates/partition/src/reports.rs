@@ -1,0 +1,135 @@
+//! What a broker has to report of its logs: see [`semel_metadata::recovery`].
+
+use std::{collections::BTreeMap, time::Duration};
+
+use semel_metadata::{
+    ClusterImage,
+    recovery::{LogReport, Objection, ReplicaLog},
+};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
+
+/// The most reports in one request.
+const REPORTS_MAX: usize = 2000;
+/// How long a follower that has asked for an election is waited for at least.
+const OBJECTOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One broker's logs of partitions without a leader, and its refusals to truncate. Times are monotonic.
+#[derive(Clone, Debug, Default)]
+pub struct LogReporter {
+    /// With the leader epoch, and since when.
+    logs: BTreeMap<TopicPartition, (LeaderEpoch, ReplicaLog, Duration)>,
+    objections: BTreeMap<TopicPartition, (LeaderEpoch, Objection)>,
+}
+
+/// What the metadata lacks of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DueReports {
+    /// Of partitions without a leader.
+    pub logs: Vec<(TopicPartition, LogReport)>,
+    /// Each with the epoch of the leader that was refused.
+    pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
+}
+
+impl LogReporter {
+    /// Notes a replica's log after a change of its role; `None` if its partition has a leader.
+    pub fn note(
+        &mut self,
+        id: TopicPartition,
+        leader_epoch: LeaderEpoch,
+        log: Option<ReplicaLog>,
+        now: Duration,
+    ) {
+        let earlier = self.logs.remove(&id).filter(|(epoch, ..)| *epoch == leader_epoch);
+        if let Some(log) = log {
+            self.logs.insert(id, (leader_epoch, log, earlier.map_or(now, |(.., since)| since)));
+        }
+        if self.objections.get(&id).is_some_and(|(epoch, _)| *epoch != leader_epoch) {
+            self.objections.remove(&id);
+        }
+    }
+
+    /// Forgets a replica that is no longer open.
+    pub fn forget(&mut self, id: TopicPartition) {
+        self.logs.remove(&id);
+        self.objections.remove(&id);
+    }
+
+    /// Notes a refusal to truncate for the leader of `leader_epoch`. Returns whether it is new.
+    pub fn object(&mut self, id: TopicPartition, leader_epoch: LeaderEpoch, objection: Objection) -> bool {
+        self.objections.insert(id, (leader_epoch, objection)).is_none_or(|(epoch, _)| epoch != leader_epoch)
+    }
+
+    /// What broker `me` has to send; `None` if nothing, or not by this image.
+    #[must_use]
+    pub fn due(
+        &self,
+        (me, broker_epoch): (BrokerId, BrokerEpoch),
+        image: &ClusterImage,
+        now: Duration,
+        timeout: Duration,
+    ) -> Option<DueReports> {
+        if !image.has_recoveries() || !image.has_registration(me, broker_epoch) {
+            return None;
+        }
+        let is_current = |id, epoch| image.partition(id).is_some_and(|state| state.leader_epoch == epoch);
+        let logs = self.logs.iter().filter_map(|(&id, &(leader_epoch, ref log, since))| {
+            let is_contested = image.recovery(id).is_some_and(|recovery| !recovery.objections.is_empty());
+            let timeout = if is_contested { timeout.max(OBJECTOR_TIMEOUT) } else { timeout };
+            let has_timed_out = now.saturating_sub(since) >= timeout;
+            let report = LogReport { broker_epoch, leader_epoch, log: log.clone(), has_timed_out };
+            let is_due = is_current(id, leader_epoch)
+                && is_wanted(id, log, image)
+                && stored(id, me, image) != Some(&report);
+            is_due.then_some((id, report))
+        });
+        let objections = self.objections.iter().filter_map(|(&id, &(leader_epoch, objection))| {
+            let is_known = image.recovery(id).is_some_and(|recovery| recovery.objections.contains_key(&me));
+            // A broker that is still fenced could not win the election that it asks for.
+            (is_current(id, leader_epoch) && !is_known && image.is_alive(me)).then_some((
+                id,
+                leader_epoch,
+                objection,
+            ))
+        });
+        let due = DueReports {
+            logs: logs.take(REPORTS_MAX).collect(),
+            objections: objections.take(REPORTS_MAX).collect(),
+        };
+        (!due.logs.is_empty() || !due.objections.is_empty()).then_some(due)
+    }
+
+    /// Whether a replica that is listed as offline stays so, because it could be elected on a report that is missing or outdated.
+    #[must_use]
+    pub fn is_unreported(
+        &self,
+        id: TopicPartition,
+        (me, broker_epoch): (BrokerId, BrokerEpoch),
+        image: &ClusterImage,
+    ) -> bool {
+        let Some(state) =
+            image.partition(id).filter(|state| state.leader.is_none() && image.has_recoveries())
+        else {
+            return false;
+        };
+        self.logs.get(&id).is_none_or(|(leader_epoch, log, _)| {
+            let is_stored = |report: &LogReport| report.broker_epoch == broker_epoch && report.log == *log;
+            *leader_epoch != state.leader_epoch
+                || is_wanted(id, log, image) && !stored(id, me, image).is_some_and(is_stored)
+        })
+    }
+
+    /// Whether a replica of a partition without a leader has lost records.
+    #[must_use]
+    pub fn is_incomplete(&self, id: TopicPartition) -> bool {
+        self.logs.get(&id).is_some_and(|(_, log, _)| log.completeness.is_incomplete())
+    }
+}
+
+fn is_wanted(id: TopicPartition, log: &ReplicaLog, image: &ClusterImage) -> bool {
+    log.completeness.is_incomplete()
+        || image.partition(id).is_some_and(|state| image.elects_by_reports(id, state))
+}
+
+fn stored(id: TopicPartition, me: BrokerId, image: &ClusterImage) -> Option<&LogReport> {
+    image.log_reports(id).find_map(|(broker, report)| (broker == me).then_some(report))
+}

@@ -1,0 +1,85 @@
+//! Whether a follower truncates its log on its leader's word.
+//!
+//! A leader that was elected cleanly has every committed record. One that asks a follower to drop such a record has lost data, or was
+//! elected uncleanly, and only the latter is in the metadata.
+
+use semel_metadata::ClusterImage;
+use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
+
+/// The recorded decisions that bear on one follower's truncations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TruncationRules {
+    /// Whether every unclean election since its log was last in sync is recorded.
+    is_recorded: bool,
+    unclean_epoch: Option<LeaderEpoch>,
+    unverified_epoch: Option<LeaderEpoch>,
+    has_objected: bool,
+}
+
+/// What a follower does with records that its leader lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Truncation {
+    /// It drops them: they were never committed.
+    Discard,
+    /// It drops them from its log, and keeps them beside it.
+    SetAside,
+    /// It keeps them, and objects.
+    Refuse,
+}
+
+impl TruncationRules {
+    /// Those of the replica on `me`.
+    #[must_use]
+    pub fn of(id: TopicPartition, me: BrokerId, image: &ClusterImage) -> Self {
+        let recovery = image.recovery(id);
+        // A log that is left from an earlier assignment may be older than any record of a decision.
+        let is_added = image.partition(id).is_some_and(|state| state.adding_replicas.contains(&me));
+        Self {
+            is_recorded: image.has_recoveries() && !is_added,
+            unclean_epoch: recovery.and_then(|one| one.unclean_epoch),
+            unverified_epoch: recovery.and_then(|one| one.unverified_epoch),
+            has_objected: recovery.is_some_and(|one| one.objections.contains_key(&me)),
+        }
+    }
+
+    /// For records up to one of `last_epoch`. `is_committed`: some of them are below the follower's high watermark.
+    #[must_use]
+    pub fn decide(&self, last_epoch: LeaderEpoch, is_committed: bool) -> Truncation {
+        let precedes = |election: Option<LeaderEpoch>| election.is_some_and(|epoch| last_epoch < epoch);
+        if precedes(self.unclean_epoch) {
+            Truncation::SetAside
+        } else if is_committed {
+            if self.is_recorded { Truncation::Refuse } else { Truncation::SetAside }
+        } else if precedes(self.unverified_epoch) {
+            // The high watermark of a follower that crashed lags, and this leader was never compared with it.
+            if self.has_objected { Truncation::SetAside } else { Truncation::Refuse }
+        } else {
+            Truncation::Discard
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Truncation::*, *};
+
+    #[test]
+    fn committed_records_go_only_by_a_recorded_decision() {
+        let plain = TruncationRules { is_recorded: true, ..TruncationRules::default() };
+        let unclean = TruncationRules { unclean_epoch: Some(LeaderEpoch(5)), ..plain };
+        let unverified = TruncationRules { unverified_epoch: Some(LeaderEpoch(5)), ..plain };
+        for (rules, last_epoch, expected) in [
+            (plain, 4, [Discard, Refuse]),
+            (TruncationRules::default(), 4, [Discard, SetAside]),
+            (unclean, 4, [SetAside, SetAside]),
+            (unclean, 5, [Discard, Refuse]),
+            (unverified, 4, [Refuse, Refuse]),
+            (unverified, 5, [Discard, Refuse]),
+            (TruncationRules { has_objected: true, ..unverified }, 4, [SetAside, Refuse]),
+        ] {
+            let decided =
+                [false, true].map(|is_committed| rules.decide(LeaderEpoch(last_epoch), is_committed));
+            assert_eq!(decided, expected, "{rules:?} {last_epoch}");
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! A replica's part in its partition's [recovery](semel_metadata::recovery).
+
+use semel_env::Disk;
+use semel_metadata::{
+    ClusterImage,
+    recovery::{EPOCHS_MAX, ReplicaLog},
+};
+use semel_model::{BrokerEpoch, Completeness, EpochEnd, TopicPartition};
+use semel_partition::{TruncationRules, fetcher::KeysEnd};
+
+use crate::Store;
+
+impl<D: Disk> Store<D> {
+    /// Takes note of `image`, after the replica was given its role by it and before it follows. Returns what to report, if the
+    /// partition has no leader.
+    ///
+    /// `is_untold`: the controllers have yet to hear that the log has failed or lost records.
+    #[doc(hidden)]
+    pub fn follow_recovery(
+        &mut self,
+        id: TopicPartition,
+        broker_epoch: BrokerEpoch,
+        image: &ClusterImage,
+        is_untold: bool,
+    ) -> Option<ReplicaLog> {
+        let (me, state) = (self.replica.broker(), image.partition(id)?);
+        self.replica.truncation_rules = TruncationRules::of(id, me, image);
+        if state.leader.is_none() {
+            return Some(self.replica_log());
+        }
+        // A restart or a failure takes it out of the ISR of a partition that has a leader, so it has caught up or been elected since.
+        let is_known = image.has_registration(me, broker_epoch) && !is_untold && !image.is_offline(id, me);
+        if is_known && state.isr.contains(&me) && self.replica.leader_epoch() == state.leader_epoch {
+            self.replica.completeness = Completeness::Complete;
+        }
+        None
+    }
+
+    fn replica_log(&self) -> ReplicaLog {
+        let end = self.log.log_end_offset();
+        let entries = self.log.leader_epochs();
+        let written = &entries[..entries.partition_point(|entry| entry.start_offset < end)];
+        let last = &written[written.len().saturating_sub(EPOCHS_MAX)..];
+        let ends = last.iter().skip(1).map(|next| next.start_offset).chain([end]);
+        ReplicaLog {
+            completeness: self.replica.completeness,
+            is_damaged: !self.log.corrupt_ranges().is_empty() || self.keys_end() == KeysEnd::Missing,
+            high_watermark: self.replica.high_watermark(),
+            epochs_start: last.first().map_or(end, |first| first.start_offset),
+            epochs: (last.iter().zip(ends))
+                .map(|(entry, end_offset)| EpochEnd { leader_epoch: entry.leader_epoch, end_offset })
+                .collect(),
+        }
+    }
+}
