@@ -10,8 +10,11 @@ use semel_control::{
     },
 };
 use semel_env::sim::SimDisk;
-use semel_metadata::{ClusterImage, CoordinatorKind};
-use semel_model::{BrokerId, Offset, Regression, TopicId, TopicPartition};
+use semel_metadata::{
+    ClusterImage, CoordinatorKind,
+    recovery::{LogReport, Verdict, assess},
+};
+use semel_model::{BrokerId, Regression, TopicId, TopicPartition};
 use semel_partition::Durability;
 
 use crate::{
@@ -71,6 +74,9 @@ impl Cluster {
         if aim.is_none() && flaw.is_none() && crate::has_keys(seed) {
             settings.add_keys(&mut random);
         }
+        if aim.is_none() && flaw.is_none() && crate::has_damage(seed) {
+            settings.add_damage(&mut random);
+        }
         if aim.is_none() {
             settings.journal_bytes = [0, 32 << 10, 512 << 10][(seed % 3) as usize];
         }
@@ -118,7 +124,7 @@ impl Cluster {
         self.end_faults();
         self.clients.iter_mut().for_each(Client::close);
         let heals = |cluster: &mut Self| {
-            cluster.elect_for_unwritten();
+            cluster.elect_where_asked();
             cluster.is_well(&partitions)
         };
         self.settle(heals, "the cluster heals when all faults are over");
@@ -241,22 +247,17 @@ impl Cluster {
         }
     }
 
-    /// As an operator does for a partition that never had a record, and whose last in-sync replica was offline: that replica can't tell
-    /// its empty log from a lost one, and does not lead.
-    fn elect_for_unwritten(&mut self) {
+    /// As an operator does where every replica has reported, and the only one that is known to have had everything has lost its end.
+    /// Another has it all the same, or the next leader breaks an invariant.
+    fn elect_where_asked(&mut self) {
         let Some(image) = self.controllers.iter().find_map(Controller::image) else { return };
-        let waits = |id, broker: BrokerId| {
-            let replica = self.brokers.iter().find(|one| one.id == broker).and_then(|one| one.replica(id));
-            image.is_offline(id, broker)
-                && replica.is_some_and(|replica| replica.log_end_offset() == Offset::ZERO)
+        let needs_operator = |id: &TopicPartition| {
+            let is_hurt = |(_, report): (_, &LogReport)| report.log.completeness.is_incomplete();
+            assess(image, *id)
+                .is_some_and(|one| one.verdict == Verdict::NeedsOperator && one.awaited.is_empty())
+                && image.log_reports(*id).any(is_hurt)
         };
-        let all = image.topics().flat_map(|topic| topic.iter());
-        let stuck = all.filter(|(id, state)| {
-            state.leader.is_none()
-                && self.world.truth.end(*id) == Offset::ZERO
-                && state.isr.iter().all(|broker| waits(*id, *broker))
-        });
-        let partitions: Vec<_> = stuck.map(|(id, _)| id).collect();
+        let partitions: Vec<_> = image.recoveries().map(|(id, _)| id).filter(needs_operator).collect();
         if !partitions.is_empty() {
             self.ask_controllers(&Request::ElectLeaders(ElectLeaders { partitions, unclean: true }));
         }

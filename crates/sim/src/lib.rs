@@ -156,6 +156,12 @@ pub const fn has_streams(seed: u64) -> bool {
     matches!(seed % 10, 7 | 9)
 }
 
+/// Whether one broker's files are damaged in this seed.
+#[must_use]
+pub const fn has_damage(seed: u64) -> bool {
+    seed % 11 == 10
+}
+
 /// Whether a seed also has idempotency keys and conditional appends. Half of these seeds are [wide](is_wide).
 #[must_use]
 pub const fn has_keys(seed: u64) -> bool {

@@ -307,6 +307,9 @@ impl Cluster {
                 (true, false) => broker.disk.crash(),
                 (true, true) => broker.disk.crash_losing_all(),
             }
+            if self.world.settings.faulty_disk == Some(broker.id) && self.world.random.chance(600) {
+                broker.damage(&mut self.world);
+            }
         }
         let silently = power_cut && self.world.random.chance(500);
         self.world.vanish(node, silently);
@@ -318,6 +321,7 @@ impl Cluster {
         self.world.history.note(self.world.now, None, None, || "all faults end".to_owned());
         self.world.settings.faults.clear();
         self.world.settings.loss = 0;
+        self.world.settings.faulty_disk = None;
         // Clients that wait less than a healthy cluster takes are a fault too.
         self.world.settings.is_impatient = false;
         self.world.settings.request_timeout = self.world.settings.request_timeout.max(Duration::from_secs(2));

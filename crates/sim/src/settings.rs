@@ -8,7 +8,7 @@ use semel_client_core::{
     producer,
 };
 use semel_metadata::CoordinatorKind;
-use semel_model::{Millis, Regression};
+use semel_model::{BrokerId, Millis, Regression};
 use semel_partition::Durability;
 use semel_shard::Limits;
 
@@ -84,6 +84,10 @@ pub(crate) struct Settings {
     pub(crate) order_deletions: u64,
     /// `semel.idempotency.window.ms`.
     pub(crate) key_window: Millis,
+    /// The broker whose files are often damaged when it stops.
+    pub(crate) faulty_disk: Option<BrokerId>,
+    /// `semel.unclean.recovery.timeout.ms`.
+    pub(crate) recovery_timeout: Duration,
     /// Each with the time from one to the next, on average.
     pub(crate) faults: Vec<(Fault, Duration)>,
 }
@@ -153,6 +157,8 @@ impl Settings {
             deletions: 0,
             order_deletions: 0,
             key_window: LONG_WINDOW,
+            faulty_disk: None,
+            recovery_timeout: seconds(15),
             faults,
         }
     }
@@ -173,6 +179,22 @@ impl Settings {
                 self.faults.push((fault, random.spread(Duration::from_secs(5), Duration::from_secs(80))));
             }
         }
+    }
+
+    /// Gives one broker a disk that damages its files. Every record is on two disks, and no replica leads before it has been compared
+    /// with another: else a loss is reported, but not prevented.
+    pub(crate) fn add_damage(&mut self, random: &mut Random) {
+        self.set_faulty_disk();
+        // Restored metadata is a second participant that is wrong.
+        self.faults.retain(|(fault, _)| *fault != Fault::RestoreBackup);
+        for fault in [Fault::PowerCutAll, Fault::ShutDown, Fault::KillBroker] {
+            self.faults.push((fault, random.spread(Duration::from_secs(10), Duration::from_secs(80))));
+        }
+    }
+
+    fn set_faulty_disk(&mut self) {
+        (self.faulty_disk, self.recovery_timeout) = (Some(BrokerId(1)), Duration::MAX);
+        (self.replication_factor, self.min_insync_replicas, self.durability) = (3, 2, Durability::Fsync);
     }
 
     /// Adds a streams application, whose instances are killed and paused while its coordinator fails.
@@ -346,6 +368,11 @@ impl Settings {
                 (self.tasks, self.standby_replicas) = ([false, true, true].map(instance).into(), 1);
                 (self.member_timeout, self.questions_late, self.answers_lost) = (Millis(3000), 50, 20);
                 &[(Fault::KillClient, 15_000), (Fault::PauseClient, 15_000), (Fault::KillCoordinator, 20_000)]
+            }
+            Regression::DamageBelieved => {
+                (self.tasks, self.coordinators) = (vec![Task::Produce], 0);
+                self.set_faulty_disk();
+                &[(Fault::PowerCutAll, 8000)]
             }
             Regression::RollNotSynced => {
                 (self.tasks, self.coordinators, self.brokers) = (vec![Task::Produce; 2], 0, 5);

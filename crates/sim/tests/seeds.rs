@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_streams, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_damage, has_streams, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -45,6 +45,15 @@ fn a_streams_group_breaks_no_promise() {
         let outcome = run(seed, None, 0);
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.streams_commits > 0, "seed {seed} has shown nothing");
+    }
+}
+
+#[test]
+fn one_broker_with_damaged_files_breaks_no_promise() {
+    for seed in (1..).filter(|seed| has_damage(*seed)).take(3) {
+        let outcome = run(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+        assert!(outcome.acknowledged > 0, "seed {seed} has shown nothing");
     }
 }
 
@@ -123,6 +132,9 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::InSyncWithoutKeys => (1, KEYS_KNOWN),
             Regression::DuplicateAnsweredEarly => (1, KEY_STORED),
             Regression::AbortedKeysKept => (1, KEY_STORED),
+            Regression::DamageBelieved => {
+                (1, "18: one damaged replica loses no record that another has acknowledged")
+            }
             Regression::ConditionUnchecked => {
                 (1, "17: a conditional append is stored where it says or not at all")
             }

@@ -15,6 +15,7 @@ use semel_store::FollowError;
 use super::{Running, partition::TURN};
 use crate::{
     message::{Body, Message, Part},
+    truth::NO_COPY_COSTS_OTHERS,
     world::{NodeId, StreamId, Timer, World},
 };
 
@@ -182,6 +183,16 @@ impl Running {
                 "followed from {from} to {to:?}, high watermark {high_watermark}, keys {keys:?}: {taken:?}"
             )
         });
+        if let Err(FollowError::Objected(objection)) = taken {
+            self.given_up.reporter.object(id, leader_epoch, objection);
+            if objection.committed_offsets() > 0 {
+                world.truth.fail(
+                    NO_COPY_COSTS_OTHERS,
+                    Some(id),
+                    format!("broker {} objects: {objection:?}", self.id),
+                );
+            }
+        }
         self.moved(id, world);
         taken.map_err(|error| {
             error.storage().into_iter().for_each(|cause| self.trouble(cause));

@@ -1,12 +1,16 @@
 //! Logs that failed while the process lived: closed as by a crash, opened again, and not led before the controllers
 //! know (the shell's `partitions::heal` and `replication::given_up`).
 
-use semel_store::Health;
+use semel_store::{ClosedLog, Health};
 use std::{collections::BTreeSet, time::Duration};
 
-use semel_control::{Request, ops::give_up_replicas::GiveUpReplicas};
-use semel_model::{LeaderEpoch, Offset, TopicPartition};
-use semel_partition::{FailedLogs, OfflineReport, acks::WaitError, steps_aside};
+use semel_control::{
+    Request,
+    ops::{give_up_replicas::GiveUpReplicas, report_logs::ReportLogs},
+};
+use semel_metadata::ClusterImage;
+use semel_model::{LeaderEpoch, TopicPartition};
+use semel_partition::{DueReports, FailedLogs, LogReporter, OfflineReport, acks::WaitError, steps_aside};
 
 use super::Running;
 use crate::world::World;
@@ -23,7 +27,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct GivenUp {
     pub(super) failed: FailedLogs,
     pub(super) unopened: BTreeSet<TopicPartition>,
+    pub(super) reporter: LogReporter,
     heal_at: Duration,
+    report_at: Duration,
     look_at: Duration,
 }
 
@@ -42,6 +48,31 @@ impl Running {
             self.given_up.look_at = world.now + ROUND;
             self.keep_told(world);
         }
+        let (image, epoch) = (self.controllers.session.image(), self.registration.epoch);
+        if world.now >= self.given_up.report_at
+            && let Some(DueReports { logs, objections }) = self.given_up.reporter.due(
+                (self.id, epoch),
+                image,
+                world.now,
+                world.settings.recovery_timeout,
+            )
+        {
+            let request = ReportLogs { broker: self.id, epoch, logs, objections };
+            world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));
+            self.controllers.ask(Request::ReportLogs(request), world);
+            self.given_up.report_at = world.now + ROUND;
+        }
+    }
+
+    pub(super) fn follow_recovery(&mut self, id: TopicPartition, image: &ClusterImage, world: &World) {
+        let (Some(hosted), Some(state)) = (self.partitions.get_mut(&id), image.partition(id)) else { return };
+        let (is_untold, before) =
+            (self.given_up.failed.is_untold(id, self.id, image), hosted.store.replica.completeness);
+        let log = hosted.store.follow_recovery(id, self.registration.epoch, image, is_untold);
+        if before.is_incomplete() && before != hosted.store.replica.completeness {
+            self.checkpoint_at = world.now;
+        }
+        self.given_up.reporter.note(id, state.leader_epoch, log, world.now);
     }
 
     fn heal(&mut self, world: &mut World) {
@@ -70,7 +101,9 @@ impl Running {
         world
             .history
             .note(world.now, Some(self.me), Some(id), || "log has failed and is opened again".to_owned());
-        self.found.insert(hosted.name(), hosted.store.after_failure());
+        self.found
+            .insert(hosted.name(), ClosedLog { topic_id: Some(id.topic), ..hosted.store.after_failure() });
+        self.given_up.reporter.forget(id);
         self.given_up.failed.insert(id);
         self.given_up.unopened.insert(id);
         self.given_up.look_at = Duration::ZERO;
@@ -81,11 +114,6 @@ impl Running {
 
     fn keep_told(&mut self, world: &mut World) {
         let (image, epoch) = (self.controllers.session.image(), self.registration.epoch);
-        let is_empty = |id| {
-            self.partitions
-                .get(&id)
-                .is_some_and(|hosted| hosted.store.replica.log_end_offset() == Offset::ZERO)
-        };
         let mut unavailable = self.given_up.unopened.clone();
         unavailable.extend(self.partitions.keys().filter(|_| self.dir.has_failed()));
         let (is_stalled, mut stalled) = (self.is_disk_stalled(world.now), Vec::new());
@@ -94,7 +122,10 @@ impl Running {
             let minimum = hosted.store.replica.config().min_insync_replicas;
             stalled.extend(steps_aside(*id, self.id, image, minimum).then_some(*id));
         }
-        let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable, is_empty);
+        let listed = image.offline_replicas_of(self.id);
+        unavailable
+            .extend(listed.filter(|id| self.given_up.reporter.is_unreported(*id, (self.id, epoch), image)));
+        let report = self.given_up.failed.offline_report(self.id, epoch, image, unavailable, |_| false);
         if report.is_none() && stalled.is_empty() {
             return;
         }

@@ -6,6 +6,7 @@ mod carry;
 mod cleaner;
 mod controllers;
 mod coordinated;
+mod damage;
 mod durable;
 mod feed;
 mod follow;
@@ -57,8 +58,8 @@ pub(crate) struct Broker {
     pub(crate) me: NodeId,
     pub(crate) id: BrokerId,
     pub(crate) disk: SimDisk,
-    /// A write that fails may leave any part of its bytes, which is damage until the journal was replayed.
-    has_journal_failed: bool,
+    /// Until the journal was replayed: damage was injected, or a write that failed may have left any part of its bytes.
+    may_have_damage: bool,
     running: Option<Running>,
 }
 
@@ -105,7 +106,7 @@ pub(crate) struct Running {
 
 impl Broker {
     pub(crate) fn new(me: NodeId, id: BrokerId, disk: SimDisk) -> Self {
-        Self { me, id, disk, has_journal_failed: false, running: None }
+        Self { me, id, disk, may_have_damage: false, running: None }
     }
 
     pub(crate) fn start(&mut self, world: &mut World) {
@@ -129,7 +130,7 @@ impl Broker {
                 return world.timer(self.me, START_PAUSE, Timer::Start);
             }
         };
-        if !std::mem::take(&mut self.has_journal_failed) && opened.replayed.is_damaged {
+        if !std::mem::take(&mut self.may_have_damage) && opened.replayed.is_damaged {
             world.truth.fail(
                 "13: a crash tears only the journal's last frame",
                 None,
@@ -137,6 +138,7 @@ impl Broker {
             );
         }
         dir.journal().enable(world.settings.journal_bytes, world.now.as_nanos() as u64);
+        dir.enable_manifest();
         world.machines[self.me.at()].is_up = true;
         world.history.note(world.now, Some(self.me), None, || {
             format!("broker {} starts, {:?}", self.id, opened.replayed)
@@ -174,7 +176,7 @@ impl Broker {
     }
 
     pub(crate) fn stop(&mut self) {
-        self.has_journal_failed |= self.running.take().is_some_and(|ended| ended.dir.journal().has_failed());
+        self.may_have_damage |= self.running.take().is_some_and(|ended| ended.dir.journal().has_failed());
     }
 
     /// The process, with its replicas told the time.
@@ -346,7 +348,9 @@ impl Running {
         }
         let mut points = Checkpoints::new(MetadataIndex::ZERO);
         self.found.iter().for_each(|(name, log)| points.add_closed(name, log));
-        self.partitions.values().for_each(|hosted| points.add_open(&hosted.name(), &hosted.store));
+        self.partitions
+            .iter()
+            .for_each(|(id, hosted)| points.add_replica(&hosted.name(), id.topic, &hosted.store));
         match points.write(&self.dir, &mut self.checkpoints) {
             Ok(()) => {
                 self.partitions.values_mut().for_each(|hosted| hosted.store.log.set_awaits_checkpoint(false))

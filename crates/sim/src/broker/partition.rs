@@ -12,7 +12,7 @@ use semel_partition::{
 };
 use semel_record::Batches;
 use semel_shard::Appended;
-use semel_store::{ClosedLog, FollowError, Opening, Store, produced::Work};
+use semel_store::{Checkpoints, ClosedLog, FollowError, Opening, Store, produced::Work};
 
 use super::{Running, answers::Answers, cleaner};
 use crate::{
@@ -97,7 +97,14 @@ impl Running {
             self.given_up.unopened.insert(id);
             return;
         }
-        let closed = closed.unwrap_or(ClosedLog::NEW);
+        let is_doubted = !self.is_current && self.controllers.session.image().is_offline(id, self.id);
+        let may_have_lost = is_doubted || !self.is_current && !self.dir.had_manifest();
+        let mut closed = closed.unwrap_or(if may_have_lost { ClosedLog::LOST } else { ClosedLog::NEW });
+        (closed.topic_id, closed.history.is_doubted) =
+            (Some(id.topic), closed.history.is_doubted || is_doubted);
+        if closed.history.completeness.is_incomplete() {
+            self.found.insert(name.clone(), closed);
+        }
         let mut log_config = semel_log::Config {
             segment_bytes: world.settings.segment_bytes,
             retention_ms: None,
@@ -122,6 +129,7 @@ impl Running {
             monotonic: world.monotonic(),
         };
         let opened = closed.open(&self.dir, opening, now).and_then(|(mut store, recovery)| {
+            store.log.enable_seals();
             if name.topic.as_str() == ORDERS {
                 store.keep_keys(world.settings.key_window, &self.key_budget, now)?;
             }
@@ -132,11 +140,20 @@ impl Running {
                 let (compared, end) = (store.replica.log_start_offset(), store.replica.log_end_offset());
                 world.history.note(world.now, Some(self.me), Some(id), || {
                     format!(
-                        "opened {compared}..{end}, high watermark {}, {recovery:?}",
-                        closed.high_watermark
+                        "opened {compared}..{end}, high watermark {}, {:?}, {recovery:?}",
+                        closed.high_watermark, store.replica.completeness
                     )
                 });
                 self.found.remove(&name);
+                if store.replica.completeness.is_incomplete() {
+                    let image = self.controllers.session.image();
+                    self.given_up.failed.insert_incomplete(id, (self.id, self.registration.epoch), image);
+                }
+                let mut listed = Checkpoints::default();
+                listed.add_replica(&name, id.topic, &store);
+                if let Err(error) = listed.write_opened(&self.dir, &mut self.checkpoints) {
+                    self.trouble(&error);
+                }
                 let hosted = Hosted {
                     life: world.number(),
                     name,
@@ -179,7 +196,7 @@ impl Running {
             store.was_opened_damaged(),
             self.is_current,
         ) {
-            return;
+            return self.follow_recovery(id, image, world);
         }
         let damage = store.must_drop_damage(state).then(|| store.drop_damage(state.isr.len(), now));
         let replica = &mut store.replica;
@@ -215,6 +232,7 @@ impl Running {
         if let (Some(error), Some(hosted)) = (change.pending_acks, self.partitions.get_mut(&id)) {
             hosted.fail_waiting(error, &mut self.answers, self.me, world);
         }
+        self.follow_recovery(id, image, world);
         self.follow(id, state.leader, state.leader_epoch, world);
     }
 
@@ -222,6 +240,7 @@ impl Running {
     pub(super) fn drop_partition(&mut self, id: TopicPartition, world: &mut World) {
         let Some(mut hosted) = self.partitions.remove(&id) else { return };
         world.history.note(world.now, Some(self.me), Some(id), || "is dropped".to_owned());
+        self.given_up.reporter.forget(id);
         hosted.fail_waiting(WaitError::NoLongerLeader, &mut self.answers, self.me, world);
         self.wake_readers(id, world);
         self.follow(id, None, semel_model::LeaderEpoch::NONE, world);

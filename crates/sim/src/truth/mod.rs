@@ -30,6 +30,10 @@ pub(crate) use self::{
     transactions::{AttemptId, Wrote},
 };
 
+/// Invariant 18.
+pub(crate) const NO_COPY_COSTS_OTHERS: &str =
+    "18: one damaged replica loses no record that another has acknowledged";
+
 /// Something that must never be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -58,6 +62,8 @@ pub(crate) struct Truth {
     ledger: Ledger,
     shares: BTreeMap<TopicPartition, Shared>,
     violation: Option<Violation>,
+    /// Whether a broker's files have been damaged.
+    pub(crate) has_damage: bool,
     /// Records for which a producer got its receipt.
     pub(crate) receipts: u64,
 }
@@ -277,7 +283,9 @@ impl Truth {
             let seen = format!(
                 "broker {by} leads in epoch {leader_epoch}, its log ends at {log_end_offset}, {end} was committed"
             );
-            self.fail("1: what was acknowledged is not lost", Some(id), seen);
+            let invariant =
+                if self.has_damage { NO_COPY_COSTS_OTHERS } else { "1: what was acknowledged is not lost" };
+            self.fail(invariant, Some(id), seen);
         }
     }
 
