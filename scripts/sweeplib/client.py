@@ -173,12 +173,18 @@ class Client:
     def commit(self, group: str, partition: str) -> None:
         offset = self.model.next_serial()
         self.model.offsets.setdefault((group, partition), {self.kafka.OFFSET_INVALID}).add(offset)
-        request = self.kafka.ConsumerGroupTopicPartitions(group, [self.kafka.TopicPartition(*split(partition), offset)])
-        if done := self.result(self.admin.alter_consumer_group_offsets([request], request_timeout=self.timeout), OFFSETS, "a commit"):
-            if error := done.topic_partitions[0].error:
-                self.find(OFFSETS, Finding(f"a commit of {group} fails: {error.name()}"))
-            else:
-                self.model.offsets[group, partition] = {offset}
+        # Not by the admin client, which can abort when a request to a coordinator times out.
+        errors: list[Any] = []
+        member = self.consumer(group, on_commit=lambda error, committed: errors.append(error or committed[0].error))
+        member.commit(offsets=[self.kafka.TopicPartition(*split(partition), offset)])
+        deadline = time.monotonic() + self.timeout
+        while not errors and time.monotonic() < deadline:
+            member.poll(0.02)
+        member.close()
+        if errors == [None]:
+            self.model.offsets[group, partition] = {offset}
+        else:
+            self.find(OFFSETS, Finding(f"a commit of {group} fails: {errors or 'no response'}"))
 
     def alter(self, topic: str) -> None:
         value = str(3_600_000 + self.model.next_serial())
@@ -211,21 +217,23 @@ class Client:
 
     def check_offsets(self) -> None:
         for group in GROUPS:
-            request = self.admin.list_consumer_group_offsets([self.kafka.ConsumerGroupTopicPartitions(group)], require_stable=True,
-                                                             request_timeout=self.timeout)
-            if not (listed := self.result(request, OFFSETS, f"fetching the offsets of {group}")):
-                continue
-            found = {f"{one.topic}-{one.partition}": one for one in listed.topic_partitions}
-            for partition in {*found, *(partition for owner, partition in self.model.offsets if owner == group)}:
-                expected = self.model.offsets.get((group, partition), {self.kafka.OFFSET_INVALID})
-                if partition in found and found[partition].error:
-                    self.find(OFFSETS, Finding(f"fetching an offset of {group} fails: {found[partition].error.name()}"))
-                elif (offset := found[partition].offset if partition in found else self.kafka.OFFSET_INVALID) not in expected:
-                    self.find(OFFSETS, Finding(f"{group} has the offset {offset} in {partition}, not {expected}", final=True))
+            expected = {partition: offsets for (owner, partition), offsets in self.model.offsets.items() if owner == group}
+            member = self.consumer(group)
+            try:
+                for one in member.committed([self.kafka.TopicPartition(*split(partition)) for partition in expected], self.timeout):
+                    partition = f"{one.topic}-{one.partition}"
+                    if one.error:
+                        self.find(OFFSETS, Finding(f"fetching an offset of {group} fails: {one.error.name()}"))
+                    elif one.offset not in expected[partition]:
+                        self.find(OFFSETS, Finding(f"{group} has {one.offset} in {partition}, not {expected[partition]}", final=True))
+            except self.kafka.KafkaException as error:
+                self.find(OFFSETS, Finding(f"fetching the offsets of {group} fails: {error}"))
+            member.close()
 
-    def consumer(self, group: str = "reader") -> Any:
-        return self.kafka.Consumer(self.config | {
-            "group.id": group, "enable.auto.commit": False, "isolation.level": "read_committed", "check.crcs": True,
+    def consumer(self, group: str = "reader", **more: object) -> Any:
+        return self.kafka.Consumer(self.config | more | {
+            "group.id": group, "session.timeout.ms": 6000, "coordinator.query.interval.ms": 500,
+            "enable.auto.commit": False, "isolation.level": "read_committed", "check.crcs": True,
             "enable.partition.eof": True, "auto.offset.reset": "error", "fetch.wait.max.ms": 50, "fetch.error.backoff.ms": 50})
 
     def read(self, starts: dict[str, int | None]) -> None:

@@ -16,7 +16,7 @@ from benchlib.servers import binary
 
 BROKER, CONTROLLER = "broker", "controller"
 COORDINATORS = ("transaction-coordinator", "group-coordinator")
-SESSION_TIMEOUT_S = 3
+ELECTION_TIMEOUT_S, SESSION_TIMEOUT_S = 1, 3
 # Of one cluster: 20 for each role.
 PORTS = 80
 # How long any one thing may take. Only a failure waits that long.
@@ -168,6 +168,7 @@ class Cluster:
         known = f"controllers = {json.dumps([one.grpc for one in self.controllers])}"
         if node.role == CONTROLLER:
             lines = [f"node-id = {node.number}", f'data = "{node.data}"', "auto-leader-rebalance-enable = false",
+                     f"election-timeout-ms = {ELECTION_TIMEOUT_S * 1000}", "heartbeat-interval-ms = 200",
                      f"broker-session-timeout-ms = {SESSION_TIMEOUT_S * 1000}"]
             if others := [one.grpc for one in join]:
                 lines.append(f"join = {json.dumps(others)}")

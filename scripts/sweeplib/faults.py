@@ -46,7 +46,7 @@ class Fault:
             raise SweepError(f"{self.folder()} has no {kind.pattern}")
         if kind.is_last:
             # The active segment may have just begun.
-            return ([one for one in files if one.stat().st_size] or files)[-1]
+            return ([one for one in files if one.exists() and one.stat().st_size] or files)[-1]
         closed = files[:-1] or files
         changed = [one for one in closed if self.case.fault == OLDER and self.older(one) is not None]
         return changed[-1] if changed else closed[min(2, len(closed) - 1)]

@@ -47,7 +47,7 @@ class Log:
 
     def accept_loss(self) -> None:
         self.forgiven |= set(self.committed.values())
-        self.committed, self.keyed, self.end = {}, [], 0
+        self.committed, self.keyed, self.start, self.end = {}, [], 0, 0
 
     def expected(self, start: int = 0) -> dict[int, Record]:
         return {offset: record for offset, record in sorted(self.committed.items()) if offset >= max(start, self.start)}

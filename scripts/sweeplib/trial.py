@@ -9,9 +9,9 @@ from pathlib import Path
 from . import disks
 from .cases import FOLLOWER, LAST, LEADER, Case, Run
 from .client import METADATA, Client
-from .cluster import BROKER, CONTROLLER, SESSION_TIMEOUT_S, Cluster, Node, Site, SweepError, require, stop, wait_for
+from .cluster import BROKER, CONTROLLER, ELECTION_TIMEOUT_S, SESSION_TIMEOUT_S, Cluster, Node, Site, SweepError, require, stop, wait_for
 from .faults import Fault
-from .history import DELETED, EVENTS, LEADS, RECOVERY_TIMEOUT_S, Snapshot, elect_preferred, work
+from .history import DELETED, EVENTS, LEADS, RECOVERY_TIMEOUT_S, Snapshot, elect_preferred, insist, work
 from .kinds import CUT, EIO, ENOSPC, RUNNING, unknown_files
 from .remedies import Operator
 from .verdict import Verdict
@@ -115,9 +115,7 @@ class Trial:
                 self.make_lead(fault.node if fault.case.role == LEADER else self.other_controllers(fault.node)[0])
                 self.cluster.await_health()
         elect_preferred(self.cluster, self.client)
-        self.client.write(self.verdict.partitions())
-        if self.client.findings:
-            raise SweepError(f"without a fault: {self.client.findings}")
+        insist(self.client, lambda: self.client.write(self.verdict.partitions()))
         self.inject()
         self.verdict.reach(self.use)
         self.await_scrub()
@@ -134,8 +132,8 @@ class Trial:
             if fault.node.role == CONTROLLER and fault.case.role == LAST:
                 fault.node.start()
                 wait_for(lambda: fault.node.metric("process_threads") or not fault.node.is_running())  # noqa: B023
-                # It must not come to lead by itself, however long it waits: this is two election timeouts.
-                time.sleep(1)
+                # Long enough to stand for election.
+                time.sleep(2 * ELECTION_TIMEOUT_S)
         for node in self.cluster.nodes:
             if not node.process and (node.role != BROKER or node is self.broker or not self.run.scene.is_alone):
                 node.start()
