@@ -17,13 +17,6 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("demo orders", &["semel demo orders --orders 1000 --kills 20"]),
     ("import", &["semel import /var/lib/kafka --dry-run", "semel import /var/lib/kafka --to /var/lib/semel"]),
     (
-        "log read",
-        &[
-            "semel log read /var/lib/semel/orders-0",
-            "semel log read /var/lib/semel/orders-0 --json --include undecided",
-        ],
-    ),
-    (
         "topic create",
         &["semel topic create orders -p 6 -r 3", "semel topic create audit --set retention.ms=30d"],
     ),

@@ -551,7 +551,7 @@ async fn what_consume_prints_as_json_produce_takes() {
         ],
         expect![[r#"
             $ semel produce b --json
-            ! semel: not all of the input was produced (1 record acknowledged): line 3: it is no record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `idempotency_key`, `topic`, `offset` at line 1 column 8
+            ! semel: not all of the input was produced (1 record acknowledged): line 3: it is no record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `idempotency_key`, `topic`, `offset`, `transaction` at line 1 column 8
             !   a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}
             exit 1
             $ semel consume b -e -o -1

@@ -27,6 +27,9 @@ const LIMITS: DecodeLimits = DecodeLimits { decompressed_bytes_max: BATCH_BYTES_
 
 /// Options of `semel log read`.
 #[derive(Args, Clone, Debug)]
+#[command(after_help = "Examples:
+  semel log read /var/lib/semel/orders-0
+  semel log read /var/lib/semel/orders-0 --json --include undecided")]
 pub struct Arguments {
     /// A partition's directory, also a *-truncated, *-stray or *-trashed one; or one segment
     #[arg(value_name = "DIR")]
