@@ -152,7 +152,7 @@ impl<'a, F: DiskFile> Headers<'a, F> {
         for (position, wanted) in next.map(|next| (next, None)).into_iter().chain(indexed) {
             let Some(header) = self.header_at(position)? else { continue };
             let fits = u64::from(position) + header.size_in_bytes() as u64 <= u64::from(self.end)
-                && header.base_offset >= damage.next_offset
+                && header.base_offset > damage.next_offset
                 && header.next_offset() <= damage.limit
                 && wanted
                     .is_none_or(|wanted| relative(damage.base_offset, header.last_offset()) == Some(wanted));
@@ -174,9 +174,14 @@ impl<'a, F: DiskFile> Headers<'a, F> {
         let Some(header) = self.header_at(damage.position)? else { return Ok(damage.position) };
         let earliest_end = damage.next_offset.plus(i64::from(header.last_offset_delta) + 1);
         let behind = damage.position.saturating_add(header.size_in_bytes() as u32);
-        let overlaps =
-            |next: BatchHeader| (earliest_end.next()..header.next_offset()).contains(&next.base_offset);
-        Ok(if self.header_at(behind)?.is_some_and(overlaps) { behind } else { damage.position })
+        let overlaps = |next: &BatchHeader| (earliest_end..header.next_offset()).contains(&next.base_offset);
+        let Some(next) = self.header_at(behind)?.filter(overlaps) else { return Ok(damage.position) };
+        // The next one is where it belongs if there is no gap on either side of it. An active segment's end is not known.
+        let is_end_known = relative(damage.base_offset, damage.limit).is_some();
+        let after = self.header_at(behind.saturating_add(next.size_in_bytes() as u32))?;
+        let end = after.map(|after| after.base_offset).or(is_end_known.then_some(damage.limit));
+        let is_in_place = next.base_offset == earliest_end && end.is_none_or(|end| end == next.next_offset());
+        Ok(if is_in_place { damage.position } else { behind })
     }
 
     /// The first position behind damage from which whole batches lead exactly to `goal`, a position and the offset there; with its

@@ -132,15 +132,17 @@ impl<D: Disk> Scrub<D> {
             }
         }
         let Some(whole) = &self.whole else { return Ok(None) };
-        if start < whole.end_offset {
-            return Ok(self.if_new(OffsetRange { start, end: whole.end_offset }));
-        }
         let digest = derived.as_ref().and_then(|derived| derived.indexed.tally.digest);
-        if start == whole.end_offset
+        let has_all_bytes =
+            whole.was_active || whole.version.1.is_some_and(|seal| seal.size == self.positions.end);
+        if (has_all_bytes || start == whole.end_offset)
             && whole.digest.zip(digest).is_some_and(|(sealed, found)| sealed != found)
         {
             // Each batch is plausible, but they are not those that were written: which one differs can't be told.
             return Ok(self.if_new(self.offsets));
+        }
+        if start < whole.end_offset {
+            return Ok(self.if_new(OffsetRange { start, end: whole.end_offset }));
         }
         *self.found.lock().unwrap_or_else(PoisonError::into_inner) = derived;
         Ok(None)

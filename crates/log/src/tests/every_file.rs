@@ -149,7 +149,10 @@ impl Model {
                 assert_eq!(found.map(|found| found.offset), Some(*base), "{case}");
             }
         }
-        assert!(log.epoch_history() == self.epochs || !log.corrupt_ranges().is_empty(), "{case}");
+        // Compaction may remove the batch with which the first leadership began.
+        let has_epochs = log.epoch_history().ends_with(&self.epochs[1..])
+            && self.batches.iter().all(|(base, batch)| log.epoch_at(*base) == batch.header.leader_epoch);
+        assert!(has_epochs || !log.corrupt_ranges().is_empty(), "{case}: {:?}", log.epoch_history());
     }
 }
 
@@ -228,6 +231,11 @@ fn inject(disk: &SimDisk, name: &str, fault: Fault, earlier: &Files) -> bool {
     files(disk) != before
 }
 
+/// Whether the case passed; one that fails does not hide the others.
+fn passes(is_compacted: bool, moment: Moment, name: &str, fault: Fault) -> bool {
+    std::panic::catch_unwind(|| run(is_compacted, moment, name, fault)).is_ok()
+}
+
 fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
     let case = &format!("{name} {fault:?} {moment:?}, compacted: {is_compacted}");
     let (disk, mut log, model) = history(is_compacted, moment);
@@ -262,6 +270,7 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
 #[test]
 fn no_fault_of_one_file_falsifies_records_or_loses_them_in_silence() {
     use Moment::*;
+    let mut failed = 0;
     let moments =
         [Running, CleanStop, PowerCut].into_iter().flat_map(|moment| [(false, moment), (true, moment)]);
     for (is_compacted, moment) in moments.chain([(false, PowerCutBeforeCheckpoint)]) {
@@ -276,13 +285,15 @@ fn no_fault_of_one_file_falsifies_records_or_loses_them_in_silence() {
                 faults.extend([Fault::Delete, Fault::PutBack]);
                 faults.extend([Fault::Zero, Fault::Truncate, Fault::Empty].into_iter().filter(|_| len > 0));
             }
-            faults.into_iter().for_each(|fault| run(is_compacted, moment, &name, fault));
+            failed += faults.into_iter().filter(|fault| !passes(is_compacted, moment, &name, *fault)).count();
         }
     }
+    assert_eq!(failed, 0);
 }
 
 #[test]
 fn fields_outside_of_the_checksum_are_guarded() {
+    let mut failed = 0;
     for (is_compacted, moment) in
         [(false, Moment::Running), (false, Moment::CleanStop), (true, Moment::PowerCut)]
     {
@@ -291,11 +302,13 @@ fn fields_outside_of_the_checksum_are_guarded() {
         {
             for (position, _) in semel_record::BatchHeaders::new(bytes).map(Result::unwrap) {
                 for (at, mask) in [(7, 1), (7, 4), (15, 1)] {
-                    run(is_compacted, moment, name, Fault::Flip { at: position + at, mask });
+                    let fault = Fault::Flip { at: position + at, mask };
+                    failed += usize::from(!passes(is_compacted, moment, name, fault));
                 }
             }
         }
     }
+    assert_eq!(failed, 0);
 }
 
 #[test]
