@@ -9,6 +9,8 @@ from pathlib import Path
 from .cluster import SweepError
 
 EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
+# The same for all, as a node's reserve depends on it. The file is sparse.
+VOLUME_BYTES = 1 << 30
 
 
 def run(*command: str | Path) -> None:
@@ -29,11 +31,11 @@ def copy(source: Path, target: Path) -> None:
 class Volume:
     """ext4, mounted on a folder."""
 
-    def __init__(self, path: Path, mebibytes: int) -> None:
+    def __init__(self, path: Path) -> None:
         self.path, self.image = path, path.with_name(f"{path.name}.ext4")
         path.mkdir(parents=True, exist_ok=True)
         with self.image.open("wb") as image:
-            image.truncate(mebibytes << 20)
+            image.truncate(VOLUME_BYTES)
         run("mkfs.ext4", "-q", "-F", "-m", "0", "-b", "4096", "-N", "16384", self.image)
         # No periodic commit: what survives a power cut is what was synced.
         run("mount", "-o", "loop,commit=300", self.image, path)
@@ -84,7 +86,7 @@ def remove(image: Path) -> None:
 
 def why_no_mounts(folder: Path) -> str | None:
     try:
-        Volume(folder / "probe", 96).remove()
+        Volume(folder / "probe").remove()
     except SweepError as error:
         return str(error)
     return None

@@ -7,14 +7,12 @@ from pathlib import Path
 from . import disks
 from .cases import Case
 from .cluster import Node, SweepError
-from .history import DELETED, Snapshot
+from .history import DELETED, RESERVE, Snapshot
 from .kinds import DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, TRUNCATED, ZEROED
 
 SECTOR = 512
 # A flip falls within so many bytes of its place.
 WINDOW = 24
-# Room for a journal, and for whatever a node reserves.
-DISK_MIB = 128
 
 
 class Fault:
@@ -28,7 +26,7 @@ class Fault:
     def prepare(self, launcher: Path) -> None:
         """Before the node's data is put in place."""
         if self.case.fault == ENOSPC and not self.case.kind.pattern:
-            self.volume = disks.Volume(self.node.disk, DISK_MIB)
+            self.volume = disks.Volume(self.node.disk)
         elif self.case.fault in (EIO, ENOSPC):
             self.rules.write_text("")
             self.node.launcher = [str(launcher), str(self.rules)]
@@ -66,6 +64,8 @@ class Fault:
         """Returns what was done."""
         fault, kind = self.case.fault, self.case.kind
         if self.volume:
+            if not self.node.is_running() and (reserved := self.snapshot.reserved.get(self.node.name)):
+                disks.run("fallocate", "--keep-size", f"--length={reserved}", self.node.data / RESERVE)
             self.volume.fill()
             return f"filled {self.node.disk}"
         if fault in (EIO, ENOSPC):
@@ -105,9 +105,7 @@ class Fault:
         fault = self.case.fault
         if fault == OLDER:
             # A file that no copy has was empty once.
-            old = self.older(path) or b""
-            path.write_bytes(old)
-            return f"{len(old)} bytes"
+            return f"{path.write_bytes(self.older(path) or b'')} bytes"
         if not path.stat().st_size:
             # The power cut has emptied it, as it was never synced. The kernel might as well have written it before.
             versions = (old.read_bytes() for copy in reversed(self.snapshot.earlier) if (old := self.in_copy(copy, path)).exists())

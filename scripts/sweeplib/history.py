@@ -11,7 +11,9 @@ from .cluster import Cluster, Node, Site, SweepError, require, stop
 from .model import Log, Model
 
 # Broker 1 gets every fault. It leads some partitions, follows in others, and has the only replica of a third sort.
-LEADS, FOLLOWS, SINGLE = (1, 2, 3), (2, 1, 3), (1,)
+LEADS: tuple[int, ...] = (1, 2, 3)
+FOLLOWS: tuple[int, ...] = (2, 1, 3)
+SINGLE: tuple[int, ...] = (1,)
 WIDTH = 7
 EVENTS, SINGLES, TABLE, MOVED, DELETED = "events", "singles", "table", "moved", "deleted"
 OFFSETS_TOPIC, TRANSACTIONS_TOPIC = "__consumer_offsets", "__transaction_state"
@@ -29,6 +31,7 @@ COMPACTED = SMALL_SEGMENTS | {"cleanup.policy": "compact", "min.cleanable.dirty.
 # How the cluster came to rest: broker 1 stopped last, it stopped first, or the power went.
 STOPPED_LAST, STOPPED_FIRST, POWER_CUT = "stopped-last", "stopped-first", "power-cut"
 RECOVERY_TIMEOUT_S = 2
+RESERVE = "semel-reserve"
 # A transaction cannot end while one of its partitions is offline, so those with one replica have their own.
 SINGLES_WRITER = "writer-of-singles"
 
@@ -44,6 +47,8 @@ class Snapshot:
     last_controller: int
     # Earlier copies of the disks, the oldest first. That one is of a stopped cluster.
     earlier: tuple[Path, ...]
+    # The bytes that were allocated to each node's reserve. A copy does not keep those beyond a file's length.
+    reserved: dict[str, int]
 
 
 def is_single(partition: str) -> bool:
@@ -115,7 +120,7 @@ class History:
         self.turn = 0
 
     def write(self) -> dict[str, Snapshot]:
-        volume = disks.Volume(self.cluster.disks, 1024) if self.can_mount else None
+        volume = disks.Volume(self.cluster.disks) if self.can_mount else None
         try:
             self.begin()
             self.rounds(2)
@@ -235,4 +240,6 @@ class History:
 
     def keep(self, name: str, leader: Node, last: Node) -> None:
         disks.copy(self.cluster.disks, self.folder / name)
-        self.snapshots[name] = Snapshot(self.folder / name, copy.deepcopy(self.model), leader.number, last.number, tuple(self.earlier))
+        reserved = {node.name: path.stat().st_blocks * 512 for node in self.cluster.nodes if (path := node.data / RESERVE).exists()}
+        self.snapshots[name] = Snapshot(self.folder / name, copy.deepcopy(self.model), leader.number, last.number, tuple(self.earlier),
+                                        reserved)

@@ -89,6 +89,7 @@ KINDS = [
     Kind("transactions-segment", BROKER, "*.log", TRANSACTIONS_TOPIC, left_out=SAME_IO),
     Kind("deleted-topic-segment", BROKER, "*.log", DELETED, left_out=SAME_IO | READ_AT_RESTORE),
     Kind("deleted-topic-start", BROKER, "semel-set-aside", DELETED, left_out=IMMUTABLE | NOT_WRITTEN | READ_AT_RESTORE),
+    Kind("deleted-topic-start-copy", BROKER, "semel-start-*", DELETED, left_out=SEAL | IMMUTABLE | READ_AT_RESTORE),
     Kind("journal", BROKER, "semel-journal-[01]", left_out=without((*CONTENT, DELETE, EIO), "a clean stop removes it", STOPPED)
          | without(DAMAGE, "only a start after a crash reads it", RUNNING)),
     Kind("clean-shutdown", BROKER, ".kafka_cleanshutdown", left_out=without((*CONTENT, DELETE, EIO), "a start removes it", RUNNING, CUT)

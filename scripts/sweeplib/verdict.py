@@ -12,6 +12,8 @@ UNAVAILABLE = ("no_response", "no_quorum", "partitions_offline", "partitions_und
                "coordinator_unreachable", "broker_unreachable", "quorum_stalled", "partitions_not_served", "partitions_stalled",
                "shards_not_served", "partitions_recovering", "election_needed")
 FIRST_TIMEOUT_S, LAST_TIMEOUT_S = 4, 12
+# A replica that has handed over for damage waits so long before it leaves the in-sync replicas again, to be refilled.
+STEP_OUT_PAUSE_S = 60
 
 # Uses these partitions, and leaves what is wrong in the client's findings.
 Check = Callable[[list[str]], None]
@@ -70,9 +72,8 @@ class Verdict:
         deadline, pause, has_passed = time.monotonic() + TIMEOUT_S, 0.05, False
         findings: Findings = {}
         while (causes := self.causes()) or not has_passed:
-            is_late = time.monotonic() > deadline
             if not causes:
-                if is_late and findings:
+                if findings and time.monotonic() > deadline:
                     for subject, finding in blamed(findings).items():
                         self.fail(subject, f"healthy, but {finding.text}")
                     deadline = time.monotonic() + TIMEOUT_S
@@ -82,7 +83,7 @@ class Verdict:
             has_passed = False
             if self.remedy(causes, check):
                 deadline, pause, findings = time.monotonic() + TIMEOUT_S, 0.05, {}
-            elif is_late:
+            elif time.monotonic() > deadline + STEP_OUT_PAUSE_S * any(cause.name == "logs_damaged" for cause in causes):
                 self.give_up(causes)
                 deadline = time.monotonic() + TIMEOUT_S
             time.sleep(pause)
