@@ -55,6 +55,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("docs/install/", "`scripts/test long install` runs them"),
     ("docs/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
     ("docs/testing/seeds-that-found-faults.", "builds the simulator, whose own tests run each regression"),
+    ("docs/testing/the-fault-sweep.", "builds, and runs the sweep, which is a part of `scripts/test`"),
 ];
 
 fn scripts_dir() -> PathBuf {
