@@ -2,22 +2,26 @@
 
 use std::{sync::Arc, time::Duration};
 
+use semel_metadata::Broker;
 use semel_metadata::config::{StaticConfigs, broker::BROKER_SESSION_TIMEOUT_MS};
 use semel_metadata::read_index::READ_INDEX_TIMEOUT;
 use semel_model::BrokerId;
-use semel_service::controllers::{ControllerClient, Proofs};
+use semel_service::controllers::{ControllerClient, MetadataWatcher, Proofs};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     last_heartbeat::LastHeartbeat,
     metadata_cache::MetadataCache,
-    registration::{Identity, NotRegistered, Registration, register},
+    registration::{Identity, NotRegistered, Registration, register, until_not_behind},
     settings::LiveSettings,
 };
 
 /// How long a stopping broker waits for the controller to move its leaderships away.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a start waits for the metadata before it registers. Controllers of another cluster send none.
+const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// This broker's identity in the cluster, and its view of it.
 pub struct Membership {
@@ -63,6 +67,14 @@ impl Membership {
         stop: &CancellationToken,
     ) -> Result<String, NotRegistered> {
         register(self.id, &self.controller, &self.registration, identity, stop).await
+    }
+
+    /// This broker's last registration, before it registers again. Waits for controllers that it may follow.
+    #[doc(hidden)]
+    pub async fn last_registration(&self, cluster_id: &str) -> Option<Broker> {
+        until_not_behind(&self.controller, &self.registration, cluster_id).await;
+        let mut watcher = MetadataWatcher::new(self.controller.clone());
+        tokio::time::timeout(LAST_REGISTRATION_TIMEOUT, watcher.next()).await.ok()?.broker(self.id).cloned()
     }
 
     /// Waits until the controller has unfenced this broker epoch and the image here shows it.

@@ -91,8 +91,8 @@ pub struct Partitions {
     unsynced_trash: Mutex<Vec<(TopicId, PathBuf)>>,
     /// Directories of partitions that are gone, to be removed once their readers had time to finish.
     doomed: Mutex<Vec<(semel_model::Timestamp, Arc<Directory>, PathBuf)>>,
-    /// When replicas were last given up for damage, on the monotonic clock.
-    stepped_out: Mutex<BTreeMap<TopicPartition, Duration>>,
+    /// When replicas were last given up for damage, on the monotonic clock, and whether they led.
+    stepped_out: Mutex<BTreeMap<TopicPartition, (Duration, bool)>>,
     /// How many logs had known damage when housekeeping last looked.
     damaged: AtomicUsize,
     /// When the directories' own files were last looked through, on the monotonic clock.

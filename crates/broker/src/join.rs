@@ -60,6 +60,10 @@ async fn register(
         membership.registration.saw_metadata(seen.index);
         membership.controller.remember(&identity.cluster_id, seen);
     }
+    if dirs.opened.iter().any(|(dir, found)| dir.had_manifest() && found.broker_epoch.is_some()) {
+        let last = stop.run_until_cancelled(membership.last_registration(&identity.cluster_id)).await;
+        last.ok_or(StartError::Stopped)?.inspect(|last| dirs.mark_older_copies(last));
+    }
     identity.cluster_id = membership.register(identity, stop).await.map_err(|error| match error {
         NotRegistered::Stopped => StartError::Stopped,
         NotRegistered::Refused(cause) => StartError::Refused(cause),

@@ -118,6 +118,22 @@ impl LogDirs {
         }
     }
 
+    /// Marks the logs of each directory as incomplete that was in use after the clean shutdown that it shows: it is an older copy.
+    pub(crate) fn mark_older_copies(&self, last: &semel_metadata::Broker) {
+        for (dir, found) in &self.opened {
+            let was_in_use = last.directories.iter().any(|id| id.0 == dir.meta().directory_id.to_bytes());
+            if was_in_use && found.broker_epoch.is_some_and(|closed_by| closed_by < last.epoch) {
+                tracing::error!(
+                    directory = %dir.path().display(),
+                    "this log directory is an older copy: the broker has run since it was closed, so its logs may lack records"
+                );
+                if let Err(error) = Reserve::of(dir.path()).cover(|| dir.mark_logs_incomplete()) {
+                    dir.fail(&error);
+                }
+            }
+        }
+    }
+
     /// Which directories were properly ended, and by which life of the broker: in the order of `opened`.
     pub(crate) fn clean_marks(&self) -> Vec<Option<BrokerEpoch>> {
         self.opened.iter().map(|(_, found)| clean_mark(found)).collect()

@@ -11,7 +11,7 @@ use std::{
     sync::atomic::Ordering,
 };
 
-use semel_env::{DirEntry, Disk};
+use semel_env::{DirEntry, Disk, Open};
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 use crate::{
@@ -21,6 +21,8 @@ use crate::{
     names::{PartitionName, SET_ASIDE},
 };
 
+/// With an offset, the name of an empty file: a second copy of the start of a log that is set aside.
+const START: &str = "semel-start-";
 const STRAY: &str = "-stray";
 /// As long as the end of the first stray's name, so that the one can become the other.
 const TRASHED: &str = "-trashed";
@@ -124,6 +126,16 @@ impl<D: Disk> LogDir<D> {
     /// nothing worth keeping.
     pub fn note_known(&self, name: &PartitionName, known: Option<Known>) -> Result<(), StorageError> {
         let path = self.path_of(name).join(SET_ASIDE);
+        if let Some(start) = known.map(|known| known.log_start_offset).filter(|start| *start > Offset::ZERO) {
+            // Synced with the directory below.
+            let copy = self.path_of(name).join(format!("{START}{start}"));
+            self.disk().open(&copy, Open::Create).doing("create", &copy)?;
+        }
+        for (start, copy) in self.noted_starts(name) {
+            if known.is_none_or(|known| known.log_start_offset != start) {
+                self.disk().remove_file(&copy).doing("remove", &copy)?;
+            }
+        }
         let written = match known {
             Some(known) => {
                 let line =
@@ -150,11 +162,21 @@ impl<D: Disk> LogDir<D> {
                 .then_some(row),
                 _ => None,
             });
-        row.map_or_else(Known::default, |(start, point)| Known {
+        let (start, point) = row.unwrap_or((0, -1));
+        let copies = self.noted_starts(name).into_iter().map(|(start, _)| start);
+        Known {
             recovery_point: (point >= 0).then_some(Offset(point)),
-            log_start_offset: Offset(start),
+            log_start_offset: copies.fold(Offset(start), Offset::max),
             clean: false,
-        })
+        }
+    }
+
+    fn noted_starts(&self, name: &PartitionName) -> Vec<(Offset, PathBuf)> {
+        let dir = self.path_of(name);
+        let start = |entry: DirEntry| {
+            Some((Offset(entry.name.strip_prefix(START)?.parse().ok()?), dir.join(&entry.name)))
+        };
+        self.disk().read_dir(&dir).unwrap_or_default().into_iter().filter_map(start).collect()
     }
 
     /// The logs of deleted topics that lie here. Reads the directory.

@@ -174,17 +174,34 @@ impl<D: Disk> Store<D> {
     /// A replica that may not lead, and has told no leader yet what it has, drops what is damaged: else it would pass for one that
     /// has everything. `in_sync` others have it. Whether anything went; durable when it returns.
     pub fn drop_damage(&mut self, in_sync: usize, now: Timestamp) -> Result<bool, FollowError> {
+        let start = self.log.log_start_offset();
+        if self.may_have_lost_tombstones() {
+            // It is not known yet whether the leader has all of it. A damaged log cannot be cut everywhere.
+            if self.log.corrupt_ranges().is_empty() {
+                self.log.truncate_and_keep(start, now)?;
+            }
+            return self.start_over(start, now).map(|()| true);
+        }
         let Some(from) = refill_from(&self.log.corrupt_ranges(), self.log.log_end_offset(), in_sync) else {
             return Ok(false);
         };
         // The others may have removed a tombstone that would be cut off here, and its value would stay.
         let is_compacted = self.log.config().cleanup_policy.compact && in_sync > 1;
-        match self.log.log_start_offset() {
-            start if from <= start || is_compacted => self.start_over(start, now)?,
+        if from <= start || is_compacted {
+            self.start_over(start, now)?;
+        } else {
             // With the last whole batch: a damaged one can't be found to cut at.
-            _ => self.cut_to(from.plus(-1), now)?,
+            self.cut_to(from.plus(-1), now)?;
         }
         Ok(true)
+    }
+
+    /// The others removed tombstones once this replica had them. If it has lost them since, copying the rest would keep their values.
+    fn may_have_lost_tombstones(&self) -> bool {
+        self.log.config().cleanup_policy.compact
+            && self.replica.completeness.is_incomplete()
+            && self.log.log_end_offset() > self.log.log_start_offset()
+            && !self.log.copy_state().is_ok_and(|noted| noted.is_some_and(|noted| !noted.is_whole))
     }
 
     fn cut_to(&mut self, to: Offset, now: Timestamp) -> Result<(), FollowError> {

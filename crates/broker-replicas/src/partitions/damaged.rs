@@ -49,11 +49,14 @@ impl Partitions {
                     && steps_out(&damaged, log.log_end_offset(), role == RoleKind::Leader, others, minimum)
         });
         let (now, mut recent) = (self.clock.monotonic(), self.stepped_out.lock());
-        recent.retain(|_, at| now < *at + PAUSE);
-        if decided != Some(true) || recent.contains_key(&partition.id) {
+        recent.retain(|_, (at, _)| now < *at + PAUSE);
+        // A leader that has handed over keeps its log while only one other is in sync, and steps out once more as a follower.
+        let (leads, stepped_out_as) =
+            (state.leader == Some(self.me), recent.get(&partition.id).map(|(_, led)| *led));
+        if decided != Some(true) || stepped_out_as.is_some_and(|led| leads || !led) {
             return false;
         }
-        recent.insert(partition.id, now);
+        recent.insert(partition.id, (now, leads));
         self.metrics.stepped_out.inc();
         tracing::warn!(
             partition = partition.name(),

@@ -102,9 +102,7 @@ impl Control {
         }
         let broker_epoch = BrokerEpoch(i64::try_from(ctx.position).unwrap_or(i64::MAX));
         changes.push(Record::RegisterBroker(request.broker));
-        // A clean shutdown of another registration than the last: the directories may be older copies.
-        let is_stale = kept == Kept::Synced && request.previous_epoch != BrokerEpoch::NONE;
-        if kept == Kept::Nothing || (is_stale && self.image.has_recoveries()) {
+        if kept == Kept::Nothing {
             hold_back(&mut changes, id);
         }
         Ok(changes.finish(false, Reply::Registered(Registered { broker_epoch, cluster_id })))

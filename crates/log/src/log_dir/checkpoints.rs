@@ -81,6 +81,15 @@ impl<D: Disk> LogDir<D> {
         Ok(())
     }
 
+    /// Stores that each of its logs may have lost an unknown number of records.
+    #[doc(hidden)]
+    pub fn mark_logs_incomplete(&self) -> Result<(), StorageError> {
+        self.update_manifest(|logs| {
+            logs.values_mut().for_each(|log| log.mark_incomplete(false));
+            true
+        })
+    }
+
     /// Reads the manifest, so that the next checkpoint writes it again if a copy has been damaged.
     #[doc(hidden)]
     pub fn scrub_manifest(&self) {
