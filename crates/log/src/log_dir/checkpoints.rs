@@ -18,6 +18,7 @@ use crate::{
     error::{Doing, StorageError},
     journal::{self, JournalPosition},
     manifest::{ListedLog, ListedLogs, Manifest},
+    names::{LOG, PARTITION_METADATA, parse_segment_file},
 };
 
 /// A directory's manifest as it is to be.
@@ -130,7 +131,8 @@ pub(super) fn open_by_manifest<D: Disk>(
         match read_topic_id(disk, &path) {
             Ok(Some(found)) if found == topic_id => {}
             Err(error) if error.lacks_descriptors() => return Err(error),
-            _ if disk.read_dir(&path).is_err_and(|cause| cause.kind() == io::ErrorKind::NotFound) => {
+            // Without its topic id the replay passes over it, and whatever is left is set aside when the log is opened.
+            _ if is_gone(disk, &path, log)? => {
                 has_new_loss |= !log.completeness.is_incomplete();
                 log.mark_incomplete(opened.clean);
             }
@@ -159,6 +161,18 @@ pub(super) fn open_by_manifest<D: Disk>(
     opened.high_watermarks = column(HIGH_WATERMARKS, |log| Some(log.high_watermark));
     opened.cleaned = column(CLEANED, |log| Some(log.cleaned_to));
     Ok(())
+}
+
+/// Whether a log's directory is missing, or was emptied: it has neither its topic id nor its first segment. Later segments, from the
+/// journal or from appends since, would pass for a log that starts there.
+fn is_gone<D: Disk>(disk: &D, path: &Path, log: &ListedLog) -> Result<bool, StorageError> {
+    let entries = match disk.read_dir(path) {
+        Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Ok(true),
+        listed => listed.doing("list", path)?,
+    };
+    let holds_start =
+        |name: &str| parse_segment_file(name, LOG).is_some_and(|base| base <= log.log_start_offset);
+    Ok(!entries.iter().any(|entry| entry.name == PARTITION_METADATA || holds_start(&entry.name)))
 }
 
 /// Fills `opened` from Kafka's checkpoints, and replays the journal.

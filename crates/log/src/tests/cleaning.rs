@@ -399,11 +399,13 @@ fn an_abort_that_was_compacted_earlier_does_not_cover_later_commits() {
     append(&mut log, &transactional(7, 1, "x")).unwrap();
     append(&mut log, &marker(7, Outcome::Abort)).unwrap();
     let (first_offset, last_offset, last_stable_offset) = (Offset(2), Offset(3), Offset(4));
-    let entry = AbortedTransaction { producer_id: ProducerId(7), first_offset, last_offset, last_stable_offset };
+    let entry =
+        AbortedTransaction { producer_id: ProducerId(7), first_offset, last_offset, last_stable_offset };
     log.append_aborted(&entry).unwrap();
     pass(&mut log, NOW);
 
-    let mut tombstone = BatchBuilder::new().producer(ProducerId(7), ProducerEpoch(0), Sequence(2)).transactional();
+    let mut tombstone =
+        BatchBuilder::new().producer(ProducerId(7), ProducerEpoch(0), Sequence(2)).transactional();
     tombstone.push(NOW, Some(b"k"), None, &[]);
     append(&mut log, &tombstone.build().unwrap()).unwrap();
     append(&mut log, &marker(7, Outcome::Commit)).unwrap();

@@ -6,6 +6,8 @@ use semel_model::{BrokerId, Completeness, EpochEnd, PartitionIndex, TopicId, Top
 use super::*;
 use crate::{DirectoryId, Identity, ListedLog, LogDir, Opened, PartitionName};
 
+type Fault<'a> = &'a dyn Fn(&SimDisk);
+
 const TOPIC: TopicId = TopicId::from_bytes([9; 16]);
 
 fn open_dir(disk: &SimDisk) -> (LogDir<SimDisk>, Opened) {
@@ -81,11 +83,14 @@ fn no_single_flipped_bit_changes_what_a_directory_says() {
 #[test]
 fn a_lost_journal_or_log_is_remembered_through_a_crash() {
     let journal = Path::new("/data/semel-journal-1");
-    let faults: [(bool, &dyn Fn(&SimDisk)); 5] = [
+    let faults: [(bool, Fault<'_>); 6] = [
         (false, &|disk| disk.remove_file(journal).unwrap()),
         (false, &|disk| disk.open(journal, Open::Write).unwrap().set_len(1024).unwrap()),
         (false, &|disk| disk.open(journal, Open::Write).unwrap().write_all_at(&[0; 512], 512).unwrap()),
         (false, &|disk| disk.remove_dir_all(Path::new(DIR)).unwrap()),
+        (false, &|disk| {
+            disk.remove_dir_all(Path::new(DIR)).and_then(|()| disk.create_dir_all(Path::new(DIR))).unwrap()
+        }),
         (true, &|disk| disk.remove_dir_all(Path::new(DIR)).unwrap()),
     ];
     for (number, (is_clean, fault)) in faults.into_iter().enumerate() {
