@@ -357,7 +357,7 @@ settings! {
     /// The size to which the journal of each log directory may grow, and at most a sixteenth of its file system; 0: no journal, and
     /// each partition is synced by itself.
     SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();
-    /// How often a broker reads all its closed segments to find damage; -1: never.
+    /// How often a broker reads all its segments to find damage; -1: never.
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
     /// `log`: a gRPC caller that would be refused for being neither a node nor a user is logged, and served as a node. For closing gRPC
     /// in a running cluster. Each node has its own.

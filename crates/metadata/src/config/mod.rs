@@ -14,6 +14,8 @@ pub mod resolve;
 mod review;
 mod setting;
 mod share;
+#[doc(hidden)]
+pub mod skipped;
 mod throttled;
 pub mod topic;
 pub mod validate;
@@ -305,6 +307,13 @@ impl ConfigDef {
                 Some(_) => Ok(()),
                 None => Err(self.out_of_bounds(value, "must be * or PARTITION:BROKER,...".to_owned())),
             },
+            Kind::List if self.name == topic::SEMEL_COORDINATOR_SKIP_DAMAGED.name() => {
+                match skipped::parse(value) {
+                    Some(_) => Ok(()),
+                    None => Err(self
+                        .out_of_bounds(value, "must be PARTITION:FROM-TO,... with FROM below TO".to_owned())),
+                }
+            }
             Kind::List => split_list(value).try_for_each(|entry| self.is_one_of(value, entry)),
         }
     }

@@ -192,6 +192,10 @@ mod tests {
         assert_eq!(check("semel.durability", "interval"), "ok");
         assert!(check("semel.durability", "maybe").contains("fsync, interval, os"));
         assert!(check("remote.storage.enable", "true").contains("not supported"));
+        assert_eq!(check("semel.coordinator.skip.damaged", "0:1-2, 3:40-50"), "ok");
+        for wrong in ["0:1", "1-2", "0:2-2", "0:1-2,x"] {
+            assert!(check("semel.coordinator.skip.damaged", wrong).contains("PARTITION:FROM-TO"), "{wrong}");
+        }
         assert_eq!(check("leader.replication.throttled.replicas", "0:1,1:2"), "ok");
         assert!(check("leader.replication.throttled.replicas", "all").contains("PARTITION:BROKER"));
         assert_eq!(check("local.retention.ms", "1h"), "ok");
