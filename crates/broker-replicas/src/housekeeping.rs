@@ -37,7 +37,7 @@ const REMOVAL: Duration = Duration::from_secs(1);
 
 /// How often a directory's reserve is refilled, and a full disk is tested.
 const SPACE: Duration = Duration::from_secs(1);
-/// How often retention runs where a replica is out of sync: its disk may be full, and it deletes only what its leader has.
+/// How often retention runs where a follower is offline: its disk may be full, and it deletes only what its leader has.
 const RETENTION_FOR_FOLLOWERS: Duration = Duration::from_secs(5);
 
 /// Few enough that the journal's commits hardly notice them.
@@ -189,7 +189,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
             // Retention may roll, and write a snapshot of producers from a state that is broken.
             for partition in partitions.all_in(directory).iter().filter(|partition| !partition.is_offline()) {
-                if is_due || partitions.lacks_follower(partition.id) {
+                if is_due || partitions.has_offline_follower(partition.id) {
                     enforce_retention(partition, wall, late, metrics);
                 }
             }

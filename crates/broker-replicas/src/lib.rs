@@ -28,6 +28,7 @@ mod partition;
 mod partitions;
 mod patience;
 mod producer_budget;
+mod read_checks;
 mod relocations;
 mod scrubber;
 mod sync_queue;

@@ -2,7 +2,7 @@
 
 use semel_service::metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
 
-use crate::{partition::ReadChecks, producer_budget::ProducerBudget};
+use crate::{producer_budget::ProducerBudget, read_checks::ReadChecks};
 
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {

@@ -59,7 +59,6 @@ pub use self::coordinated::{Coordinated, Ending, Written};
 pub(crate) use self::keys::KeyIndex;
 pub use self::offsets::{Found, Position};
 pub use self::readable::ReadableRecords;
-pub(crate) use self::verified::ReadChecks;
 
 /// Whole batches in a file, for `sendfile`.
 pub type Slice = semel_log::Slice<RealDisk>;

@@ -247,11 +247,12 @@ impl Partitions {
         self.metadata.image().replica_count(self.me)
     }
 
-    /// Whether this broker leads a partition of which a replica is out of sync, other than one that is being added.
-    pub(crate) fn lacks_follower(&self, id: TopicPartition) -> bool {
-        self.metadata.image().partition(id).is_some_and(|state| {
-            let is_out = |broker| !state.isr.contains(broker) && !state.adding_replicas.contains(broker);
-            state.leader == Some(self.me) && state.replicas.iter().any(is_out)
+    /// Whether this broker leads a partition of which a running broker has taken its replica offline, as one with a full disk does.
+    pub(crate) fn has_offline_follower(&self, id: TopicPartition) -> bool {
+        let image = self.metadata.image();
+        image.partition(id).is_some_and(|state| {
+            let is_offline = |broker: &BrokerId| image.is_alive(*broker) && image.is_offline(id, *broker);
+            state.leader == Some(self.me) && state.replicas.iter().any(is_offline)
         })
     }
 

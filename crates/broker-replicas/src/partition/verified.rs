@@ -4,11 +4,7 @@
 //! budget allows: on a quiet one, all. A consumer that is stuck at a batch has a budget of its own. What coordinators read is always
 //! checked, and so is what a follower could not check itself.
 
-use std::{
-    io,
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
 use bytes::Bytes;
 use semel_env::RealDisk;
@@ -20,36 +16,10 @@ use semel_record::BatchHeader;
 use super::{Partition, Slice, State};
 use crate::{failure::Failure, wakeups::blocking};
 
-/// A budget lasts for 16 MB a second, and for as much at once.
-const BYTES_PER_MICROSECOND: u64 = 16;
-const BURST_MICROSECONDS: u64 = 1_000_000;
-/// What a check costs at the least: a budget lasts for a thousand a second.
-const BYTES_MIN: u32 = 16_000;
 /// A larger check leaves the network's threads alone.
 const IN_PLACE_BYTES_MAX: u32 = 256 << 10;
 /// An offset that is fetched again after a time in this range has a reader that may be stuck.
 const REPEATED_AFTER: std::ops::Range<Duration> = Duration::from_millis(200)..Duration::from_secs(5);
-
-/// How many bytes a broker checks for its consumers.
-#[derive(Debug, Default)]
-pub(crate) struct ReadChecks {
-    any: Budget,
-    repeated: Budget,
-}
-
-/// Up to when it is spent, in microseconds of the monotonic clock.
-#[derive(Debug, Default)]
-struct Budget(AtomicU64);
-
-impl Budget {
-    fn take(&self, now: Duration, bytes: u32) -> bool {
-        let now = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
-        let cost = u64::from(bytes.max(BYTES_MIN)) / BYTES_PER_MICROSECOND;
-        let spend =
-            |until: u64| (until.saturating_sub(now) < BURST_MICROSECONDS).then(|| until.max(now) + cost);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok()
-    }
-}
 
 /// The lowest offset that was fetched lately, and when: a reader that is stuck falls behind all others.
 #[derive(Debug, Default)]
@@ -137,15 +107,6 @@ fn are_contiguous(mut bytes: &[u8], mut start: Offset, end: Offset, leader_epoch
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_budget_bounds_bytes_and_checks() {
-        for (bytes, expected) in [(1_000_000, 48), (10, 3000)] {
-            let budget = Budget::default();
-            let times = (0..20_000).map(|tick| Duration::from_micros(tick * 100));
-            assert_eq!(times.filter(|now| budget.take(*now, bytes)).count(), expected);
-        }
-    }
 
     #[test]
     fn a_stuck_reader_is_told_from_those_that_move() {
