@@ -86,6 +86,8 @@ pub(crate) struct Settings {
     pub(crate) key_window: Millis,
     /// The broker whose files are often damaged when it stops.
     pub(crate) faulty_disk: Option<BrokerId>,
+    /// Whether logs have a manifest and seals, as from `metadata.version` 30 on.
+    pub(crate) has_manifest: bool,
     /// `semel.unclean.recovery.timeout.ms`.
     pub(crate) recovery_timeout: Duration,
     /// Each with the time from one to the next, on average.
@@ -158,6 +160,7 @@ impl Settings {
             order_deletions: 0,
             key_window: LONG_WINDOW,
             faulty_disk: None,
+            has_manifest: true,
             recovery_timeout: seconds(15),
             faults,
         }
@@ -375,6 +378,8 @@ impl Settings {
                 &[(Fault::PowerCutAll, 8000)]
             }
             Regression::RollNotSynced => {
+                // A manifest names every log before it is written to. Nor must another replica make up for the hole.
+                (self.has_manifest, self.replication_factor, self.min_insync_replicas) = (false, 1, 1);
                 (self.tasks, self.coordinators, self.brokers) = (vec![Task::Produce; 2], 0, 5);
                 (self.segment_bytes, self.sync, self.pace) = (1500, millis(30), millis(40));
                 &[(Fault::PowerCut, 700), (Fault::Reassign, 200)]

@@ -117,23 +117,23 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
             Regression::SecondRoundSkipped => (22, HEALS),
             Regression::HeartbeatRepeated => (16, HEALS),
             Regression::ClaimForgotten => (1, HEALS),
-            Regression::RollNotSynced => (168, NOT_LOST),
+            Regression::RollNotSynced => (17, NOT_LOST),
             Regression::LeaderEpochKept => (8, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
-            Regression::EmptyLogVotes => (12, METADATA),
+            Regression::EmptyLogVotes => (14, METADATA),
             Regression::TombstoneMissed => (1, SAME_TABLE),
             Regression::CopiedFromTwo => (3, SAME_TABLE),
-            Regression::EpochStartRemoved => (39, SAME_TABLE),
+            Regression::EpochStartRemoved => (159, SAME_TABLE),
             Regression::StartInsideBatch => (3, HEALS),
             Regression::CommitGoesBack => (1, "11: nobody commits from an older generation"),
             Regression::TaskAssignedBeforeRevoked => (1, "11: an active task has at most one owner"),
             Regression::StaleTaskCommitAccepted => (12, "11: only a task's latest owner commits for it"),
-            Regression::KeysNotCopied => (7, KEYS_KNOWN),
+            Regression::KeysNotCopied => (11, KEYS_KNOWN),
             Regression::InSyncWithoutKeys => (1, KEYS_KNOWN),
             Regression::DuplicateAnsweredEarly => (1, KEY_STORED),
             Regression::AbortedKeysKept => (1, KEY_STORED),
             Regression::DamageBelieved => {
-                (1, "18: one damaged replica loses no record that another has acknowledged")
+                (4, "18: one damaged replica loses no record that another has acknowledged")
             }
             Regression::ConditionUnchecked => {
                 (1, "17: a conditional append is stored where it says or not at all")

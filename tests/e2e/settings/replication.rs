@@ -173,20 +173,22 @@ fn the_number_of_fetchers_changes_while_the_broker_runs() -> Result<()> {
     })
 }
 
-/// The follower's segments are too small for a batch until its first attempt has failed.
+/// The only copy of a batch is damaged, so each attempt to copy it fails.
 #[test]
 fn a_follower_that_failed_waits_for_the_backoff() -> Result<()> {
     each(&[0, 2500], |backoff_ms| {
-        let cluster = Cluster::of(1, 2, &[("replica.fetch.backoff.ms", &u64::to_string(&backoff_ms))])?;
-        create(&cluster, "t", 1, &[1, 2], &[("max.message.bytes", "2000000")])?;
-        let (mut leader, mut follower) =
-            (Client::open(cluster.kafka_of(0))?, Client::open(cluster.kafka_of(1))?);
-        alter(&mut follower, BROKER, "2", "log.segment.bytes", Some("1048576"))?;
+        let mut cluster = Cluster::of(1, 2, &[("replica.fetch.backoff.ms", &u64::to_string(&backoff_ms))])?;
+        create(&cluster, "t", 1, &[1, 2], &[])?;
+        cluster.stop_broker(1)?;
+        same(produce(&mut Client::open(cluster.kafka_of(0))?, -1, "t", 1000)?, E::None)?;
+        let segment =
+            fs::File::options().write(true).open(cluster.path("b1").join("t-0/00000000000000000000.log"))?;
+        std::os::unix::fs::FileExt::write_all_at(&segment, b"damage", 500)?;
         takes_at_least(backoff_ms, || {
-            same(produce(&mut leader, 1, "t", 1_100_000)?, E::None)?;
-            becomes(true, || Ok(fs::read_to_string(cluster.path("b2.log"))?.contains("cannot fetch from")))?;
-            alter(&mut follower, BROKER, "2", "log.segment.bytes", None)?;
-            becomes(1, || leader.latest("t", 0, 0))
+            cluster.start_broker(1)?;
+            becomes(true, || {
+                Ok(fs::read_to_string(cluster.path("b2.log"))?.matches("cannot fetch from").count() > 2)
+            })
         })
     })
 }

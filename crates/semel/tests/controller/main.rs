@@ -494,9 +494,19 @@ async fn partitions_brokers_and_features_are_administered_over_grpc() {
     };
     client.give_up_replicas(request.clone()).await.unwrap();
     let led_by = |image: &ClusterImage, by| image.partition(id).is_some_and(|state| state.leader == by);
-    image_at(&cluster, 1, |image| led_by(image, None)).await;
+    let leaderless = image_at(&cluster, 1, |image| led_by(image, None)).await;
     (request.partitions, request.returned) = (Vec::new(), vec![replica]);
+    let (broker_id, broker_epoch) = (request.broker_id, request.broker_epoch);
     client.give_up_replicas(request).await.unwrap();
+    let leader_epoch = leaderless.partition(id).unwrap().leader_epoch.0;
+    let completeness = pb::log_report::Completeness::Complete.into();
+    let report = Some(pb::LogReport { broker_epoch, leader_epoch, completeness, ..Default::default() });
+    let topic_id = semel_proto::metadata::topic_id_bytes(id.topic);
+    let logs = vec![pb::report_logs_request::Log { topic_id, partition, report }];
+    client
+        .report_logs(pb::ReportLogsRequest { broker_id, broker_epoch, logs, refusals: Vec::new() })
+        .await
+        .unwrap();
     image_at(&cluster, 1, |image| led_by(image, Some(leader))).await;
 
     let refused =

@@ -138,7 +138,9 @@ impl Broker {
             );
         }
         dir.journal().enable(world.settings.journal_bytes, world.now.as_nanos() as u64);
-        dir.enable_manifest();
+        if world.settings.has_manifest {
+            dir.enable_manifest();
+        }
         world.machines[self.me.at()].is_up = true;
         world.history.note(world.now, Some(self.me), None, || {
             format!("broker {} starts, {:?}", self.id, opened.replayed)

@@ -98,7 +98,8 @@ impl Running {
             return;
         }
         let is_doubted = !self.is_current && self.controllers.session.image().is_offline(id, self.id);
-        let may_have_lost = is_doubted || !self.is_current && !self.dir.had_manifest();
+        let may_have_lost =
+            is_doubted || !self.is_current && world.settings.has_manifest && !self.dir.had_manifest();
         let mut closed = closed.unwrap_or(if may_have_lost { ClosedLog::LOST } else { ClosedLog::NEW });
         (closed.topic_id, closed.history.is_doubted) =
             (Some(id.topic), closed.history.is_doubted || is_doubted);
@@ -129,7 +130,9 @@ impl Running {
             monotonic: world.monotonic(),
         };
         let opened = closed.open(&self.dir, opening, now).and_then(|(mut store, recovery)| {
-            store.log.enable_seals();
+            if world.settings.has_manifest {
+                store.log.enable_seals();
+            }
             if name.topic.as_str() == ORDERS {
                 store.keep_keys(world.settings.key_window, &self.key_budget, now)?;
             }
