@@ -78,6 +78,12 @@ fn a_killed_node_of_format_version_5() -> Result<()> {
     open(&released("../format-5"), ARCHIVES[1])
 }
 
+/// It has manifests, seals, and the controllers' history.
+#[test]
+fn a_killed_node_of_format_version_6() -> Result<()> {
+    open(&released("../format-6"), ARCHIVES[1])
+}
+
 /// With `RECORD_RELEASE=FOLDER` the archives are kept there.
 #[test]
 fn long_archives_of_today_open_too() -> Result<()> {
