@@ -190,6 +190,15 @@ impl<E: Entry> Growing<E> {
         Ok(())
     }
 
+    /// Removes the file, so that a reader builds it again instead of believing a part of it.
+    pub(crate) fn remove_file<D: Disk>(&mut self, disk: &D) -> Result<(), StorageError> {
+        self.exact = false;
+        match disk.remove_file(&self.path) {
+            Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            removed => removed.doing("remove", &self.path),
+        }
+    }
+
     /// Keeps the first `keep` entries, on disk too.
     pub(crate) fn truncate<D: Disk>(&mut self, disk: &D, keep: usize) -> Result<(), StorageError> {
         self.entries.truncate(keep);

@@ -184,8 +184,13 @@ impl<D: Disk> Active<D> {
         if let Some(entry) = self.tally.time_entry(self.times.last()) {
             self.times.push(entry);
         }
-        self.index.persist(disk)?;
-        self.times.persist(disk)
+        match self.index.persist(disk).and_then(|()| self.times.persist(disk)) {
+            // They can be built from the batches, so they are no reason to refuse an append.
+            Err(error) if error.is_disk_full() => {
+                self.index.remove_file(disk).and_then(|()| self.times.remove_file(disk))
+            }
+            written => written,
+        }
     }
 }
 
