@@ -4,14 +4,17 @@
 //! would cut their logs to it. So it does not lead before they have heard of it. A newer leader epoch is no sign of that: it also
 //! comes of a reassignment, or of another leader's end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{ClusterImage, Partition};
-use semel_model::{BrokerEpoch, BrokerId, TopicPartition};
+use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicPartition};
 
 /// One broker's logs of whose failure the controllers don't know yet.
 #[derive(Clone, Debug, Default)]
-pub struct FailedLogs(BTreeSet<TopicPartition>);
+pub struct FailedLogs(
+    /// Each with the metadata that it was opened for. Earlier metadata may not have the partition.
+    BTreeMap<TopicPartition, MetadataIndex>,
+);
 
 /// The difference between the replicas that a broker can't serve and those that the controllers list as offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +51,7 @@ fn stays_out_if_empty(id: TopicPartition, me: BrokerId, image: &ClusterImage) ->
 impl FailedLogs {
     /// This log has failed.
     pub fn insert(&mut self, id: TopicPartition) {
-        self.0.insert(id);
+        self.0.entry(id).or_insert(MetadataIndex::ZERO);
     }
 
     /// This log was opened, and lacks records. Unless the metadata is known not to count on it, that is as if it had failed.
@@ -61,27 +64,27 @@ impl FailedLogs {
     ) {
         let is_eligible = |state: &Partition| state.isr.contains(&me) || state.elr.contains(&me);
         if !image.has_registration(me, broker_epoch) || image.partition(id).is_some_and(is_eligible) {
-            self.insert(id);
+            self.0.insert(id, image.index());
         }
     }
 
     /// Whether the replica on `me` must leave the role that `state` gives it.
     #[must_use]
     pub fn may_not_lead(&self, id: TopicPartition, me: BrokerId, state: &Partition) -> bool {
-        state.leader == Some(me) && self.0.contains(&id)
+        state.leader == Some(me) && self.0.contains_key(&id)
     }
 
     /// Whether the controllers may still count this log's replica as in sync, not having heard of its failure.
     #[must_use]
     pub fn is_untold(&self, id: TopicPartition, me: BrokerId, image: &ClusterImage) -> bool {
-        self.0.contains(&id) && !image.is_offline(id, me)
+        self.0.contains_key(&id) && !image.is_offline(id, me)
     }
 
     /// Those that are still to be given up, by an image whose roles the broker has taken. Forgets the rest.
     pub fn untold(&mut self, me: BrokerId, image: &ClusterImage) -> BTreeSet<TopicPartition> {
         let is_mine = |id| image.partition(id).is_some_and(|state| state.replicas.contains(&me));
-        self.0.retain(|id| is_mine(*id) && !image.is_offline(*id, me));
-        self.0.clone()
+        self.0.retain(|id, since| image.index() < *since || is_mine(*id) && !image.is_offline(*id, me));
+        self.0.keys().copied().filter(|id| is_mine(*id)).collect()
     }
 
     /// Whether the replica on `me` takes the role that `image` gives it now.
@@ -143,7 +146,15 @@ mod tests {
     use crate::testing::{ID, ME, image, register};
 
     fn failed_logs(has_failed: bool) -> FailedLogs {
-        FailedLogs(has_failed.then_some(ID).into_iter().collect())
+        FailedLogs(has_failed.then_some((ID, MetadataIndex::ZERO)).into_iter().collect())
+    }
+
+    #[test]
+    fn metadata_from_before_a_log_was_opened_does_not_forgive_its_loss() {
+        let (mut failed, image) = (FailedLogs::default(), image(Some(1), &[1], 0));
+        failed.insert_incomplete(ID, (ME, BrokerEpoch(5)), &image);
+        assert_eq!(failed.untold(ME, &ClusterImage::new()), [].into());
+        assert_eq!(failed.untold(ME, &image), [ID].into());
     }
 
     #[test]
