@@ -50,7 +50,10 @@ fn next_state(
     producer_ids: &mut ProducerId,
 ) -> Option<ShardLease> {
     let Some(known) = image.lease(shard) else {
-        return heir.map(|heir| next_lease(shard, None, heir, producer_ids));
+        // Before the metadata was restored the shard may have had leases, whose epochs are in the logs.
+        let first = CoordinatorEpoch(image.history().restore().map_or(0, |restore| restore.first_epoch));
+        return heir
+            .map(|heir| ShardLease { lease_epoch: first, ..next_lease(shard, None, heir, producer_ids) });
     };
     let owner = known.owner.filter(|id| image.coordinator(*id).is_some());
     Some(match (owner, heir) {
