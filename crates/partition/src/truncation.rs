@@ -42,6 +42,12 @@ impl TruncationRules {
         }
     }
 
+    /// Whether a log that ends in `last_epoch` is from before an election that may have lost some of it.
+    #[must_use]
+    pub fn is_overruled(&self, last_epoch: LeaderEpoch) -> bool {
+        self.unclean_epoch.max(self.unverified_epoch).is_some_and(|epoch| last_epoch < epoch)
+    }
+
     /// For records up to one of `last_epoch`. `is_committed`: some of them are below the follower's high watermark.
     #[must_use]
     pub fn decide(&self, last_epoch: LeaderEpoch, is_committed: bool) -> Truncation {
@@ -53,6 +59,9 @@ impl TruncationRules {
         } else if precedes(self.unverified_epoch) {
             // The high watermark of a follower that crashed lags, and this leader was never compared with it.
             if self.has_objected { Truncation::SetAside } else { Truncation::Refuse }
+        } else if self.unverified_epoch.is_some() {
+            // It may have led alone for long, and taken records with acks=1.
+            Truncation::SetAside
         } else {
             Truncation::Discard
         }
@@ -74,7 +83,7 @@ mod tests {
             (unclean, 4, [SetAside, SetAside]),
             (unclean, 5, [Discard, Refuse]),
             (unverified, 4, [Refuse, Refuse]),
-            (unverified, 5, [Discard, Refuse]),
+            (unverified, 5, [SetAside, Refuse]),
             (TruncationRules { has_objected: true, ..unverified }, 4, [SetAside, Refuse]),
         ] {
             let decided =

@@ -180,7 +180,7 @@ impl<D: Disk> Store<D> {
             if self.log.corrupt_ranges().is_empty() {
                 self.log.truncate_and_keep(start, now)?;
             }
-            return self.start_over(start, now).map(|()| true);
+            return self.restart_at(start, now).map(|()| true);
         }
         let Some(from) = refill_from(&self.log.corrupt_ranges(), self.log.log_end_offset(), in_sync) else {
             return Ok(false);
@@ -188,7 +188,7 @@ impl<D: Disk> Store<D> {
         // The others may have removed a tombstone that would be cut off here, and its value would stay.
         let is_compacted = self.log.config().cleanup_policy.compact && in_sync > 1;
         if from <= start || is_compacted {
-            self.start_over(start, now)?;
+            self.restart_at(start, now)?;
         } else {
             // With the last whole batch: a damaged one can't be found to cut at.
             self.cut_to(from.plus(-1), now)?;
@@ -206,7 +206,7 @@ impl<D: Disk> Store<D> {
 
     fn cut_to(&mut self, to: Offset, now: Timestamp) -> Result<(), FollowError> {
         if to < self.log.log_start_offset() {
-            return self.start_over(to, now);
+            return self.restart_at(to, now);
         }
         self.log.truncate_to(to, now)?;
         self.replica.truncated(self.log.log_end_offset());
@@ -216,6 +216,20 @@ impl<D: Disk> Store<D> {
 
     /// A follower drops all it has and goes on at `offset`, where its leader's log starts. Durable when it returns.
     pub fn start_over(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
+        // The leader can no longer tell which of them it never had. A damaged log cannot be cut everywhere.
+        if self.replica.truncation_rules.is_overruled(self.tip().leader_epoch)
+            && self.log.corrupt_ranges().is_empty()
+            && let Some(path) = self.log.truncate_and_keep(self.log.log_start_offset(), now)?
+        {
+            tracing::warn!(
+                path = %path.display(),
+                "the leader may have been elected without some of this log, so it is set aside; read it with `semel log read`"
+            );
+        }
+        self.restart_at(offset, now)
+    }
+
+    pub(crate) fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
         // Else a large copy of the keys might never be of use: the leader's retention goes on while it is made.
         let restarted = if self.has_imported_keys(offset) {
             self.log.start_over_with_keys(offset, now)
