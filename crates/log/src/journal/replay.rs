@@ -7,7 +7,7 @@ use std::{
 };
 
 use semel_env::{Disk, DiskFile, Open};
-use semel_model::{Offset, TopicId};
+use semel_model::{Offset, OffsetRange, TopicId};
 
 use super::{
     COMMIT_BYTES, FILES,
@@ -18,6 +18,8 @@ use crate::{
     error::{Doing, StorageError},
     log_dir::read_topic_id,
     names::{LOG, PartitionName, segment_file},
+    partition::{add_range, read_corrupt, write_corrupt},
+    scan::{Headers, Stop},
     survey::segments,
     truncate::read_truncated,
 };
@@ -245,6 +247,12 @@ impl<D: Disk> Logs<'_, D> {
         let file = match log.written.entry(extent.segment) {
             std::collections::btree_map::Entry::Occupied(open) => open.into_mut(),
             std::collections::btree_map::Entry::Vacant(vacant) => {
+                if extent.segment <= log.recovery_point
+                    && !log.segments.contains(&extent.segment)
+                    && let Some(before) = log.segments.range(..extent.segment).next_back()
+                {
+                    note_hole(self.disk, &log.path, *before, extent.segment)?;
+                }
                 vacant.insert(self.disk.open_cached(&path(), Open::Create).doing("open", &path())?)
             }
         };
@@ -284,6 +292,27 @@ impl<D: Disk> Logs<'_, D> {
         }
         self.disk.sync_files(&files).doing("sync the segments in", self.dir)
     }
+}
+
+/// Notes it as damage if the segment `before` does not reach the one at `base_offset`, which the replay makes. A start does not read
+/// what was synced, and would take the missing offsets for a gap.
+fn note_hole<D: Disk>(disk: &D, dir: &Path, before: Offset, base_offset: Offset) -> Result<(), StorageError> {
+    let path = segment_file(dir, before, LOG);
+    let file = disk.open(&path, Open::Read).doing("open", &path)?;
+    let size = u32::try_from(file.len().doing("read", &path)?).unwrap_or(u32::MAX);
+    let (mut headers, mut end) = (Headers::new(&file, 0, size), before);
+    loop {
+        match headers.next() {
+            Ok(Some((_, header))) => end = header.next_offset(),
+            Ok(None) | Err(Stop::Bad) => break,
+            Err(Stop::Io(cause)) => return Err(StorageError::new("read", &path, cause)),
+        }
+    }
+    let mut corrupt = read_corrupt(disk, dir)?.unwrap_or_default();
+    if end < base_offset && add_range(&mut corrupt, OffsetRange { start: end, end: base_offset }) {
+        write_corrupt(disk, dir, &corrupt)?;
+    }
+    Ok(())
 }
 
 /// Whether a file has something else at `position` than `bytes`, or what a crash leaves of them.
