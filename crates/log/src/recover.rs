@@ -812,7 +812,15 @@ impl<D: Disk> Opening<D> {
             }
         };
         let created = scanned.file.modified().map_or(self.now, |at| at.min(self.now));
-        let Indexed { tally, index, mut times } = scanned.indexed;
+        let Indexed { mut tally, index, mut times } = scanned.indexed;
+        // Only after a clean stop is the seal of the last segment known to be that of its last state.
+        let seal =
+            self.seals.of(base_offset).filter(|seal| !unclean && (seal.size, seal.end_offset) == (size, end));
+        if let Some(sealed) = seal.and_then(|seal| seal.batches)
+            && tally.digest.replace(sealed).is_some_and(|found| found != sealed)
+        {
+            self.note_corrupt(OffsetRange { start: base_offset, end });
+        }
         let (stored_index, stored_times) = scanned.stored;
         // A log that was closed properly ends its time index with an entry of its own.
         let last = tally.time_entry(times.last().copied());

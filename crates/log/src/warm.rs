@@ -262,6 +262,14 @@ impl<D: Disk> PartitionLog<D> {
                 }
             }
         }
+        let sealed =
+            self.seals.of(base_offset).filter(|seal| seal.size == size).and_then(|seal| seal.batches);
+        if sealed.zip(indexed.tally.digest).is_some_and(|(sealed, found)| sealed != found)
+            && !self.has_damage(base_offset, limit)
+        {
+            // It was not the indexes that were wrong. Which batches differ from those that were written can't be told.
+            self.note_corrupt(OffsetRange { start: base_offset, end: limit });
+        }
         indexed.finish();
         Ok(indexed)
     }
