@@ -65,7 +65,9 @@ class Operator:
     def restart(self, node: Node) -> None:
         """First on its repaired disk, and if that does not help, on a new one."""
         own = [fault for fault in self.faults if fault.node is node]
-        if not node.is_running() and (not own or any(fault.case.fault == ENOSPC for fault in own)):
+        # A controller's reserve is of no use if a file gets no space however much is free.
+        must_run = any(fault.case.fault == ENOSPC and (fault.volume or node.role != CONTROLLER) for fault in own)
+        if not node.is_running() and (not own or must_run):
             raise SweepError(f"{node.name} has ended{' on a full disk' if own else ''}: {node.last_words()}")
         stop([node])
         self.repair(node)

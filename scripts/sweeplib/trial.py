@@ -2,6 +2,7 @@
 import copy
 import dataclasses
 import itertools
+import re
 import shutil
 import time
 from pathlib import Path
@@ -98,8 +99,9 @@ class Trial:
 
     def inspect(self) -> None:
         for node in self.cluster.nodes:
-            if "panicked at" in (log := node.log.read_text(errors="replace")):
-                raise SweepError(f"{node.name} has panicked: {' '.join(log[log.index('panicked at'):].splitlines()[:2])}")
+            # sled panics on a store that it cannot open. Coordinators catch that, and delete their checkpoints.
+            if panic := re.search(r"panicked at (?!\S*/sled-).*\n.*", node.log.read_text(errors="replace")):
+                raise SweepError(f"{node.name} has panicked: {' '.join(panic[0].splitlines())}")
             if unknown := sorted(unknown_files(node.role, node.data)):
                 raise SweepError(f"{node.name} has files of a kind without cases: {unknown[:5]}")
 
