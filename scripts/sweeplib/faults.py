@@ -8,7 +8,7 @@ from . import disks
 from .cases import Case
 from .cluster import Node, SweepError
 from .history import DELETED, RESERVE, Snapshot
-from .kinds import DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, TRUNCATED, ZEROED
+from .kinds import DELETE, EIO, EMPTY, ENOSPC, FLIPS, OLDER, SNAPSHOT, TRUNCATED, ZEROED
 
 SECTOR = 512
 # A flip falls within so many bytes of its place.
@@ -92,7 +92,7 @@ class Fault:
         if self.case.fault == EMPTY:
             path.mkdir(exist_ok=True)
         elif self.case.fault == OLDER:
-            disks.copy(self.in_copy(self.snapshot.earlier[0], path), path)
+            disks.copy(self.in_copy(self.snapshot.earlier[int(self.case.kind.name == SNAPSHOT)], path), path)
 
     def put_names_back(self) -> None:
         for path in self.case.kind.files(self.folder()):

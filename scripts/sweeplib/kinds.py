@@ -35,7 +35,7 @@ class Kind:
     left_out: Reasons = dataclasses.field(default_factory=dict)
     # Whether it serves lookups, so that readers must also begin in the middle of the log.
     is_index: bool = False
-    # Whether it is one of Kafka's lists of offsets. None is made from another, so they are damaged in the same run.
+    # Whether it is one of a log directory's lists, such as Kafka's of offsets. None is made from another, so they are damaged in the same run.
     is_offset_list: bool = False
 
     def reason_against(self, fault: str, moment: str) -> str | None:
@@ -69,6 +69,9 @@ SEAL = without((*CONTENT, EIO, ENOSPC), "it is empty: its name is its content")
 READ_AT_RESTORE = without((*DAMAGE, EIO), "only a restore reads it, which finds the same after a stop", RUNNING)
 SAME_IO = without((EIO, ENOSPC), "logs do their I/O alike in every topic")
 
+# A log directory whose older version was copied while its broker ran. That of the others is from a clean stop.
+SNAPSHOT = "log-directory-snapshot"
+
 KINDS = [
     Kind("active-segment", BROKER, "*.log", EVENTS),
     Kind("closed-segment", BROKER, "*.log", EVENTS, is_last=False, left_out=NOT_WRITTEN),
@@ -90,6 +93,8 @@ KINDS = [
     Kind("deleted-topic-segment", BROKER, "*.log", DELETED, left_out=SAME_IO | READ_AT_RESTORE),
     Kind("deleted-topic-start", BROKER, "semel-set-aside", DELETED, left_out=IMMUTABLE | NOT_WRITTEN | READ_AT_RESTORE),
     Kind("deleted-topic-start-copy", BROKER, "semel-start-*", DELETED, left_out=SEAL | IMMUTABLE | READ_AT_RESTORE),
+    Kind("synced-ends", BROKER, "semel-synced", left_out=without((*CONTENT, DELETE, EIO), "a clean stop removes it", STOPPED)
+         | without(DAMAGE, "only a start after a crash reads it", RUNNING)),
     Kind("journal", BROKER, "semel-journal-[01]", left_out=without((*CONTENT, DELETE, EIO), "a clean stop removes it", STOPPED)
          | without(DAMAGE, "only a start after a crash reads it", RUNNING)),
     Kind("clean-shutdown", BROKER, ".kafka_cleanshutdown", left_out=without((*CONTENT, DELETE, EIO), "a start removes it", RUNNING, CUT)
@@ -100,10 +105,13 @@ KINDS = [
     Kind("high-watermarks", BROKER, "replication-offset-checkpoint", left_out=REPLACED, is_offset_list=True),
     Kind("cleaner-offsets", BROKER, "cleaner-offset-checkpoint", left_out=REPLACED, is_offset_list=True),
     Kind("metadata-index", BROKER, "metadata-index-checkpoint", left_out=REPLACED),
+    Kind("deleted-topic-ends", BROKER, "semel-ends", left_out=REPLACED | IMMUTABLE, is_offset_list=True),
+    Kind("retention-settings", BROKER, "semel-retention", left_out=REPLACED, is_offset_list=True),
     Kind("manifest", BROKER, "semel-checkpoint-[01]", left_out=READ_AT_START),
     Kind("broker-reserve", BROKER, "semel-reserve", left_out=RESERVE),
     Kind("broker-lock", BROKER, ".lock", left_out=LOCK),
     Kind("log-directory", BROKER, ""),
+    Kind(SNAPSHOT, BROKER, "", left_out=without((DELETE, EIO, ENOSPC, EMPTY), "that is a case of log-directory")),
     Kind("raft-log", CONTROLLER, "raft.log"),
     Kind("raft-synced", CONTROLLER, "raft.synced"),
     Kind("controller-reserve", CONTROLLER, "semel-reserve", left_out=RESERVE),

@@ -1,11 +1,14 @@
 //! One replica comes back with less than it had, and is the first to start.
 
 use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::batch::{Batch, batches};
 use semel_tests::cluster::Cluster;
+use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, wait};
 
@@ -51,9 +54,35 @@ fn with_silent_loss(timeout: (&str, &str)) -> Result<Cluster> {
     cluster.stop_broker(1)?;
     cluster.await_in_sync("t", 1)?;
     cluster.kill_broker(0)?;
-    File::options().write(true).open(segment(&cluster))?.set_len(half)?;
-    cluster.start_broker(0)?;
+    lose_silently(&mut cluster, half)?;
     Ok(cluster)
+}
+
+/// As if a power cut had taken the notes of the last syncs, and the disk had damaged just those writes.
+fn lose_silently(cluster: &mut Cluster, size: u64) -> Result<()> {
+    File::options().write(true).open(segment(cluster))?.set_len(size)?;
+    fs::remove_file(cluster.path("b1").join("semel-synced"))?;
+    cluster.start_broker(0).map(drop)
+}
+
+fn only_replica(settings: &[(&str, &str)]) -> Result<(Cluster, u64)> {
+    let cluster = Cluster::of(1, 1, settings)?;
+    cluster.create_topic("t", 1, 1)?;
+    produce(&cluster, 0, "a")?;
+    let first = fs::metadata(segment(&cluster))?.len();
+    Ok((cluster, first))
+}
+
+/// The values that an election has cut off the log in this directory.
+fn set_aside(cluster: &Cluster, directory: &str) -> Result<String> {
+    let mut entries = fs::read_dir(cluster.path(directory))?
+        .flatten()
+        .map(|entry| entry.path().to_string_lossy().into_owned());
+    let aside = entries.find(|path| path.ends_with("-truncated")).context("nothing was set aside")?;
+    let value = |line| {
+        Ok(serde_json::from_str::<serde_json::Value>(line)?["value"].as_str().context("a value")?.to_owned())
+    };
+    cluster.semel(30, &["log", "read", &aside, "--json"])?.ok()?.lines().map(value).collect()
 }
 
 fn await_cause(cluster: &Cluster, kind: &str) -> Result<()> {
@@ -113,14 +142,7 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
     cluster.await_in_sync("t", 2)?;
     cluster.await_same_bytes("t", 0)?;
     assert_eq!(values(&cluster)?, "abcxy");
-    let mut entries =
-        fs::read_dir(cluster.path("b2"))?.flatten().map(|entry| entry.path().to_string_lossy().into_owned());
-    let aside = entries.find(|path| path.ends_with("-truncated")).context("nothing was set aside")?;
-    let read = cluster.semel(30, &["log", "read", &aside, "--json"])?.ok()?;
-    let value = |line| {
-        Ok(serde_json::from_str::<serde_json::Value>(line)?["value"].as_str().context("a value")?.to_owned())
-    };
-    assert_eq!(read.lines().map(value).collect::<Result<String>>()?, "def");
+    assert_eq!(set_aside(&cluster, "b2")?, "def");
     Ok(())
 }
 
@@ -151,5 +173,121 @@ fn the_only_replica_waits_for_its_disk_or_for_an_operator() -> Result<()> {
         Ok(cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok().ok())
     })?;
     assert_eq!(produce(&cluster, 0, "c")?, 0);
+    Ok(())
+}
+
+#[test]
+fn committed_records_outrank_what_a_lone_leader_took_with_acks_1() -> Result<()> {
+    let timeout = ("semel.unclean.recovery.timeout.ms", "0");
+    let (mut cluster, half) = written(&[timeout, NO_CHECKPOINTS, ("semel.journal.bytes", "0")])?;
+    cluster.semel(30, &["topic", "alter", "t", "--set", "min.insync.replicas=2"])?.ok()?;
+    cluster.kill_broker(1)?;
+    cluster.await_in_sync("t", 1)?;
+    cluster.kill_broker(0)?;
+    lose_silently(&mut cluster, half)?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]);
+    wait::until("a record with acks=1", LIMIT, || {
+        let (error, _) = Client::open(cluster.kafka_of(0))?.produce_acked(9, 1, None, "t", 0, &batch)?;
+        Ok((error.code() == code::NONE).then_some(()))
+    })?;
+    cluster.start_broker(1)?;
+    cluster.await_in_sync("t", 2)?;
+    assert_eq!(values(&cluster)?, "abcdef");
+    assert_eq!(set_aside(&cluster, "b1")?, "x");
+    Ok(())
+}
+
+#[test]
+fn the_only_replica_reports_a_last_write_that_is_gone_also_after_a_time_in_the_trash() -> Result<()> {
+    let (mut cluster, first) = only_replica(&[NO_CHECKPOINTS])?;
+    produce(&cluster, 0, "b")?;
+    cluster.kill_broker(0)?;
+    File::options().write(true).open(segment(&cluster))?.set_len(first)?;
+    cluster.start_broker(0)?;
+    await_cause(&cluster, "election_needed")?;
+    cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+    // It fails, as the partition gets no leader.
+    cluster.semel(3, &["topic", "restore", "t"])?;
+    await_cause(&cluster, "election_needed")
+}
+
+#[test]
+fn a_snapshot_of_a_running_broker_is_recognised() -> Result<()> {
+    let (mut cluster, _) = only_replica(&[NO_CHECKPOINTS])?;
+    let (disk, snapshot) = (cluster.path("b1"), cluster.path("snapshot"));
+    // A file may go while it is copied.
+    wait::until("a copy", LIMIT, || {
+        Ok(Command::new("cp").arg("-aT").args([&disk, &snapshot]).status()?.success().then_some(()))
+    })?;
+    produce(&cluster, 0, "b")?;
+    cluster.stop_broker(0)?;
+    fs::remove_dir_all(&disk)?;
+    fs::rename(&snapshot, &disk)?;
+    cluster.start_broker(0)?;
+    await_cause(&cluster, "election_needed")
+}
+
+#[test]
+fn a_log_that_is_lost_in_the_trash_is_reported() -> Result<()> {
+    for is_removed in [false, true] {
+        let (mut cluster, first) = only_replica(&[])?;
+        produce(&cluster, 0, "b")?;
+        cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+        let trashed = wait::until("the trash", LIMIT, || {
+            let mut paths = fs::read_dir(cluster.path("b1"))?.flatten().map(|entry| entry.path());
+            Ok(paths.find(|path| path.to_string_lossy().ends_with("-trashed")))
+        })?;
+        cluster.stop_broker(0)?;
+        if is_removed {
+            fs::remove_dir_all(trashed)?;
+        } else {
+            File::options().write(true).open(trashed.join("00000000000000000000.log"))?.set_len(first)?;
+        }
+        cluster.start_broker(0)?;
+        cluster.semel(3, &["topic", "restore", "t"])?;
+        await_cause(&cluster, "election_needed")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_damaged_replica_neither_leads_nor_is_all_that_stays() -> Result<()> {
+    let (cluster, half) = written(&[("semel.log.scrub.interval.ms", "1")])?;
+    File::options().write(true).open(segment(&cluster))?.write_all_at(b"!", half - 2)?;
+    wait::until("broker 2 to lead", LIMIT, || Ok((cluster.leader_of("t", 0).ok() == Some(1)).then_some(())))?;
+    cluster.await_in_sync("t", 2)?;
+    wait::until("the refusal of an election", LIMIT, || {
+        let elected = cluster.semel(30, &["topic", "elect-leaders", "t"])?;
+        Ok(format!("{}{}", elected.stdout, elected.stderr).contains("is damaged").then_some(()))
+    })?;
+    let lowered = cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?;
+    ensure!(lowered.stderr.contains("only damaged logs"), "{}{}", lowered.stdout, lowered.stderr);
+    assert_eq!(values(&cluster)?, "abcdef");
+
+    // The runbook, where there is no other broker to move to.
+    for (replicas, count) in [("2", 1), ("1,2", 2)] {
+        cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", replicas])?.ok()?;
+        cluster.await_in_sync("t", count)?;
+    }
+    cluster.await_same_bytes("t", 0)?;
+    assert_eq!(values(&cluster)?, "abcdef");
+    Ok(())
+}
+
+#[test]
+fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start() -> Result<()> {
+    let (mut cluster, _) = written(&[])?;
+    cluster.stop_broker(1)?;
+    produce(&cluster, 0, "g")?;
+    cluster.stop_broker(0)?;
+    cluster.start_broker(1)?;
+    wait::until("the election", LIMIT, || {
+        Ok(cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok().ok())
+    })?;
+    ["x", "y", "z"].iter().try_for_each(|value| produce(&cluster, 1, value).map(drop))?;
+    cluster.semel(30, &["topic", "delete-records", "t", "--all-partitions", "--before", "8"])?.ok()?;
+    cluster.start_broker(0)?;
+    cluster.await_in_sync("t", 2)?;
+    assert_eq!(set_aside(&cluster, "b1")?, "abcdefg");
     Ok(())
 }

@@ -137,6 +137,29 @@ fn long_replicas_that_are_all_full_serve_reads_and_free_space() -> Result<()> {
     [FileSystem::Ext4, FileSystem::Xfs, FileSystem::Btrfs].into_iter().try_for_each(all_replicas)
 }
 
+/// The leader's only segment ends in a batch that is not committed, as its follower has no space for it.
+#[test]
+fn retention_frees_a_full_follower_that_holds_a_write_up() -> Result<()> {
+    let mut cluster =
+        Cluster::planned(Programs::default(), [1, 2, 0], &[("replica.lag.time.max.ms", "2000")])?;
+    let Some(disk) = SmallDisk::mount_as(&cluster.path("b2"), FileSystem::Ext4)? else { return Ok(()) };
+    cluster.start_nodes(&cluster.nodes())?;
+    let (kafka, grpc) = (cluster.kafka_of(0), cluster.grpc_of(0));
+    semel(grpc, "topic create bulk --assign 0=1,2 --set min.insync.replicas=2")?;
+    cluster.await_in_sync("bulk", 2)?;
+    write_bulk(kafka, "bulk")?;
+    disk.fill()?;
+    let batch = Batch::of(clock::unix_ms() - 3 * DAY_MS, &[(None, Some(&vec![b'x'; 900 << 10]))]);
+    for _ in 0..6 {
+        semel_tests::typed::Client::open(kafka)?.produce_acked(9, 1, None, "bulk", 0, &batch)?;
+    }
+    cluster.await_in_sync("bulk", 1)?;
+    apply(grpc, RETENTION, "bulk")?;
+    cluster.await_in_sync("bulk", 2)?;
+    await_code(kafka, "bulk", 0, 1, code::NONE)?;
+    cluster.halt()
+}
+
 /// A controller and both coordinators, each with a disk of its own.
 fn other_roles(kind: FileSystem) -> Result<()> {
     let mut cluster = Cluster::planned(Programs::default(), [1, 1, 1], &SHARDS)?;

@@ -221,3 +221,28 @@ fn a_cluster_goes_on_from_one_controller() -> Result<()> {
     load.finish()?.check(&cluster.addresses())?;
     cluster.stop()
 }
+
+#[test]
+fn a_purge_in_a_backup_removes_no_log_that_was_in_use() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    cluster.semel(30, &["topic", "create", "back", "--assign", "0=1"])?.ok()?;
+    write(&cluster, "back")?;
+    cluster.stop_broker(1)?;
+    cluster.semel(30, &["topic", "delete", "back"])?.ok()?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    cluster.semel(30, &["topic", "restore", "back"])?.ok()?;
+    write(&cluster, "back")?;
+    cluster.stop_broker(0)?;
+    // Without the flag. The second broker has nothing to recognise the backup by.
+    restore(&mut cluster, &backup)?;
+    cluster.start_controller(0)?;
+    cluster.start_broker(1)?;
+    cluster.semel(30, &["topic", "purge", "back"])?.ok()?;
+    cluster.kill_controller(0)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_controller(0)?;
+    cluster.start_broker(0)?;
+    assert_eq!(folders(&cluster, "back")?, ["stray"]);
+    Ok(())
+}

@@ -138,3 +138,28 @@ fn a_leader_learns_of_damage_from_the_follower_that_it_feeds() -> Result<()> {
     cluster.await_in_sync("t", 4)?;
     cluster.stop()
 }
+
+#[test]
+fn an_offset_that_is_flipped_into_a_gap_of_a_compacted_log_is_not_served() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[("log.cleaner.backoff.ms", "50")])?;
+    let create = "topic create t --set cleanup.policy=compact --set segment.ms=1000 --set min.cleanable.dirty.ratio=0.001";
+    cluster.semel(30, &create.split(' ').collect::<Vec<_>>())?.ok()?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    let now = clock::unix_ms();
+    // The last one closes the segment.
+    for (key, age) in ["a", "x", "x", "x", "x"].map(|key| (key, 60_000)).into_iter().chain([("z", 0)]) {
+        let batch = Batch::of(now - age, &[(Some(key.as_bytes()), Some(b"v"))]).encode();
+        ensure!(conn.produce("t", 0, &batch)?.code == code::NONE);
+    }
+    wait::until("compaction", LIMIT, || Ok((batches(&conn.read_all("t", 0)?).count() == 3).then_some(())))?;
+    cluster.stop_broker(0)?;
+    let segment =
+        File::options().write(true).open(cluster.path("b1").join("t-0/00000000000000000000.log"))?;
+    segment.write_all_at(&[2], 7)?;
+    cluster.start_broker(0)?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    ensure!(conn.read_all("t", 0).is_err(), "offset 0 was served as 2");
+    Ok(())
+}

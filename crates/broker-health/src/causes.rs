@@ -179,6 +179,12 @@ impl Diagnosis<'_> {
         own: &DescribeQuorumResponse,
         leader: Option<&DescribeQuorumResponse>,
     ) -> ControllerState {
+        if own.disk_full {
+            let message =
+                "the disk is full; the controller works from its reserve, and stops when that is used up";
+            let remedy = "grow the volume, or remove other files from it; no restart is needed";
+            self.add(Kind { remedy, ..kind::DISK_FULL }, subject, message.to_owned(), None);
+        }
         if own.refilling {
             let message = "its log is new or was lost; it does not vote until the others have refilled it";
             self.add(kind::CONTROLLER_REFILLING, subject, message.to_owned(), None);

@@ -81,7 +81,7 @@ fn without_reports(image: &ClusterImage, id: TopicPartition, state: &Partition) 
 }
 
 fn is_online(image: &ClusterImage, id: TopicPartition, broker: BrokerId) -> bool {
-    image.is_alive(broker) && !image.is_offline(id, broker)
+    image.is_online(id, broker)
 }
 
 fn replica(image: &ClusterImage, id: TopicPartition, state: &Partition, broker: BrokerId) -> ReplicaRecovery {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use semel_metadata::Broker;
+use semel_metadata::ClusterImage;
 use semel_metadata::config::{StaticConfigs, broker::BROKER_SESSION_TIMEOUT_MS};
 use semel_metadata::read_index::READ_INDEX_TIMEOUT;
 use semel_model::BrokerId;
@@ -69,12 +69,12 @@ impl Membership {
         register(self.id, &self.controller, &self.registration, identity, stop).await
     }
 
-    /// This broker's last registration, before it registers again. Waits for controllers that it may follow.
+    /// The metadata that has this broker's last registration, before it registers again. Waits for controllers that it may follow.
     #[doc(hidden)]
-    pub async fn last_registration(&self, cluster_id: &str) -> Option<Broker> {
+    pub async fn last_registration(&self, cluster_id: &str) -> Option<ClusterImage> {
         until_not_behind(&self.controller, &self.registration, cluster_id).await;
         let mut watcher = MetadataWatcher::new(self.controller.clone());
-        tokio::time::timeout(LAST_REGISTRATION_TIMEOUT, watcher.next()).await.ok()?.broker(self.id).cloned()
+        tokio::time::timeout(LAST_REGISTRATION_TIMEOUT, watcher.next()).await.ok()
     }
 
     /// Waits until the controller has unfenced this broker epoch and the image here shows it.

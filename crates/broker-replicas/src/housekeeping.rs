@@ -24,7 +24,7 @@ use crate::{
     topic_settings::Durability,
 };
 
-/// How long the thread sleeps at the most: the resolution of `flush.ms`.
+/// How long the thread sleeps at the most: the resolution of `flush.ms`, and how long the note of a sync may be lost in a power cut.
 const TICK: Duration = Duration::from_millis(200);
 /// How much longer than the longest transaction one may be open before it counts as forgotten, in milliseconds; as Kafka's.
 const LATE_TRANSACTION: i64 = 300_000;
@@ -37,7 +37,7 @@ const REMOVAL: Duration = Duration::from_secs(1);
 
 /// How often a directory's reserve is refilled, and a full disk is tested.
 const SPACE: Duration = Duration::from_secs(1);
-/// How often retention runs where a follower is offline: its disk may be full, and it deletes only what its leader has.
+/// How often retention runs where a follower's disk may be full: it deletes only what its leader has.
 const RETENTION_FOR_FOLLOWERS: Duration = Duration::from_secs(5);
 
 /// Few enough that the journal's commits hardly notice them.
@@ -150,6 +150,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         if calls.stop {
             return;
         }
+        directory.dir.sync_notes();
         let (now, wall) = (partitions.clock.monotonic(), partitions.clock.now());
         let space = directory.dir.space().ok();
         *directory.space.lock() = space;
@@ -165,6 +166,7 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             // Whatever the durability: a closed segment is synced some time, so that a crash never costs the reading
             // of more than the last one.
             for partition in partitions.all_in(directory) {
+                partition.age_appends(now);
                 let behind = partition
                     .tend(|_, log| log.segments().last().is_some_and(|active| log.flushed_end() < active));
                 if behind == Some(true) {
@@ -189,8 +191,9 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
             // Retention may roll, and write a snapshot of producers from a state that is broken.
             for partition in partitions.all_in(directory).iter().filter(|partition| !partition.is_offline()) {
-                if is_due || partitions.has_offline_follower(partition.id) {
-                    enforce_retention(partition, wall, late, metrics);
+                let may_be_awaited = partitions.may_have_full_follower(partition);
+                if is_due || may_be_awaited {
+                    enforce_retention(partition, wall, late, may_be_awaited, metrics);
                 }
             }
         }
@@ -253,7 +256,13 @@ fn flush_by_time(partition: &Arc<Partition>, now: Timestamp) {
     }
 }
 
-fn enforce_retention(partition: &Partition, now: Timestamp, late: Millis, metrics: &PartitionMetrics) {
+fn enforce_retention(
+    partition: &Partition,
+    now: Timestamp,
+    late: Millis,
+    may_be_awaited: bool,
+    metrics: &PartitionMetrics,
+) {
     let directory = partition.directory();
     let outcome = partition.tend(|replica, log| {
         let bound = match replica.role() {
@@ -262,28 +271,36 @@ fn enforce_retention(partition: &Partition, now: Timestamp, late: Millis, metric
             RoleKind::Unassigned | RoleKind::Leader | RoleKind::Offline => replica.retention_bound(now, late),
         };
         let producers = || replica.snapshot_producers();
-        let outcome = directory.reserve().cover(|| match directory.is_full() {
-            true => log.free_space(now, bound, &producers),
-            false => log.enforce_retention(now, bound, &producers),
+        let start = log.log_start_offset();
+        let outcome = directory.reserve().cover(|| {
+            if may_be_awaited && bound == replica.high_watermark() {
+                log.expire_before(now, bound)?;
+            }
+            match directory.is_full() {
+                true => log.free_space(now, bound, &producers),
+                false => log.enforce_retention(now, bound, &producers),
+            }
         });
         let log_start_offset = log.log_start_offset();
         replica.log_start_moved(log_start_offset);
-        (outcome, log_start_offset)
+        (outcome, start, log_start_offset)
     });
-    let Some(outcome) = outcome else { return };
+    let Some((outcome, start, log_start_offset)) = outcome else { return };
     match outcome {
-        (Ok(deleted), log_start_offset) => {
+        Ok(deleted) => {
             if deleted.segments > 0 {
                 metrics.deleted_bytes.inc_by(deleted.bytes);
                 tracing::info!(
                     partition = partition.name(), segments = deleted.segments, bytes = deleted.bytes, %log_start_offset,
                     "deleted old segments"
                 );
+            }
+            if deleted.segments > 0 || log_start_offset > start {
                 partition.log_start_moved();
             }
         }
-        (Err(RetentionError::Storage(error)), _) => directory.trouble(&error),
-        (Err(error), _) => {
+        Err(RetentionError::Storage(error)) => directory.trouble(&error),
+        Err(error) => {
             tracing::warn!(
                 partition = partition.name(),
                 error = one_line(&error),

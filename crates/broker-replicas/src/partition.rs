@@ -110,6 +110,8 @@ struct State {
     duplicates_dropped: u64,
     starts: deleted::DurableStarts,
     lowest_fetch: verified::LowestFetch,
+    recent: verified::RecentAppends,
+    checked: verified::CheckedSegments,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -155,16 +157,18 @@ impl Partition {
             is_broken: AtomicBool::new(false),
             reports: Arc::default(),
             metrics,
-            clock,
             state: Mutex::new(State {
+                recent: verified::RecentAppends::new(store.log.log_end_offset(), clock.monotonic()),
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
+                checked: verified::CheckedSegments::default(),
                 lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,
                 retired: false,
             }),
+            clock,
         }
     }
 
@@ -218,10 +222,12 @@ impl Partition {
             let mut state = self.lock_untimed();
             let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
             let Some(slice) = &read.slice else { return Ok(read) };
-            let check = self.check_due(&mut state, slice);
+            let (check, segment) = (self.check_due(&mut state, slice), self.segment_due(&state, slice));
             drop(state);
             page_in(slice);
-            if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))? {
+            if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
+                && segment.map_or(Ok(true), |base| self.is_segment_intact(base))?
+            {
                 return Ok(read);
             }
         }

@@ -12,6 +12,7 @@ mod keys;
 mod offline;
 mod open;
 mod removal;
+mod retention;
 
 pub use self::describe::{DirectoryInfo, ReplicaInfo};
 
@@ -32,7 +33,7 @@ use semel_broker_membership::{LiveSettings, Membership, MetadataCache, Registrat
 use semel_env::{Clock, Entropy, RealDisk};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{LogDir, LogDirError, Opened, PartitionName};
-use semel_metadata::{ClusterImage, Topic};
+use semel_metadata::{ClusterImage, Topic, retention::Retentions};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use self::{hosted::Hosted, keys::KeyIndexes};
@@ -97,6 +98,7 @@ pub struct Partitions {
     damaged: AtomicUsize,
     /// When the directories' own files were last looked through, on the monotonic clock.
     swept_at: Mutex<Option<Duration>>,
+    retentions: Mutex<Retentions>,
     batch_bytes_max: AtomicUsize,
     /// Whether a topic here has had `semel.durability=interval` since the start.
     pub(crate) syncs_by_time: AtomicBool,
@@ -144,8 +146,10 @@ impl Partitions {
     pub fn new(membership: &Membership, parts: Parts) -> std::io::Result<Self> {
         let attention = Arc::new(Attention::default());
         let mut found = BTreeMap::new();
-        let mut directories = Vec::new();
+        let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
+            dir.note_syncs();
+            retentions.merge(&dir.retention().unwrap_or_default());
             let health = Arc::new(DiskMonitor::default());
             let flusher =
                 Flusher::start(number, dir.journal().clone(), health.clone(), parts.metrics.clone())?;
@@ -189,6 +193,7 @@ impl Partitions {
             stepped_out: Mutex::default(),
             damaged: AtomicUsize::new(0),
             swept_at: Mutex::default(),
+            retentions: Mutex::new(retentions),
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),
         })
@@ -247,13 +252,18 @@ impl Partitions {
         self.metadata.image().replica_count(self.me)
     }
 
-    /// Whether this broker leads a partition of which a running broker has taken its replica offline, as one with a full disk does.
-    pub(crate) fn has_offline_follower(&self, id: TopicPartition) -> bool {
-        let image = self.metadata.image();
-        image.partition(id).is_some_and(|state| {
-            let is_offline = |broker: &BrokerId| image.is_alive(*broker) && image.is_offline(id, *broker);
-            state.leader == Some(self.me) && state.replicas.iter().any(is_offline)
-        })
+    /// Whether this replica leads, and a follower on a running broker is offline, or holds up records as the last that is needed.
+    pub(crate) fn may_have_full_follower(&self, partition: &Partition) -> bool {
+        let (image, id) = (self.metadata.image(), partition.id);
+        let Some(state) = image.partition(id).filter(|state| state.leader == Some(self.me)) else {
+            return false;
+        };
+        let is_held_up = || {
+            let marks = partition.watermarks();
+            state.isr.len() < partition.min_insync_replicas() && marks.high_watermark < marks.log_end_offset
+        };
+        let mut running = state.replicas.iter().copied().filter(|broker| image.is_alive(*broker));
+        running.any(|broker| image.is_offline(id, broker) || !state.isr.contains(&broker) && is_held_up())
     }
 
     /// Every open partition.

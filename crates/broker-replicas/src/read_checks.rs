@@ -1,4 +1,4 @@
-//! The budgets for checking what consumers fetch against its checksums.
+//! The budgets for checking the recent records that consumers fetch against its checksums.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

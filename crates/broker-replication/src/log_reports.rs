@@ -9,7 +9,7 @@ use semel_partition::DueReports;
 use semel_proto::{
     internal::v1::{
         ReportLogsRequest,
-        report_logs_request::{Log, Refusal},
+        report_logs_request::{Damage, Log, Refusal},
     },
     metadata::topic_id_bytes,
 };
@@ -52,9 +52,19 @@ async fn send(membership: &Membership, epoch: BrokerEpoch, due: DueReports) {
         leader_epoch: leader_epoch.get(),
         objection: Some((*objection).into()),
     });
+    let damage = due.damage.iter().map(|&(id, damaged)| Damage {
+        topic_id: topic_id_bytes(id.topic),
+        partition: id.partition.get(),
+        damaged,
+    });
     let (broker_id, broker_epoch) = (membership.id.get(), epoch.get());
-    let request =
-        ReportLogsRequest { broker_id, broker_epoch, logs: logs.collect(), refusals: refusals.collect() };
+    let request = ReportLogsRequest {
+        broker_id,
+        broker_epoch,
+        logs: logs.collect(),
+        refusals: refusals.collect(),
+        damage: damage.collect(),
+    };
     let asked = membership.controller.call(ATTEMPT, Repeat::Safe, |mut client| {
         let request = request.clone();
         async move { client.report_logs(request).await }

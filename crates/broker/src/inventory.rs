@@ -1,12 +1,16 @@
-//! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it.
+//! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it, and
+//! which topic settings it knows better.
 
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Partitions;
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_proto::{
-    internal::v1::{ReportInventoryRequest, report_inventory_request::Log},
+    internal::v1::{
+        ReportInventoryRequest,
+        report_inventory_request::{Log, Setting},
+    },
     metadata::topic_id_bytes,
 };
 use semel_service::controllers::RECONNECT_PAUSE;
@@ -37,14 +41,29 @@ async fn send(
     image: Arc<ClusterImage>,
 ) -> anyhow::Result<()> {
     let restore_index = image.history().restore().map_or(0, |restore| restore.index.get());
+    let mut settings = Vec::new();
+    for (topic, name, value) in partitions.lost_settings(&image) {
+        tracing::warn!(
+            topic = image.topic(topic).map(|topic| topic.name.as_str()),
+            setting = name,
+            value,
+            "the restored metadata would remove more records than this topic's last setting, which is set again"
+        );
+        settings.push(Setting { topic_id: topic_id_bytes(topic), name: name.to_owned(), value });
+    }
     let logs = tokio::task::spawn_blocking(move || partitions.unassigned_logs(&image)).await??;
     let request = ReportInventoryRequest {
         broker_id: membership.id.get(),
         broker_epoch: membership.registration.epoch().get(),
         restore_index,
+        settings,
         logs: logs
             .iter()
-            .map(|id| Log { topic_id: topic_id_bytes(id.topic), partition: id.partition.get() })
+            .map(|(id, kind)| Log {
+                topic_id: topic_id_bytes(id.topic),
+                partition: id.partition.get(),
+                topic_name: kind.map_or("", CoordinatorKind::topic).to_owned(),
+            })
             .collect(),
     };
     Ok(membership.controller.report_inventory(request).await?)

@@ -60,9 +60,9 @@ async fn register(
         membership.registration.saw_metadata(seen.index);
         membership.controller.remember(&identity.cluster_id, seen);
     }
-    if dirs.opened.iter().any(|(dir, found)| dir.had_manifest() && found.broker_epoch.is_some()) {
+    if dirs.opened.iter().any(|(dir, _)| dir.had_manifest()) {
         let last = stop.run_until_cancelled(membership.last_registration(&identity.cluster_id)).await;
-        last.ok_or(StartError::Stopped)?.inspect(|last| dirs.mark_older_copies(last));
+        last.ok_or(StartError::Stopped)?.inspect(|last| dirs.mark_older_copies(membership.id, last));
     }
     identity.cluster_id = membership.register(identity, stop).await.map_err(|error| match error {
         NotRegistered::Stopped => StartError::Stopped,

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    checkpoint_reports,
     error::StartError,
     kafka_listener::KafkaListeners,
     log_dirs::{LogDirs, mark_again},
@@ -89,6 +90,8 @@ impl Layers {
         });
         let inventory = crate::inventory::report(membership.clone(), partitions.clone());
         tasks.spawn_critical("inventory", &stop, stop.clone().run_until_cancelled_owned(inventory));
+        let reports = checkpoint_reports::report(membership.clone(), partitions.clone());
+        tasks.spawn_critical("checkpoint reports", &stop, stop.clone().run_until_cancelled_owned(reports));
         Ok(Self {
             membership,
             partitions,
@@ -112,7 +115,8 @@ impl Layers {
         }
         // Without a bound: a log that is being recovered must not be closed, nor its directory be marked as cleanly shut down.
         drop(self.metadata_task.await);
-        let Self { membership, partitions, clean_marks, .. } = self;
+        let (membership, partitions, clean_marks) =
+            (self.membership.clone(), self.partitions.clone(), self.clean_marks);
         let closed = tokio::task::spawn_blocking(move || {
             if let Some(maintenance) = maintenance {
                 maintenance.stop();
@@ -130,6 +134,7 @@ impl Layers {
         if closed.await.is_err() {
             tracing::error!("closing the logs had panicked");
         }
+        checkpoint_reports::report_last(&self.membership, &self.partitions).await;
     }
 }
 

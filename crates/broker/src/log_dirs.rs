@@ -6,7 +6,8 @@ use bytes::Bytes;
 use semel_broker_replicas::UnusableDir;
 use semel_env::{Entropy, RealDisk, Reserve};
 use semel_log::{DirectoryId, Identity, LogDir, LogDirError, Opened, survey::KAFKA_METADATA};
-use semel_model::{BrokerEpoch, causes::one_line};
+use semel_metadata::ClusterImage;
+use semel_model::{BrokerEpoch, BrokerId, causes::one_line};
 
 use crate::{config::Config, error::StartError};
 
@@ -118,14 +119,19 @@ impl LogDirs {
         }
     }
 
-    /// Marks the logs of each directory as incomplete that was in use after the clean shutdown that it shows: it is an older copy.
-    pub(crate) fn mark_older_copies(&self, last: &semel_metadata::Broker) {
-        for (dir, found) in &self.opened {
-            let was_in_use = last.directories.iter().any(|id| id.0 == dir.meta().directory_id.to_bytes());
-            if was_in_use && found.broker_epoch.is_some_and(|closed_by| closed_by < last.epoch) {
+    /// Marks the logs of each directory as incomplete that is an older copy: it was in use after the clean shutdown that it shows,
+    /// or has reported a later checkpoint than it has.
+    pub(crate) fn mark_older_copies(&self, me: BrokerId, image: &ClusterImage) {
+        let Some(last) = image.broker(me) else { return };
+        for (dir, found) in self.opened.iter().filter(|(dir, _)| dir.had_manifest()) {
+            let id = semel_metadata::DirectoryId(dir.meta().directory_id.to_bytes());
+            let reported = image.history().checkpoints(me).and_then(|known| known.sequences.get(&id));
+            let was_reopened = last.directories.contains(&id)
+                && found.broker_epoch.is_some_and(|closed_by| closed_by < last.epoch);
+            if was_reopened || reported.is_some_and(|reported| dir.found_sequence() < *reported) {
                 tracing::error!(
                     directory = %dir.path().display(),
-                    "this log directory is an older copy: the broker has run since it was closed, so its logs may lack records"
+                    "this log directory is an older copy: the broker has used it since, so its logs may lack records"
                 );
                 if let Err(error) = Reserve::of(dir.path()).cover(|| dir.mark_logs_incomplete()) {
                     dir.fail(&error);

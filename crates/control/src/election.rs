@@ -128,7 +128,7 @@ fn min_insync_replicas(image: &ClusterImage, topic: &Topic) -> usize {
 ///   committed record. If none of it can lead, an eligible leader replica becomes the ISR; failing that one that is about
 ///   to stop leads on; and where the topic allows it, any replica that lives.
 /// - A reassignment ends as soon as the new replicas are in sync (KIP-455), if the target does not need a copy that would go.
-/// - The leader stays if it may; else the first assigned replica in the ISR leads.
+/// - The leader stays if it may; else the first assigned replica in the ISR leads. One that is damaged comes last.
 /// - Whoever leaves an ISR that is too small for the high watermark to move goes to the ELR.
 /// - The leader epoch rises with another leader, and when a replica is taken away. That one deletes its log when it hears of
 ///   it, however late: were it assigned again meanwhile, what it says of the doomed log must not bring it into the ISR.
@@ -140,8 +140,10 @@ fn settled(
     draft: Draft,
 ) -> Option<(Partition, Risk)> {
     let Draft { state: mut next, election, lost } = draft;
-    let lives = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+    let lives = |broker: &BrokerId| image.is_online(id, *broker);
     let may_lead = |broker: &BrokerId| is_eligible(image, *broker) && lives(broker);
+
+    let is_intact = |broker: &BrokerId| !image.is_damaged(id, *broker);
 
     let is_unclean = rules.unclean || election == Election::Unclean;
     let InSync { mut isr, may_lead: is_led, risk } = if !image.elects_by_reports(id, &next) {
@@ -192,7 +194,9 @@ fn settled(
         let without = |those: &[BrokerId]| complete.iter().filter(|broker| !those.contains(broker)).count();
         let keeps_copies =
             without(&next.removing_replicas) >= without(&next.adding_replicas).min(target.len());
-        if is_led && has_arrived && are_enough && keeps_copies && staying.iter().any(may_lead) {
+        let keeps_intact = staying.iter().any(is_intact) || !isr.iter().any(is_intact);
+        if is_led && has_arrived && are_enough && keeps_copies && keeps_intact && staying.iter().any(may_lead)
+        {
             isr = staying;
             next.replicas = target.into();
             next.adding_replicas = [].into();
@@ -203,7 +207,8 @@ fn settled(
     let preferred = next.replicas.first().copied().filter(|_| election == Election::Preferred);
     let in_order = || preferred.into_iter().chain(current.leader).chain(next.replicas.iter().copied());
     let leader = in_order()
-        .find(|broker| isr.contains(broker) && may_lead(broker))
+        .find(|broker| isr.contains(broker) && may_lead(broker) && is_intact(broker))
+        .or_else(|| in_order().find(|broker| isr.contains(broker) && may_lead(broker)))
         .or_else(|| in_order().find(|broker| isr.contains(broker) && lives(broker)))
         .filter(|_| is_led);
 
@@ -236,8 +241,7 @@ fn by_reports(
     let candidate = assessment.candidate?;
     // An unclean election does not wait for brokers that are down, but one that runs may have the longest log.
     let may_force = || {
-        let is_about_to_report =
-            |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+        let is_about_to_report = |broker: &BrokerId| image.is_online(id, *broker);
         let has_timed_out =
             image.log_reports(id).any(|(broker, one)| broker == candidate && one.has_timed_out);
         (rules.unclean || election == Election::Unclean)

@@ -127,6 +127,9 @@ pub enum Request {
     /// The logs that a broker holds and that restored metadata does not assign to it.
     #[doc(hidden)]
     ReportInventory(ReportInventory),
+    /// The checkpoints that a broker's log directories have stored.
+    #[doc(hidden)]
+    ReportCheckpoints(semel_metadata::history::Checkpoints),
 }
 
 /// What the controller answers, variant for variant.
@@ -200,6 +203,7 @@ impl StateMachine for Control {
             Request::BeginLeadership(request) => Ok(self.begin_leadership(ctx, request)),
             Request::NoteSeen(seen) => Ok(self.note_seen(ctx, &seen)),
             Request::ReportInventory(request) => self.report_inventory(ctx, &request),
+            Request::ReportCheckpoints(stored) => self.report_checkpoints(ctx, stored),
             Request::ReportLogs(request) => self.report_logs(ctx, request),
             Request::UnregisterBroker(request) => self.unregister_broker(ctx, request),
             Request::UpdateFeatures(request) => Ok(self.update_features(ctx, &request)),

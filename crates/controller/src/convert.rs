@@ -511,6 +511,9 @@ pub(crate) fn report_logs(request: pb::ReportLogsRequest) -> Result<Request, Mal
         epoch: BrokerEpoch(request.broker_epoch),
         logs: logs.collect::<Result<_, MalformedMetadata>>()?,
         objections: objections.collect::<Result<_, MalformedMetadata>>()?,
+        damage: (request.damage.iter())
+            .map(|one| Ok((partition_id(&one.topic_id, one.partition)?, one.damaged)))
+            .collect::<Result<_, MalformedMetadata>>()?,
     }))
 }
 

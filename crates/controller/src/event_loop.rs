@@ -52,7 +52,14 @@ pub(crate) struct Refused {
 pub(crate) type Caller = oneshot::Sender<Result<Answered, Refused>>;
 
 /// Where a controller stands, the others as it knows them, what it has applied, and whether it may vote.
-pub(crate) type Described = (Status, Vec<Replica>, ClusterImage, bool);
+pub(crate) type Described = (Status, Vec<Replica>, ClusterImage, StoreState);
+
+/// How a controller's own log is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreState {
+    pub(crate) is_admitted: bool,
+    pub(crate) is_disk_full: bool,
+}
 
 /// Everything that can happen to a controller.
 pub(crate) enum Event {
@@ -220,8 +227,14 @@ impl EventLoop {
             Event::Watch(after, sender) => self.watch(after, sender)?,
             Event::Describe(answer) => {
                 let (status, replicas) = self.node.quorum();
+                let (is_admitted, is_disk_full) = (self.node.is_admitted(), self.metrics.disk_full.get() > 0);
                 // The asker may have gone.
-                let _ = answer.send((status, replicas, self.node.image().clone(), self.node.is_admitted()));
+                let _ = answer.send((
+                    status,
+                    replicas,
+                    self.node.image().clone(),
+                    StoreState { is_admitted, is_disk_full },
+                ));
             }
             Event::ChangeVoters(change, caller) => {
                 let moment = self.moment();

@@ -4,7 +4,10 @@ use semel_control::{
     Request,
     ops::{history::restore_to_update, inventory::ReportInventory},
 };
-use semel_metadata::history::{Lineage, Seen, lineage};
+use semel_metadata::{
+    CoordinatorKind,
+    history::{Lineage, Seen, lineage},
+};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
 use semel_proto::internal::v1::{
     self as pb, check_history_response::Lineage as Verdict, history_service_server::HistoryService,
@@ -39,13 +42,31 @@ impl HistoryService for ControllerRpc {
         Ok(Response::new(pb::CheckHistoryResponse { lineage: verdict.into() }))
     }
 
+    async fn report_checkpoints(
+        &self,
+        request: Rpc<pb::ReportCheckpointsRequest>,
+    ) -> Result<Response<pb::ReportCheckpointsResponse>, Status> {
+        let stored = request.into_inner().checkpoints.unwrap_or_default().try_into().map_err(malformed)?;
+        self.ask(Request::ReportCheckpoints(stored)).await?;
+        Ok(Response::new(pb::ReportCheckpointsResponse {}))
+    }
+
     async fn report_inventory(
         &self,
         request: Rpc<pb::ReportInventoryRequest>,
     ) -> Result<Response<pb::ReportInventoryResponse>, Status> {
         let request = request.into_inner();
         let logs = request.logs.iter().map(|log| partition_id(&log.topic_id, log.partition));
+        let settings = request.settings.iter().map(|one| {
+            let topic = partition_id(&one.topic_id, 0).map_err(malformed)?.topic;
+            Ok((topic, one.name.clone(), one.value.clone()))
+        });
+        let lacking = request.logs.iter().filter_map(|log| {
+            Some((CoordinatorKind::of_topic(&log.topic_name)?, partition_id(&log.topic_id, 0).ok()?.topic))
+        });
         let inventory = ReportInventory {
+            coordinator_topics: lacking.collect(),
+            settings: settings.collect::<Result<_, Status>>()?,
             broker: BrokerId(request.broker_id),
             epoch: BrokerEpoch(request.broker_epoch),
             restore: MetadataIndex(request.restore_index),

@@ -284,7 +284,7 @@ impl ControllerService for ControllerRpc {
         &self,
         _: Rpc<pb::DescribeQuorumRequest>,
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
-        let (status, replicas, image, is_admitted) = self.describe().await?;
+        let (status, replicas, image, store) = self.describe().await?;
         let (voters, observers) = replicas.iter().partition::<Vec<_>, _>(|replica| replica.is_voter);
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: status.leadership.leader.map_or(0, |id| id.0),
@@ -297,7 +297,8 @@ impl ControllerService for ControllerRpc {
             cluster_id: self.cluster_id.get().cloned().unwrap_or_default(),
             observers: observers.into_iter().map(convert::replica).collect(),
             versions: version::describe(&image),
-            refilling: !is_admitted,
+            refilling: !store.is_admitted,
+            disk_full: store.is_disk_full,
         }))
     }
 }

@@ -189,15 +189,16 @@ impl<D: Disk> LogDir<D> {
             .collect())
     }
 
-    /// The partitions whose logs [can be taken back](Self::take_partition_back), strays and trashed ones. Reads the directory.
+    /// The partitions whose logs [can be taken back](Self::take_partition_back), strays and trashed ones, each with the name of
+    /// its topic, which may be cut short. Reads the directory.
     #[doc(hidden)]
-    pub fn logs_aside(&self) -> Result<Vec<TopicPartition>, StorageError> {
+    pub fn logs_aside(&self) -> Result<Vec<(TopicPartition, String)>, StorageError> {
         let entries = self.disk().read_dir(self.path()).doing("list", self.path())?;
         let stray = |name: &str| TrashedLog::of_stem(name.strip_suffix(STRAY)?.rsplit_once('.')?.0);
         let names = entries.iter().filter(|entry| entry.is_dir).map(|entry| entry.name.as_str());
         Ok(names
             .filter_map(|name| TrashedLog::parse(name).or_else(|| stray(name)))
-            .map(|log| log.partition)
+            .filter_map(|log| Some((log.partition, log.stem.rsplit_once('-')?.0.to_owned())))
             .collect())
     }
 
@@ -261,9 +262,14 @@ impl<D: Disk> LogDir<D> {
     }
 
     fn aside_path(&self, name: &PartitionName, topic_id: TopicId, ending: &str) -> PathBuf {
-        let id = u128::from_be_bytes(topic_id.to_bytes());
-        self.path().join(with_room(name.topic.as_str(), &format!("-{}.{id:032x}{ending}", name.partition)))
+        self.path().join(aside_name(name, topic_id, ending))
     }
+}
+
+/// The name of a directory that is kept beside the logs.
+pub(crate) fn aside_name(name: &PartitionName, topic_id: TopicId, ending: &str) -> String {
+    let id = u128::from_be_bytes(topic_id.to_bytes());
+    with_room(name.topic.as_str(), &format!("-{}.{id:032x}{ending}", name.partition))
 }
 
 pub(crate) fn count_strays(entries: &[DirEntry]) -> usize {

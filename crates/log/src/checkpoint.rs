@@ -98,6 +98,19 @@ pub(crate) fn write_offsets<D: Disk>(disk: &D, path: &Path, offsets: &Offsets) -
     disk.write_atomic(path, render_offsets(offsets).as_bytes()).doing("write checkpoint", path)
 }
 
+/// Writes `text` after a line with its CRC-32C, in one step.
+pub(crate) fn write_checked<D: Disk>(disk: &D, path: &Path, text: &str) -> Result<(), StorageError> {
+    let crc = crc32c::crc32c(text.as_bytes());
+    disk.write_atomic(path, format!("{crc}\n{text}").as_bytes()).doing("write", path)
+}
+
+/// What [`write_checked`] wrote; `None` if the file is missing or damaged.
+pub(crate) fn read_checked<D: Disk>(disk: &D, path: &Path) -> Option<String> {
+    let file = read_text(disk, path).ok()??;
+    let (crc, text) = file.split_once('\n')?;
+    (crc.parse() == Ok(crc32c::crc32c(text.as_bytes()))).then(|| text.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

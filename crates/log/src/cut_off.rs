@@ -11,8 +11,9 @@ use semel_model::{Offset, Timestamp, TopicId};
 
 use crate::{
     LogDir, PartitionLog, PartitionName, TruncateError,
+    aside::aside_name,
     error::{Doing, StorageError},
-    log_dir::{read_topic_id, with_room, write_topic_id},
+    log_dir::{read_topic_id, write_topic_id},
     names::{LOG, segment_file},
 };
 
@@ -35,13 +36,7 @@ impl<D: Disk> PartitionLog<D> {
             )
             .into());
         };
-        let id = u128::from_be_bytes(topic_id.to_bytes());
-        let path = |time: i64| {
-            parent.join(with_room(
-                name.topic.as_str(),
-                &format!("-{}.{id:032x}.{time}{TRUNCATED}", name.partition),
-            ))
-        };
+        let path = |time: i64| parent.join(aside_name(&name, topic_id, &format!(".{time}{TRUNCATED}")));
         let mut time = now.get();
         // Each round passes another directory.
         while self.disk.read_dir(&path(time)).is_ok() {

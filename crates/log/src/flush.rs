@@ -136,6 +136,7 @@ impl<D: Disk> PartitionLog<D> {
         if ticket.truncations != self.truncations {
             return;
         }
+        let was_durable = ticket.upto <= self.durable_end();
         self.advance_durable(ticket.end);
         if let Some(journal) = &self.journal {
             journal.synced(ticket.upto);
@@ -143,6 +144,9 @@ impl<D: Disk> PartitionLog<D> {
         if !ticket.lacks_epochs.load(Ordering::Relaxed) {
             ticket.epochs.iter().for_each(|epochs| self.epoch_file.stored(epochs));
             self.flushed_end = self.flushed_end.max(ticket.upto);
+            if let Some(journal) = self.journal.as_ref().filter(|_| !was_durable && !self.failed) {
+                journal.note_synced(self.flushed_end);
+            }
         }
         if !ticket.snapshots.is_empty() {
             self.unsynced_snapshots.retain(|offset| !ticket.snapshots.contains(offset));

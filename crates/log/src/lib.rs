@@ -10,6 +10,9 @@
 //! ```text
 //! <log dir>/.lock  meta.properties  .kafka_cleanshutdown  *-offset-checkpoint        LogDir
 //! <log dir>/semel-checkpoint-0  semel-checkpoint-1   what the files above are rebuilt from   manifest
+//! <log dir>/semel-synced                             what was synced since those          synced
+//! <log dir>/semel-ends                               what the logs had that are set aside   log_dir::ends
+//! <log dir>/semel-retention                          the settings by which logs lose records   metadata_checkpoint
 //! <log dir>/<topic>-<partition>.<id>.<time>-truncated/   what an unclean election cut off   cut_off
 //! <log dir>/semel-journal-0  semel-journal-1         only while in use, or after a crash   Journal
 //! <log dir>/<topic>-<partition>.awaited              only while that log is to move here   relocate
@@ -74,6 +77,7 @@ mod scrub;
 mod seal;
 mod snapshot;
 pub mod survey;
+mod synced;
 mod torn;
 mod truncate;
 mod txn_index;
@@ -89,6 +93,8 @@ pub use epochs::EpochEntry;
 pub use error::{AppendError, Reach, ReadError, StorageError};
 pub use flush::FlushTicket;
 pub use journal::{Journal, JournalTicket, Replayed, Routing};
+#[doc(hidden)]
+pub use log_dir::NotedEnd;
 pub use log_dir::{
     DirectoryId, Identity, LogDir, LogDirError, METADATA_CHECKPOINT, MetaProperties, Opened, PartitionDir,
     pick,

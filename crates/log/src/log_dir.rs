@@ -1,6 +1,7 @@
 //! A directory of partitions (`log.dirs`), its identity and its checkpoints; and several of them.
 
 mod checkpoints;
+mod ends;
 
 use std::{
     collections::BTreeMap,
@@ -16,7 +17,8 @@ use semel_env::{Disk, Space};
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex, TopicId, causes::one_line};
 use thiserror::Error;
 
-use self::checkpoints::ManifestState;
+pub use self::ends::NotedEnd;
+use self::{checkpoints::ManifestState, ends::Ends};
 use crate::{
     aside::count_strays,
     checkpoint::{self, Offsets},
@@ -225,6 +227,7 @@ impl<D: Disk> LogDir<D> {
         let lock = disk.try_lock(&lock_path).doing("lock", &lock_path)?;
         let Some(lock) = lock else { return Err(LogDirError::Locked { path }) };
         let mut manifest = Manifest::read(&disk, &path)?;
+        let found_sequence = manifest.as_ref().map(|manifest| manifest.sequence);
         manifest.iter().try_for_each(|manifest| checkpoints::repair_meta(&disk, &path, manifest))?;
         let meta = Self::own(&disk, &path, identity)?;
         let mut opened = Opened::default();
@@ -246,7 +249,8 @@ impl<D: Disk> LogDir<D> {
             disk.remove_file(&clean_path).doing("remove", &clean_path)?;
             disk.sync_dir(&path).doing("sync", &path)?;
         }
-        let manifest = Mutex::new(ManifestState::new(manifest, &meta));
+        let manifest =
+            Mutex::new(ManifestState::new(manifest, found_sequence, Ends::read(&disk, &path), &meta));
         let journal = Arc::new(Journal::new(disk.clone(), path.clone()));
         let entries = disk.read_dir(&path).doing("list", &path)?;
         let strays = AtomicUsize::new(count_strays(&entries));
@@ -495,7 +499,10 @@ impl<D: Disk> LogDir<D> {
             self.journal.check_closable()?;
             (state.manifest.is_closed, state.is_stored) = (true, false);
             state.manifest.meta.clone_from(&self.meta);
+            // Above that of every note, also after a write that failed before it was counted.
+            state.manifest.sequence += 1;
             state.manifest.release_journal(&self.disk, &self.path)?;
+            self.journal.ends.close(&self.disk);
         }
         self.journal.close()?;
         let path = self.path.join(CLEAN_SHUTDOWN);

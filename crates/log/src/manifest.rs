@@ -68,7 +68,7 @@ pub(crate) struct Manifest {
 }
 
 impl Manifest {
-    /// The newer of the copies that can be read; `None` if there is none.
+    /// The newer of the copies that can be read, with what was [synced](crate::synced) since; `None` if there is none.
     ///
     /// Errors: one is of a later version.
     pub(crate) fn read<D: Disk>(disk: &D, dir: &Path) -> Result<Option<Self>, StorageError> {
@@ -100,7 +100,9 @@ impl Manifest {
                 }
             }
         }
-        Ok(copies.into_iter().max_by_key(|copy| copy.sequence))
+        let mut newest = copies.into_iter().max_by_key(|copy| copy.sequence);
+        newest.iter_mut().for_each(|manifest| crate::synced::complete(disk, dir, manifest));
+        Ok(newest)
     }
 
     /// Writes both copies, each in one step.

@@ -2,6 +2,8 @@
 //!
 //! The first is the CRC-32C of the others, each as eight bytes, big-endian. The last is the metadata index. Earlier releases write
 //! only that one, and read only that one.
+//!
+//! [`RETENTION`] is the caller's text, after a line with its CRC-32C.
 
 use std::path::Path;
 
@@ -12,7 +14,26 @@ use crate::{
     error::{Doing, StorageError},
 };
 
+/// The topic settings by which records are removed.
+const RETENTION: &str = "semel-retention";
+
 impl<D: Disk> LogDir<D> {
+    /// Writes [`RETENTION`] in one step, unless it has this text.
+    #[doc(hidden)]
+    pub fn write_retention(&self, text: &str) -> Result<(), StorageError> {
+        if self.retention().as_deref() == Some(text) {
+            return Ok(());
+        }
+        checkpoint::write_checked(self.disk(), &self.path().join(RETENTION), text)
+    }
+
+    /// What [`write_retention`](Self::write_retention) wrote; `None` if the file is missing or damaged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retention(&self) -> Option<String> {
+        checkpoint::read_checked(self.disk(), &self.path().join(RETENTION))
+    }
+
     /// Writes [`METADATA_CHECKPOINT`] in one step, unless it has these numbers. The last must be the metadata index.
     #[doc(hidden)]
     pub fn write_metadata_seen(&self, numbers: &[u64]) -> Result<(), StorageError> {

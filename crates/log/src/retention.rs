@@ -123,6 +123,18 @@ impl<D: Disk> PartitionLog<D> {
         Ok(expired)
     }
 
+    /// Moves the log's start to `bound` if only the records behind that keep their segment from expiring; whether it moved. For a
+    /// leader whose followers may need the space before they can copy those.
+    #[doc(hidden)]
+    pub fn expire_before(&mut self, now: Timestamp, bound: Offset) -> Result<bool, RetentionError> {
+        let expired = self.expired_segments(now, self.log_end_offset())?;
+        let last = expired.active_too.then_some(self.active.base_offset).or(expired.segments.last().copied());
+        if last.is_none_or(|last| self.segment_end(last) <= bound) {
+            return Ok(false);
+        }
+        self.delete_before(self.deletable_end(bound), bound)
+    }
+
     /// The time from which a segment's age counts; never in the future.
     fn age_of(&self, base_offset: Offset, now: Timestamp) -> Result<Timestamp, ReadError> {
         let largest = self.segment_max(base_offset)?.timestamp;

@@ -233,6 +233,15 @@ impl<D: Disk> PartitionLog<D> {
         )
     }
 
+    /// The closed segment of a slice, if only a [check of all of it](Self::scrub) vouches for its offsets: compaction leaves gaps, in
+    /// which a damaged one is plausible.
+    #[doc(hidden)]
+    pub fn compacted_segment_of(&self, slice: &Slice<D>) -> Option<Offset> {
+        let base = *self.closed.range(..=slice.start_offset).next_back()?.0;
+        let is_compacted = self.config.cleanup_policy.compact && slice.start_offset < self.active.base_offset;
+        (is_compacted && self.seals.of(base).is_some_and(|seal| seal.batches.is_some())).then_some(base)
+    }
+
     fn scrub_part(
         &self,
         file: Option<Arc<D::File>>,

@@ -7,12 +7,12 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use imbl::Vector;
-use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicPartition};
+use imbl::{OrdMap, Vector};
+use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, ProducerId, TopicPartition};
 
-use crate::{Change, ClusterImage, CoordinatorKind, Partition, recovery::LogReport};
+use crate::{Change, ClusterImage, CoordinatorKind, DirectoryId, Partition, recovery::LogReport};
 
 /// A node that has missed more leaderships than this is taken to belong.
 const LEADERSHIPS_MAX: usize = 1000;
@@ -47,12 +47,24 @@ pub struct Restore {
     pub inventoried: BTreeSet<BrokerId>,
 }
 
+/// The newest checkpoint that each of a broker's log directories has reported. A directory that has an earlier one is an older copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checkpoints {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The registration under which it has reported. The next one drops them.
+    pub epoch: BrokerEpoch,
+    /// Their sequence numbers.
+    pub sequences: BTreeMap<DirectoryId, u64>,
+}
+
 /// What the metadata keeps of its own past.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Oldest first.
     pub(crate) leaderships: Vector<Leadership>,
     pub(crate) restore: Option<Restore>,
+    pub(crate) checkpoints: OrdMap<BrokerId, Checkpoints>,
 }
 
 /// What a node remembers of the newest metadata that it has applied.
@@ -86,7 +98,7 @@ pub enum Lineage {
 /// Whether a node that has `seen` some metadata may follow `image`.
 #[must_use]
 pub fn lineage(image: &ClusterImage, seen: &Seen) -> Lineage {
-    let History { leaderships, restore } = &image.history;
+    let History { leaderships, restore, .. } = &image.history;
     let mut from_seen = leaderships.iter().skip_while(|one| one.id != seen.leadership);
     match (from_seen.next(), from_seen.next()) {
         (Some(_), Some(next)) if seen.index < next.since => return Lineage::Continued,
@@ -127,6 +139,12 @@ impl History {
     #[must_use]
     pub fn restore(&self) -> Option<&Restore> {
         self.restore.as_ref()
+    }
+
+    /// What a broker's log directories have reported under its last registration.
+    #[must_use]
+    pub fn checkpoints(&self, broker: BrokerId) -> Option<&Checkpoints> {
+        self.checkpoints.get(&broker)
     }
 
     /// Whether the metadata was restored, and does not know yet which logs this broker holds.

@@ -504,6 +504,7 @@ impl ClusterImage {
             Record::UnregisterBroker { broker, epoch } => {
                 if self.brokers.get(broker).is_some_and(|known| known.epoch == *epoch) {
                     self.brokers.remove(broker);
+                    self.history.checkpoints.remove(broker);
                     self.versions.remove(&NodeId::Broker(*broker));
                     self.files.remove(&FileOwner::Broker(*broker));
                     self.resolve_access();
@@ -537,6 +538,11 @@ impl ClusterImage {
             Record::AclChange { acl, deleted: true } => self.acls.remove(acl),
             Record::Leadership(leadership) => self.history.begin(*leadership),
             Record::Restore(restore) => self.history.restore = Some(restore.clone()),
+            Record::Checkpoints(stored) => {
+                if self.has_registration(stored.broker, stored.epoch) {
+                    self.history.checkpoints.insert(stored.broker, stored.clone());
+                }
+            }
             Record::PartitionState(state) => self.set_partition(state),
             Record::PartitionRecovery { partition, recovery } => self.set_recovery(*partition, recovery),
             Record::ConfigChange { resource, key, value } => self.set_config(resource, key, value.as_ref()),
@@ -648,6 +654,7 @@ impl ClusterImage {
         }
         records.extend(self.history.leaderships.iter().map(|one| (at, Record::Leadership(*one))));
         records.extend(self.history.restore.clone().map(|restore| (at, Record::Restore(restore))));
+        records.extend(self.history.checkpoints.values().map(|one| (at, Record::Checkpoints(one.clone()))));
         records.extend(self.coordination.records(at));
         records.extend(self.controllers().map(|controller| (at, controller.record())));
         records.extend(
@@ -687,6 +694,7 @@ impl ClusterImage {
         };
         self.brokers.insert(registration.broker, Arc::new(broker));
         self.versions.remove(&NodeId::Broker(registration.broker));
+        self.history.checkpoints.remove(&registration.broker);
     }
 
     /// Forgets that replicas are offline. There are few, as a rule none.

@@ -29,6 +29,8 @@ pub mod record;
 #[doc(hidden)]
 pub mod recovery;
 pub mod registration;
+#[doc(hidden)]
+pub mod retention;
 pub mod session;
 mod tally;
 pub mod trash;

@@ -164,6 +164,9 @@ pub enum Record {
     /// All that is known of the last recovery of the metadata. From [`crate::version::RECOVERY`] on.
     #[doc(hidden)]
     Restore(crate::history::Restore),
+    /// A broker's log directories have stored these checkpoints. Builds that do not know it pass over it.
+    #[doc(hidden)]
+    Checkpoints(crate::history::Checkpoints),
 }
 
 /// A broker as it registers.

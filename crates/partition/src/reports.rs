@@ -1,6 +1,9 @@
 //! What a broker has to report of its logs: see [`semel_metadata::recovery`].
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use semel_metadata::{
     ClusterImage,
@@ -13,12 +16,14 @@ const REPORTS_MAX: usize = 2000;
 /// How long a follower that has asked for an election is waited for at least.
 const OBJECTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One broker's logs of partitions without a leader, and its refusals to truncate. Times are monotonic.
+/// One broker's logs of partitions without a leader, its refusals to truncate, and its damaged logs. Times are monotonic.
 #[derive(Clone, Debug, Default)]
 pub struct LogReporter {
     /// With the leader epoch, and since when.
     logs: BTreeMap<TopicPartition, (LeaderEpoch, ReplicaLog, Duration)>,
     objections: BTreeMap<TopicPartition, (LeaderEpoch, Objection)>,
+    /// `None` until the logs have been looked at.
+    damaged: Option<BTreeSet<TopicPartition>>,
 }
 
 /// What the metadata lacks of them.
@@ -28,6 +33,8 @@ pub struct DueReports {
     pub logs: Vec<(TopicPartition, LogReport)>,
     /// Each with the epoch of the leader that was refused.
     pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
+    /// The logs that have damaged batches (`true`), or no longer have any.
+    pub damage: Vec<(TopicPartition, bool)>,
 }
 
 impl LogReporter {
@@ -57,6 +64,11 @@ impl LogReporter {
     /// Notes a refusal to truncate for the leader of `leader_epoch`. Returns whether it is new.
     pub fn object(&mut self, id: TopicPartition, leader_epoch: LeaderEpoch, objection: Objection) -> bool {
         self.objections.insert(id, (leader_epoch, objection)).is_none_or(|(epoch, _)| epoch != leader_epoch)
+    }
+
+    /// Notes which logs have damaged batches now. Returns whether that is new.
+    pub fn set_damaged(&mut self, damaged: BTreeSet<TopicPartition>) -> bool {
+        self.damaged.replace(damaged) != self.damaged
     }
 
     /// What broker `me` has to send; `None` if nothing, or not by this image.
@@ -91,11 +103,21 @@ impl LogReporter {
                 objection,
             ))
         });
+        let damage = self.damaged.iter().flat_map(|damaged| {
+            let is_mine = move |id: &TopicPartition| {
+                image.partition(*id).is_some_and(|state| state.replicas.contains(&me))
+            };
+            let known = damaged.iter().copied().chain(image.recoveries().map(|(id, _)| id));
+            known
+                .map(|id| (id, damaged.contains(&id)))
+                .filter(move |(id, now)| image.is_damaged(*id, me) != *now && is_mine(id))
+        });
         let due = DueReports {
+            damage: damage.take(REPORTS_MAX).collect(),
             logs: logs.take(REPORTS_MAX).collect(),
             objections: objections.take(REPORTS_MAX).collect(),
         };
-        (!due.logs.is_empty() || !due.objections.is_empty()).then_some(due)
+        (!due.logs.is_empty() || !due.objections.is_empty() || !due.damage.is_empty()).then_some(due)
     }
 
     /// Whether a replica that is listed as offline stays so, because it could be elected on a report that is missing or outdated.

@@ -2,10 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use semel_metadata::history::{Leadership, Restore, Seen};
-use semel_model::{BrokerId, ControllerEpoch, MetadataIndex, ProducerId};
+use semel_metadata::{
+    DirectoryId,
+    history::{Checkpoints, Leadership, Restore, Seen},
+};
+use semel_model::{BrokerEpoch, BrokerId, ControllerEpoch, MetadataIndex, ProducerId};
 
-use crate::internal::v1 as pb;
+use crate::{
+    internal::v1 as pb,
+    metadata::{MalformedMetadata, sixteen},
+};
+
+impl From<&Checkpoints> for pb::Checkpoints {
+    fn from(stored: &Checkpoints) -> Self {
+        let directories = (stored.sequences.iter()).map(|(id, sequence)| pb::checkpoints::Directory {
+            id: id.0.to_vec().into(),
+            sequence: *sequence,
+        });
+        Self { broker_id: stored.broker.0, broker_epoch: stored.epoch.0, directories: directories.collect() }
+    }
+}
+
+impl TryFrom<pb::Checkpoints> for Checkpoints {
+    type Error = MalformedMetadata;
+
+    fn try_from(stored: pb::Checkpoints) -> Result<Self, Self::Error> {
+        let sequences = (stored.directories.iter())
+            .map(|one| Ok((DirectoryId(sixteen("directory id", &one.id)?), one.sequence)))
+            .collect::<Result<_, MalformedMetadata>>()?;
+        Ok(Self { broker: BrokerId(stored.broker_id), epoch: BrokerEpoch(stored.broker_epoch), sequences })
+    }
+}
 
 impl From<&Leadership> for pb::Leadership {
     fn from(leadership: &Leadership) -> Self {

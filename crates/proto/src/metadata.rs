@@ -188,6 +188,9 @@ impl From<&Record> for pb::MetadataRecord {
             }
             Record::NodeVersion { node, version } => return version::to_record(*node, version),
             Record::FileSettings { owner, settings } => return files::to_record(*owner, settings),
+            Record::Checkpoints(stored) => {
+                return Self { checkpoints: Some(stored.into()), ..version::passed_over() };
+            }
             Record::PartitionState(state) => P::PartitionState(pb::PartitionState {
                 topic_id: topic_id_bytes(state.partition.topic),
                 partition: state.partition.partition.0,
@@ -279,6 +282,9 @@ impl TryFrom<pb::MetadataRecord> for Record {
         }
         if let Some(file) = record.file_settings {
             return files::from_record(file);
+        }
+        if let Some(stored) = record.checkpoints {
+            return stored.try_into().map(Self::Checkpoints);
         }
         // Prost drops fields it does not know, so a newer kind of record arrives as none.
         Ok(match record.record.ok_or(MalformedMetadata::UnknownRecord)? {
@@ -505,7 +511,7 @@ fn config_resource(kind: i32, name: &str) -> Result<ConfigResource, MalformedMet
     }
 }
 
-fn sixteen(field: &'static str, bytes: &[u8]) -> Result<[u8; 16], MalformedMetadata> {
+pub(crate) fn sixteen(field: &'static str, bytes: &[u8]) -> Result<[u8; 16], MalformedMetadata> {
     bytes.try_into().map_err(|_| MalformedMetadata::IdLength { field, length: bytes.len() })
 }
 
@@ -694,11 +700,19 @@ mod tests {
         let mut image = ClusterImage::new();
         samples().iter().for_each(|record| image.apply(MetadataIndex(1), record));
         let before = image.clone();
-        let is_newer =
-            |record: &Record| matches!(record, Record::NodeVersion { .. } | Record::FileSettings { .. });
+        let is_newer = |record: &Record| {
+            matches!(
+                record,
+                Record::NodeVersion { .. } | Record::FileSettings { .. } | Record::Checkpoints(_)
+            )
+        };
         for newer in samples().into_iter().filter(is_newer) {
-            let as_it_reads =
-                pb::MetadataRecord { node_version: None, file_settings: None, ..(&newer).into() };
+            let as_it_reads = pb::MetadataRecord {
+                node_version: None,
+                file_settings: None,
+                checkpoints: None,
+                ..(&newer).into()
+            };
             image.apply(MetadataIndex(1), &as_it_reads.try_into().unwrap());
         }
         assert_eq!(image, before);

@@ -22,6 +22,7 @@ pub(crate) fn to_record(id: TopicPartition, recovery: &PartitionRecovery) -> pb:
         unclean_epoch: recovery.unclean_epoch.map(LeaderEpoch::get),
         unverified_epoch: recovery.unverified_epoch.map(LeaderEpoch::get),
         restored: recovery.restored,
+        damaged: recovery.damaged.iter().map(|broker| broker.0).collect(),
     }
 }
 
@@ -43,6 +44,7 @@ pub(crate) fn from_record(record: pb::PartitionRecovery) -> Result<Record, Malfo
             unclean_epoch: record.unclean_epoch.map(LeaderEpoch),
             unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
             restored: record.restored,
+            damaged: record.damaged.into_iter().map(BrokerId).collect(),
         },
     })
 }

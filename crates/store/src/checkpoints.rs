@@ -54,6 +54,9 @@ impl Checkpoints {
     }
 
     /// Adds a log that is open.
+    #[deprecated(
+        note = "a start does not notice that such a log is missing; the broker lists its logs with their topic ids"
+    )]
     pub fn add_open<D: Disk>(&mut self, name: &PartitionName, store: &Store<D>) {
         self.add_closed(name, &store.after_failure());
     }

@@ -2,8 +2,8 @@
 
 use semel_env::Disk;
 use semel_log::{
-    Known, ListedLog, LogDir, LogDirError, Opened, PartitionLog, PartitionName, ReadError, Recovery,
-    StorageError,
+    Known, ListedLog, LogDir, LogDirError, NotedEnd, Opened, PartitionLog, PartitionName, ReadError,
+    Recovery, StorageError,
 };
 use semel_model::{
     BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Regression, Timestamp, TopicId, TopicPartition,
@@ -132,6 +132,8 @@ impl ClosedLog {
                 log.history = History { completeness: listed.completeness, tip: listed.tip, ..log.history };
             } else if opened.replayed.is_damaged {
                 log.history.completeness = Self::LOST.history.completeness;
+            } else if let Some(topic) = topic_id {
+                log = log.with_noted(dir.noted_end(TopicPartition { topic, partition: name.partition }));
             }
             log
         };
@@ -185,6 +187,32 @@ impl ClosedLog {
         dir.disk().read_dir(&dir.path().join(name.to_string())).ok()?;
         let noted = dir.noted_known(name);
         Some(Self::of(Known { recovery_point: noted.recovery_point.filter(|_| is_restored), ..noted }))
+    }
+
+    /// What has to be remembered of it while it is set aside.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn end_to_note(&self) -> NotedEnd {
+        match self.history.completeness {
+            Completeness::Incomplete { .. } => NotedEnd::Lost,
+            _ => NotedEnd::At(self.high_watermark),
+        }
+    }
+
+    /// A log that the manifest does not list, with what was noted when it was set aside.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_noted(mut self, end: Option<NotedEnd>) -> Self {
+        match end {
+            None => {}
+            Some(NotedEnd::Lost) => self.history.completeness = Self::LOST.history.completeness,
+            Some(NotedEnd::At(end)) => {
+                self.high_watermark = end;
+                // Where it ends now says nothing of where it ended.
+                self.history.is_tip_final = false;
+            }
+        }
+        self
     }
 
     /// Whether it keeps its directory from being marked as cleanly shut down.

@@ -288,3 +288,89 @@ fn a_backup_is_refused_also_when_its_index_is_higher() -> Result<()> {
     cluster.start_node(CONTROLLER)?;
     refusing.line("the ready line", LIMIT, |line| line.starts_with("semel-broker ready").then_some(()))
 }
+
+#[test]
+fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::of(1, 1, &[("log.retention.check.interval.ms", "50")])?;
+        semel(&cluster, "topic create kept --set retention.ms=1")?;
+        semel(&cluster, "topic create expired --set retention.ms=1")?;
+        let backup = cluster.path("backup.log");
+        fs::copy(cluster.path("c1/raft.log"), &backup)?;
+        semel(&cluster, "topic alter kept --set retention.ms=-1")?;
+        append(&cluster, "kept", 0, "a")?;
+        if restarts {
+            cluster.stop_broker(0)?;
+        }
+        restore(&mut cluster, &backup)?;
+        if restarts {
+            // Without the flag at first, until its index has passed that of the setting.
+            for _ in 0..3 {
+                cluster.start_controller(0)?;
+                cluster.await_controller(0)?;
+                cluster.kill_controller(0)?;
+            }
+        }
+        recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+        cluster.start_controller(0)?;
+        if restarts {
+            cluster.start_broker(0)?;
+        }
+        wait::until("the setting", LIMIT, || {
+            let entries = cluster.json(&["topic", "configs", "kept"]).unwrap_or_default();
+            let mut entries = entries.as_array().into_iter().flatten();
+            Ok(entries.any(|entry| entry["name"] == "retention.ms" && entry["value"] == "-1").then_some(()))
+        })?;
+        append(&cluster, "expired", 0, "x")?;
+        wait::until("a pass of retention", LIMIT, || {
+            Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 > 0).then_some(()))
+        })?;
+        await_values(&cluster, "kept", 0, "a")?;
+    }
+    Ok(())
+}
+
+/// The runbooks for partitions that refuse writes, a missing broker and an impaired controller.
+#[test]
+fn a_broker_and_a_controller_are_gone_for_good() -> Result<()> {
+    let (mut cluster, load) = busy_cluster(3)?;
+    make_history(&mut cluster, &load)?;
+    semel(&cluster, "topic alter shrunk --set min.insync.replicas=2")?;
+    let controller = (cluster.leader()? + 1) % 3;
+    cluster.kill_controller(controller)?;
+    cluster.kill_broker(1)?;
+    let health =
+        || Ok::<_, anyhow::Error>(cluster.semel(60, &["cluster", "health", "--min-free-disk", "0"])?.stdout);
+    wait::until("the refusal", LIMIT, || Ok(health()?.contains("partitions_under_min_isr").then_some(())))?;
+    semel(&cluster, "topic alter shrunk --set min.insync.replicas=1")?;
+    semel(&cluster, "cluster drain 2")?;
+    semel(&cluster, "cluster unregister 2")?;
+    semel(&cluster, &format!("cluster remove-controller {}", controller + 1))?;
+    wait::until("health", LIMIT, || Ok(health()?.contains(r#""healthy": true"#).then_some(())))
+        .with_context(|| health().unwrap_or_default())?;
+    check_history(&cluster, load)
+}
+
+#[test]
+fn a_backup_from_before_the_first_transaction_finds_the_coordinators_topics() -> Result<()> {
+    let settings = [("offsets.topic.num.partitions", "3"), ("transaction.state.log.num.partitions", "3")];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    Kind::ALL.into_iter().try_for_each(|kind| cluster.add(kind).map(drop))?;
+    cluster.create_topic("lists-0", 2, 2)?;
+    cluster.create_topic("t", 1, 2)?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    let plan = append::Plan { databases: 1, clients: 1, partitions: 2, isolation: READ_COMMITTED, seed: 1 };
+    let load = append::Load::start(&cluster.addresses(), "lists", plan);
+    load.await_more(5, LIMIT)?;
+    append(&cluster, "t", 0, "a")?;
+    assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
+
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_controller(0)?;
+    load.await_more(5, LIMIT)?;
+    append(&cluster, "t", 0, "b")?;
+    assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
+    load.finish()?.check(&cluster.addresses()).map(drop)
+}

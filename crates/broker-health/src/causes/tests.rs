@@ -212,6 +212,7 @@ fn disks_are_judged_at_their_thresholds() {
     check(disk(|one| one.usable_bytes = (1 << 20) - 1), "disk_full");
     // A quota, or no inodes.
     check(disk(|one| one.refuses_writes = true), "disk_full");
+    check(|facts| controller(facts, 2).disk_full = true, "disk_full");
     check(disk(|one| (one.total_bytes, one.usable_bytes) = (0, 0)), "");
     check(disk(|one| (one.pending_ms, one.slowest_ms) = (1_999, 1_999)), "");
     check(disk(|one| one.pending_ms = 2_000), "disk_slow");

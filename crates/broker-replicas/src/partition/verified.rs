@@ -1,10 +1,11 @@
 //! Checking batches on their way out, so that damage is found when it matters and not at the next scrub.
 //!
-//! Records leave for consumers by `sendfile`, unread. To check them all would cost a busy broker too much, so it checks as many as a
-//! budget allows: on a quiet one, all. A consumer that is stuck at a batch has a budget of its own. What coordinators read is always
-//! checked, and so is what a follower could not check itself.
+//! Records leave for consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
+//! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
+//! A consumer that is stuck at a batch has a budget of its own. What coordinators read is always checked, and so is what a follower
+//! could not check itself. A compacted segment is checked whole before its first read.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
 use bytes::Bytes;
 use semel_env::RealDisk;
@@ -20,6 +21,36 @@ use crate::{failure::Failure, wakeups::blocking};
 const IN_PLACE_BYTES_MAX: u32 = 256 << 10;
 /// An offset that is fetched again after a time in this range has a reader that may be stuck.
 const REPEATED_AFTER: std::ops::Range<Duration> = Duration::from_millis(200)..Duration::from_secs(5);
+
+/// Appends count as recent for this long, and for twice as long at the most.
+const RECENT: Duration = Duration::from_secs(30);
+
+/// Where the appends begin that are recent.
+#[derive(Debug)]
+pub(super) struct RecentAppends {
+    start: Offset,
+    /// The log's end at a later time.
+    next: (Offset, Duration),
+}
+
+impl RecentAppends {
+    pub(super) const fn new(log_end_offset: Offset, now: Duration) -> Self {
+        Self { start: log_end_offset, next: (log_end_offset, now) }
+    }
+
+    fn age(&mut self, log_end_offset: Offset, now: Duration) {
+        if now >= self.next.1 + RECENT {
+            (self.start, self.next) = (self.next.0, (log_end_offset, now));
+        }
+    }
+}
+
+/// For how long the check of a whole segment holds.
+const WHOLE_CHECK: Duration = Duration::from_secs(3600);
+
+/// The segments that were checked whole, and when.
+#[derive(Debug, Default)]
+pub(super) struct CheckedSegments(BTreeMap<Offset, Duration>);
 
 /// The lowest offset that was fetched lately, and when: a reader that is stuck falls behind all others.
 #[derive(Debug, Default)]
@@ -37,11 +68,40 @@ impl LowestFetch {
 }
 
 impl Partition {
+    /// To be called every few seconds.
+    pub(crate) fn age_appends(&self, now: Duration) {
+        let State { recent, store, .. } = &mut *self.lock_untimed();
+        recent.age(store.log.log_end_offset(), now);
+    }
+
+    /// The segment of a slice, if it has to be [checked whole](Self::is_segment_intact) first.
+    pub(super) fn segment_due(&self, state: &State, slice: &Slice) -> Option<Offset> {
+        let is_due = |base: &Offset| {
+            state.checked.0.get(base).is_none_or(|at| self.clock.monotonic() >= *at + WHOLE_CHECK)
+        };
+        state.store.log.compacted_segment_of(slice).filter(is_due)
+    }
+
+    /// Whether a segment has no damage that is not known yet. Damage is noted.
+    pub(super) fn is_segment_intact(&self, base_offset: Offset) -> Result<bool, Failure> {
+        let check = blocking(|| self.tend(|_, log| log.scrub(base_offset))).transpose();
+        if let Some(check) = check.map_err(|cause| self.read_failed(&cause.into()))?.flatten()
+            && !self.is_intact(&check, u32::MAX)?
+        {
+            return Ok(false);
+        }
+        let (now, checked) = (self.clock.monotonic(), &mut self.lock_untimed().checked.0);
+        checked.retain(|_, at| now < *at + WHOLE_CHECK);
+        checked.insert(base_offset, now);
+        Ok(true)
+    }
+
     /// The check of what a consumer is about to get, if one is due.
     pub(super) fn check_due(&self, state: &mut State, slice: &Slice) -> Option<Scrub<RealDisk>> {
         let (now, checks) = (self.clock.monotonic(), &self.metrics.read_checks);
         let is_repeated = state.lowest_fetch.is_repeated(slice.start_offset, now);
         let is_due = self.topic.is_internal()
+            || slice.start_offset < state.recent.start
             || checks.any.take(now, slice.len)
             || is_repeated && checks.repeated.take(now, slice.len);
         is_due.then(|| state.store.log.scrub_slice(slice))
@@ -79,7 +139,10 @@ impl Partition {
         let check =
             self.as_leader(Some(leader_epoch), |_, log| Ok(is_due.then(|| log.scrub_slice(slice))))?;
         let Some(check) = check else { return read.map_err(|cause| self.feeding_failed(cause)) };
-        if !self.is_intact(&check, slice.len)? {
+        let segment = self.segment_due(&self.lock_untimed(), slice);
+        if !self.is_intact(&check, slice.len)?
+            || !segment.map_or(Ok(true), |base| self.is_segment_intact(base))?
+        {
             return Err(Failure::new(ErrorCode::KafkaStorageError, "the leader's batches are damaged"));
         }
         let checked: io::Result<Bytes> = match read {
@@ -107,6 +170,16 @@ fn are_contiguous(mut bytes: &[u8], mut start: Offset, end: Offset, leader_epoch
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn appends_are_recent_for_a_while() {
+        let mut recent = RecentAppends::new(Offset(100), Duration::ZERO);
+        for second in 1..200 {
+            recent.age(Offset(100 + second), Duration::from_secs(second.unsigned_abs()));
+            let age = 100 + second - recent.start.get();
+            assert!((second.min(30)..60).contains(&age), "{second}: {age}");
+        }
+    }
 
     #[test]
     fn a_stuck_reader_is_told_from_those_that_move() {

@@ -35,8 +35,12 @@ impl Partitions {
             self.all().iter().for_each(|partition| _ = partition.tend(|_, log| log.enable_seals()));
         }
         let mut to_reconfigure = BTreeSet::new();
-        if reaches(version::IDEMPOTENCY_KEYS) {
-            // A node's file may have turned keys on before the cluster could keep them.
+        // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
+        let awaits_inventory = |image: &ClusterImage| image.history().awaits_inventory(self.me);
+        if reaches(version::IDEMPOTENCY_KEYS)
+            || reaches(version::RECOVERY)
+            || awaits_inventory(before) != awaits_inventory(after)
+        {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
@@ -194,11 +198,12 @@ impl Partitions {
         if partition.tend(|_, log| log.durable_end() < log.log_end_offset()) != Some(false) {
             self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
         }
+        let end = partition.with_store(|store| store.after_failure().end_to_note());
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
 
         if let Err(error) =
-            self.discard(&partition.directory(), &name, Some(id.topic), known.flatten(), image)
+            self.discard(&partition.directory(), &name, Some(id.topic), (known.flatten(), end), image)
         {
             tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
         }

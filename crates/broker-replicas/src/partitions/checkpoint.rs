@@ -52,6 +52,9 @@ impl Partitions {
         for (partition, log_start_offset) in starts {
             partition.checkpointed(log_start_offset);
         }
+        self.store_retentions(directory);
+        let (image, hosted) = (self.metadata.image(), self.hosted.load());
+        directory.dir.forget_ends(|id| image.was_deleted(id.topic) || hosted.get(id).is_some());
     }
 
     /// Lists logs that were just opened in their directories' manifests, which is cheaper than a whole checkpoint.

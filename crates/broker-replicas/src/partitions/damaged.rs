@@ -22,9 +22,14 @@ impl Partitions {
     }
 
     pub(super) fn count_damaged(&self) {
-        let is_damaged = |one: &&Arc<Partition>| !one.damaged().is_empty() || one.has_damaged_keys();
-        let count = self.all().iter().filter(is_damaged).count();
-        self.damaged.store(count, Ordering::Relaxed);
+        let (with_batches, others): (Vec<_>, Vec<_>) =
+            self.all().into_iter().partition(|one| !one.damaged().is_empty());
+        let with_keys = others.iter().filter(|one| one.has_damaged_keys()).count();
+        self.damaged.store(with_batches.len() + with_keys, Ordering::Relaxed);
+        let reports = &self.given_up.reports;
+        if reports.reporter.lock().set_damaged(with_batches.iter().map(|one| one.id).collect()) {
+            reports.changed.notify_one();
+        }
     }
 
     /// Whether a replica is to be given up now, for damage.

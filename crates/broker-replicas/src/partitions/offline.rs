@@ -51,6 +51,7 @@ impl Partitions {
         for id in again {
             self.take_role(id, image);
         }
+        self.count_damaged();
         self.given_up.reports.changed.notify_one();
     }
 

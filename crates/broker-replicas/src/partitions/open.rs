@@ -7,10 +7,7 @@ use std::{
 
 use semel_env::Disk as _;
 use semel_log::{LogDirError, PartitionName, ReadError};
-use semel_metadata::{
-    ClusterImage, Topic,
-    config::{broker, resolve_topic},
-};
+use semel_metadata::{ClusterImage, Topic, config::broker};
 use semel_model::{Completeness, Millis, TopicId, TopicName, TopicPartition};
 use semel_store::{ClosedLog, OpenError, Opening};
 
@@ -26,8 +23,7 @@ const RECOVERY_THREADS: usize = 4;
 
 impl Partitions {
     pub(super) fn settings(&self, image: &ClusterImage, topic: &Topic) -> Arc<TopicSettings> {
-        let mut settings =
-            TopicSettings::new(&resolve_topic(image, self.me, self.settings.statics(), &topic.configs));
+        let mut settings = TopicSettings::new(&self.resolve(image, topic));
         // A default reaches also the coordinators' topics, and from a file a cluster whose upgrade is not finished.
         if topic.name.is_internal() || image.metadata_version() < semel_metadata::version::IDEMPOTENCY_KEYS {
             settings.idempotency_window = None;
@@ -124,7 +120,13 @@ impl Partitions {
             }
             // Deleted and created again while this broker was away.
             Some(FoundLog { directory, log }) if log.topic_id.is_some_and(|found| found != id.topic) => {
-                self.discard(&directory, &name, log.topic_id, Some(log.known), image)?;
+                self.discard(
+                    &directory,
+                    &name,
+                    log.topic_id,
+                    (Some(log.known), Some(log.end_to_note())),
+                    image,
+                )?;
                 self.found.lock().remove(&name);
                 self.forget_name(&directory, &name)?;
                 None
@@ -147,9 +149,10 @@ impl Partitions {
                     );
                     self.forget_name(&directory, &name)?;
                 }
-                let new =
-                    if is_back || self.may_have_lost(id, image) { ClosedLog::LOST } else { ClosedLog::NEW };
-                let log = ClosedLog { topic_id: Some(id.topic), ..unlisted.unwrap_or(new) };
+                let noted = self.directories.iter().find_map(|directory| directory.dir.noted_end(id));
+                let is_lost = is_back || noted.is_some() || self.may_have_lost(id, image);
+                let new = if is_lost { ClosedLog::LOST } else { ClosedLog::NEW };
+                let log = ClosedLog { topic_id: Some(id.topic), ..unlisted.unwrap_or(new).with_noted(noted) };
                 if log.history.completeness.is_incomplete() {
                     // A failure from here on must not make the empty log pass for the lost one.
                     self.found.lock().insert(name.clone(), FoundLog { directory: directory.clone(), log });
@@ -171,7 +174,7 @@ impl Partitions {
         let (mut store, recovery) = match opened {
             Ok(opened) => opened,
             Err(OpenError::Directory(LogDirError::InconsistentTopicId { found, .. })) => {
-                self.discard(&directory, &name, Some(found), None, image)?;
+                self.discard(&directory, &name, Some(found), (None, None), image)?;
                 self.forget_name(&directory, &name)?;
                 // From the top: this topic's own log may be waiting for the name.
                 return self.open(id, topic, settings, image);

@@ -1,84 +1,92 @@
 //! Logs that this broker no longer serves. One is deleted only if the metadata says that its topic was deleted for good, or that its
 //! partition is on other brokers. One that the metadata merely lacks is set aside: controllers can lose metadata too.
-//! So is one that restored metadata has on other brokers: it may have moved here since.
+//! So is one that restored metadata has on other brokers, or as deleted: it may have moved here since, or been restored.
 
 use std::{
-    collections::BTreeSet,
+    collections::BTreeMap,
     path::PathBuf,
     sync::{Arc, atomic::Ordering},
 };
 
 use semel_env::RealDisk;
-use semel_log::{Known, LogDir, PartitionName, StorageError, TrashedLog};
-use semel_metadata::{ClusterImage, Partition, Topic};
-use semel_model::{Millis, PartitionIndex, TopicId, TopicPartition, causes::one_line};
+use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
+use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic};
+use semel_model::{Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
 
 use super::{FoundLog, Partitions};
 use crate::directory::Directory;
 
 impl Partitions {
-    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`; `known` is needed again if the log
-    /// comes back.
+    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`; `known` and `end` are needed again if
+    /// the log comes back.
     pub(super) fn discard(
         &self,
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
-        known: Option<Known>,
+        (known, end): (Option<Known>, Option<NotedEnd>),
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
-        directory.reserve().cover(|| self.rename_away(directory, name, topic, known, image))
-    }
-
-    fn rename_away(
-        &self,
-        directory: &Arc<Directory>,
-        name: &PartitionName,
-        topic: Option<TopicId>,
-        known: Option<Known>,
-        image: &ClusterImage,
-    ) -> Result<(), anyhow::Error> {
+        let (dir, reserve) = (&directory.dir, directory.reserve());
         let id = TopicPartition { topic: topic.unwrap_or(TopicId::ZERO), partition: name.partition };
         let is_elsewhere = image.partition(id).is_some() && self.is_placement_certain(id, image);
-        if topic.is_some() && (image.was_deleted(id.topic) || is_elsewhere) {
-            let path = directory.dir.doom_partition(name, self.entropy.uuid().as_u128())?;
+        // A controller that ran on a backup may have purged a topic that was restored and written to since.
+        let is_deleted = image.was_deleted(id.topic) && self.is_placement_certain(id, image);
+        if topic.is_some() && (is_deleted || is_elsewhere) {
+            let path = reserve.cover(|| dir.doom_partition(name, self.entropy.uuid().as_u128()))?;
             self.remove_later(directory.clone(), path);
             return Ok(());
         }
+        if let Some(end) = end.filter(|end| topic.is_some() && *end != NotedEnd::At(Offset::ZERO)) {
+            dir.note_end(id, end);
+            directory.checkpoint_soon();
+        }
         // A full disk is a reason to delete a topic.
-        if let Err(error) = directory.dir.note_known(name, known) {
+        if let Err(error) = reserve.cover(|| dir.note_known(name, known)) {
             tracing::warn!(partition = %name, error = one_line(&error), "if this log comes back, deleted records may come with it");
         }
         if let Some(topic) = topic.filter(|topic| image.trashed(*topic).is_some()) {
-            return Ok(directory.dir.trash_partition(name, topic)?);
+            return Ok(reserve.cover(|| dir.trash_partition(name, topic))?);
         }
-        tell_of_stray(id, &directory.dir.set_partition_aside(name, id.topic)?, image);
+        tell_of_stray(id, &reserve.cover(|| dir.set_partition_aside(name, id.topic))?, image);
         Ok(())
     }
 
-    /// Whether the partition's replicas were decided with knowledge of this broker's logs, and not only read from a backup.
+    /// Whether the partition's fate was decided with knowledge of this broker's logs, and not only read from a backup.
     fn is_placement_certain(&self, id: TopicPartition, image: &ClusterImage) -> bool {
         !self.is_crossing_recovery.load(Ordering::Relaxed)
             && !image.history().awaits_inventory(self.me)
             && !image.recovery(id).is_some_and(|recovery| recovery.restored)
     }
 
-    /// The logs here that are of topics in `image`, and that it does not assign to this broker. Reads the directories.
+    /// The logs here that `image` does not assign to this broker: those of its topics, and with their kind those of a coordinators'
+    /// topic that it lacks. Reads the directories.
     ///
     /// Errors: one that has not failed cannot be read.
     #[doc(hidden)]
-    pub fn unassigned_logs(&self, image: &ClusterImage) -> Result<BTreeSet<TopicPartition>, StorageError> {
-        let mut logs = BTreeSet::new();
+    pub fn unassigned_logs(
+        &self,
+        image: &ClusterImage,
+    ) -> Result<Vec<(TopicPartition, Option<CoordinatorKind>)>, StorageError> {
+        let mut logs = BTreeMap::new();
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
             logs.extend(directory.dir.logs_aside().inspect_err(|error| directory.trouble(error))?);
         }
-        logs.retain(|id| {
-            let topic = image.topic(id.topic).or_else(|| Some(&image.trashed(id.topic)?.topic));
-            topic.is_some_and(|topic| {
-                topic.partition(id.partition).is_none_or(|one| !one.replicas.contains(&self.me))
-            })
-        });
-        Ok(logs)
+        let mut lacking = BTreeMap::new();
+        for kind in
+            CoordinatorKind::ALL.into_iter().filter(|kind| image.topic_by_name(kind.topic()).is_none())
+        {
+            let (retentions, named) =
+                (self.retentions.lock(), logs.iter().filter(|(_, name)| *name == kind.topic()));
+            // An earlier one may have been set aside before.
+            let newest = named.filter_map(|(id, _)| Some((retentions.since(id.topic)?, id.topic))).max();
+            lacking.extend(newest.map(|(_, topic)| (topic, kind)));
+        }
+        let is_unassigned = |id: &TopicPartition| match image.topic_or_trashed(id.topic) {
+            Some(topic) => topic.partition(id.partition).is_none_or(|one| !one.replicas.contains(&self.me)),
+            None => lacking.contains_key(&id.topic),
+        };
+        Ok(logs.into_keys().filter(is_unassigned).map(|id| (id, lacking.get(&id.topic).copied())).collect())
     }
 
     /// Gives a log that was set aside or deleted its name again, unless there is one of that name. Returns whether it did.
@@ -158,7 +166,13 @@ impl Partitions {
             {
                 let path = directory.dir.path().join(name.to_string());
                 tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
-            } else if let Err(error) = self.discard(&directory, &name, log.topic_id, Some(log.known), image) {
+            } else if let Err(error) = self.discard(
+                &directory,
+                &name,
+                log.topic_id,
+                (Some(log.known), Some(log.end_to_note())),
+                image,
+            ) {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
         }
@@ -197,9 +211,13 @@ fn tell_of_stray(id: TopicPartition, path: &std::path::Path, image: &ClusterImag
              controllers add this broker to the partition, and may be deleted by hand otherwise"
         );
     }
+    let why = match image.was_deleted(id.topic) {
+        true => "restored metadata has this log's topic as deleted, and may be wrong",
+        false => "the metadata has neither this log nor its deletion",
+    };
     tracing::error!(
         topic_id = %id.topic, path = %path.display(),
-        "the metadata has neither this log nor its deletion, so it is set aside and kept; it is used again if the \
+        "{why}, so it is set aside and kept; it is used again if the \
          controllers get its topic back, and may be deleted by hand otherwise"
     );
 }

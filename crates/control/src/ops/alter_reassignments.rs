@@ -69,6 +69,14 @@ fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -
                 asked.replicas.len()
             )));
         }
+        let is_intact = |broker: &&BrokerId| !changes.image().is_damaged(id, **broker);
+        if let (None, Some(intact)) =
+            (asked.replicas.iter().find(is_intact), current.isr.iter().find(is_intact))
+        {
+            return Err(Error::InvalidReplicaAssignment(format!(
+                "{id} would keep only damaged logs: keep the intact one on broker {intact}, or add another broker"
+            )));
+        }
         moving_to(current, &asked.replicas)
     };
     settle_one(changes, id, Draft::of(state));

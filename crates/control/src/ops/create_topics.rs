@@ -112,6 +112,7 @@ impl Control {
     ) -> Result<CreatedTopic, Error> {
         let name = TopicName::new(&topic.name)?;
         check_name_is_free(changes, &name)?;
+        super::inventory::check_not_awaited(&self.image, &name)?;
         let configs = canonical_configs(&topic.configs)?;
         for (name, value) in &configs {
             super::alter_configs::require_level_for(&self.image, name, value)?;

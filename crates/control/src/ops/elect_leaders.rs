@@ -108,18 +108,22 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
     if !needs(current, election) {
         return Err(Error::ElectionNotNeeded(format!("{id} has the leader it shall have")));
     }
+    let is_damaged = current.replicas.first().is_some_and(|first| changes.image().is_damaged(id, *first));
     let draft = Draft { election, ..Draft::of(current.clone()) };
     match settle_one(changes, id, draft) {
         Some(next) if !needs(&next, election) => Ok(()),
         _ if election == Election::Unclean => {
             let image = changes.image();
             let awaited = assess(image, id).filter(|_| image.has_recoveries()).map(|one| one.awaited);
-            let is_online = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
+            let is_online = |broker: &BrokerId| image.is_online(id, *broker);
             Err(Error::EligibleLeadersNotAvailable(match awaited.into_iter().flatten().find(is_online) {
                 Some(broker) => format!("broker {broker} has not reported its log of {id} yet; try again"),
                 None => format!("no replica of {id} is online"),
             }))
         }
-        _ => Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} is not in sync"))),
+        _ => {
+            let why = if is_damaged { "is damaged" } else { "is not in sync" };
+            Err(Error::PreferredLeaderNotAvailable(format!("the preferred replica of {id} {why}")))
+        }
     }
 }

@@ -2,13 +2,14 @@
 
 use semel_metadata::{
     ClusterImage, Record,
-    history::{Leadership, Lineage, Restore, Seen, lineage},
+    history::{Checkpoints, Leadership, Lineage, Restore, Seen, lineage},
     version,
 };
 use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
+    error::Error,
     machine::{Changes, Control, Reply},
     ops::inventory::settle_restored,
     recovery::{EPOCH_LEAP, PRODUCER_ID_LEAP, leap, producer_id, serial_at},
@@ -54,6 +55,27 @@ impl Control {
             changes.push(Record::ProducerIdBlock { broker, epoch, next_producer_id });
         }
         changes.finish(false, Reply::Done)
+    }
+
+    /// Errors: [`Error::StaleBrokerEpoch`].
+    pub(crate) fn report_checkpoints(
+        &self,
+        ctx: &Ctx,
+        mut stored: Checkpoints,
+    ) -> Result<Outcome<Self>, Error> {
+        let directories = &self.live_broker(stored.broker, stored.epoch)?.directories;
+        let known = self.image.history().checkpoints(stored.broker);
+        stored.sequences.retain(|id, _| directories.contains(id));
+        // A report may come late, or lack a directory that has stalled.
+        for (id, earlier) in known.iter().flat_map(|known| &known.sequences) {
+            let sequence = stored.sequences.entry(*id).or_default();
+            *sequence = (*sequence).max(*earlier);
+        }
+        let mut changes = Changes::on(self, ctx);
+        if known != Some(&stored) {
+            changes.push(Record::Checkpoints(stored));
+        }
+        Ok(changes.finish(false, Reply::Done))
     }
 
     pub(crate) fn note_seen(&self, ctx: &Ctx, seen: &Seen) -> Outcome<Self> {

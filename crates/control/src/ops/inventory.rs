@@ -3,11 +3,14 @@
 //! After a recovery each broker reports the logs that it holds and that the metadata does not assign to it. It is added to those
 //! partitions, opens the logs and reports on them like any replica. The election then takes away the replicas that had nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Record, Topic, history::Restore};
+use semel_metadata::{
+    Broker, ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, Topic, history::Restore,
+    retention::keeps_more,
+};
 use semel_model::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId,
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
     TopicPartition,
 };
 use semel_rsm::{Ctx, Outcome};
@@ -31,6 +34,10 @@ pub struct ReportInventory {
     pub restore: MetadataIndex,
     /// The logs.
     pub logs: BTreeSet<TopicPartition>,
+    /// The coordinators' topics among them that the metadata lacks. They are created on first use, which may be after a backup.
+    pub coordinator_topics: BTreeMap<CoordinatorKind, TopicId>,
+    /// The names and values of [topic settings that were lost](semel_metadata::retention).
+    pub settings: Vec<(TopicId, String, String)>,
 }
 
 impl Control {
@@ -46,8 +53,11 @@ impl Control {
         let is_awaited = |one: &&Restore| one.index == request.restore && !one.inventoried.contains(&broker);
         if let Some(mut restore) = self.image.history().restore().filter(is_awaited).cloned() {
             let mut budget = self.partition_budget();
+            for (kind, id) in request.coordinator_topics.iter().filter(|_| self.image.has_recoveries()) {
+                create_again(&mut changes, *kind, *id)?;
+            }
             for id in request.logs.iter().filter(|_| self.image.has_recoveries()) {
-                let Some(topic) = topic(changes.image(), id.topic) else { continue };
+                let Some(topic) = changes.image().topic_or_trashed(id.topic) else { continue };
                 let has_leases = CoordinatorKind::of_topic(topic.name.as_str()).is_some();
                 let missing = topic.partition_count()..id.partition.0.saturating_add(1);
                 if missing.is_empty() {
@@ -63,6 +73,9 @@ impl Control {
                     }
                 }
             }
+            for (topic, name, value) in &request.settings {
+                set_again(&mut changes, *topic, name, value);
+            }
             restore.inventoried.insert(broker);
             changes.push(Record::Restore(restore));
             settle_restored(&mut changes);
@@ -71,14 +84,51 @@ impl Control {
     }
 }
 
-fn topic(image: &ClusterImage, id: TopicId) -> Option<&Topic> {
-    image.topic(id).or_else(|| Some(&image.trashed(id)?.topic))
+/// Without partitions, which the logs bring. `grow_internal_topics` gives it its `min.insync.replicas`.
+fn create_again(changes: &mut Changes<'_>, kind: CoordinatorKind, id: TopicId) -> Result<(), Error> {
+    let (name, image) = (TopicName::new(kind.topic())?, changes.image());
+    if image.topic_by_name(kind.topic()).is_some()
+        || image.topic_or_trashed(id).is_some()
+        || image.was_deleted(id)
+    {
+        return Ok(());
+    }
+    changes.push(Record::TopicCreated { name: name.clone(), id });
+    for (key, value) in
+        [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", "104857600")]
+    {
+        let resource = ConfigResource::Topic(name.clone());
+        changes.push(Record::ConfigChange { resource, key: key.into(), value: Some(value.into()) });
+    }
+    Ok(())
+}
+
+/// Errors: [`Error::PolicyViolation`] for a coordinators' topic while a running broker may yet report logs of it.
+pub(crate) fn check_not_awaited(image: &ClusterImage, name: &TopicName) -> Result<(), Error> {
+    let is_awaited = |broker: &&Broker| broker.is_alive() && image.history().awaits_inventory(broker.id);
+    let is_coordinators = CoordinatorKind::of_topic(name.as_str()).is_some();
+    match image.brokers().find(is_awaited).filter(|_| is_coordinators && image.has_recoveries()) {
+        Some(broker) => Err(Error::PolicyViolation(format!(
+            "the metadata was restored, and broker {} has not reported yet whether it has {name}; try again",
+            broker.id
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Unless another broker has brought a value that keeps more.
+fn set_again(changes: &mut Changes<'_>, topic: TopicId, name: &str, value: &str) {
+    let is_lost = |topic: &&Topic| topic.configs.get(name).is_none_or(|now| keeps_more(name, value, now));
+    let Some(topic) = changes.image().topic(topic).filter(is_lost) else { return };
+    let resource = ConfigResource::Topic(topic.name.clone());
+    changes.push(Record::ConfigChange { resource, key: name.into(), value: Some(value.into()) });
 }
 
 /// A partition that has been led since the recovery stays as it is, and the broker keeps its log aside.
 fn add_replica(changes: &mut Changes<'_>, id: TopicPartition, broker: BrokerId) {
     let image = changes.image();
-    let Some(current) = topic(image, id.topic).and_then(|topic| topic.partition(id.partition)) else {
+    let Some(current) = image.topic_or_trashed(id.topic).and_then(|topic| topic.partition(id.partition))
+    else {
         return;
     };
     if current.replicas.contains(&broker) || !is_restored(image, id) {

@@ -25,6 +25,8 @@ pub struct ReportLogs {
     pub logs: Vec<(TopicPartition, LogReport)>,
     /// Its refusals to truncate for the leaders of these epochs.
     pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
+    /// Its logs that have damaged batches (`true`), or no longer have any.
+    pub damage: Vec<(TopicPartition, bool)>,
 }
 
 impl Control {
@@ -42,6 +44,18 @@ impl Control {
             })?;
             Some((state.clone(), image.recovery(id).cloned().unwrap_or_default()))
         };
+        for (id, is_damaged) in request.damage {
+            let Some(leader_epoch) = changes.image().partition(id).map(|state| state.leader_epoch) else {
+                continue;
+            };
+            let Some((state, mut recovery)) = current(&changes, id, leader_epoch) else { continue };
+            let is_news =
+                if is_damaged { recovery.damaged.insert(broker) } else { recovery.damaged.remove(&broker) };
+            if is_news {
+                changes.push(Record::PartitionRecovery { partition: id, recovery });
+                settle_one(&mut changes, id, Draft::of(state));
+            }
+        }
         for (id, report) in request.logs {
             let Some((state, mut recovery)) = current(&changes, id, report.leader_epoch) else { continue };
             if state.leader.is_none() && recovery.reports.get(&broker) != Some(&report) {

@@ -72,7 +72,8 @@ impl Bench {
     pub(crate) fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog, has_timed_out: bool) {
         let (epoch, leader_epoch) = (self.epoch(broker), self.image().partition(id).unwrap().leader_epoch);
         let logs = vec![(id, LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out })];
-        let request = ReportLogs { broker: BrokerId(broker), epoch, logs, objections: Vec::new() };
+        let request =
+            ReportLogs { broker: BrokerId(broker), epoch, logs, objections: Vec::new(), damage: Vec::new() };
         self.ask(Request::ReportLogs(request)).unwrap();
     }
 

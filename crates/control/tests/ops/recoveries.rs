@@ -71,8 +71,13 @@ fn an_objection_is_settled_by_an_election_or_by_an_operator() {
             Objection { truncate_to: Offset(10), high_watermark: Offset(20), log_end_offset: Offset(20) };
         let object = |bench: &mut Bench, leader_epoch| {
             let objections = vec![(id, LeaderEpoch(leader_epoch), objection)];
-            let request =
-                ReportLogs { broker: BrokerId(2), epoch: bench.epoch(2), logs: Vec::new(), objections };
+            let request = ReportLogs {
+                broker: BrokerId(2),
+                epoch: bench.epoch(2),
+                logs: Vec::new(),
+                objections,
+                damage: Vec::new(),
+            };
             bench.ask(Request::ReportLogs(request)).unwrap();
         };
         object(&mut bench, 2);

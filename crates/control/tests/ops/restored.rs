@@ -55,7 +55,14 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
         .iter()
         .map(|index| TopicPartition { partition: PartitionIndex(*index), ..first })
         .collect();
-    let inventory = ReportInventory { broker, epoch, restore: MetadataIndex(RESTORED_AT), logs };
+    let inventory = ReportInventory {
+        broker,
+        epoch,
+        restore: MetadataIndex(RESTORED_AT),
+        logs,
+        settings: Vec::new(),
+        coordinator_topics: [].into(),
+    };
     bench.ask(Request::ReportInventory(inventory)).unwrap();
     let Some(end) = end.map(Offset) else { return };
     let tip = EpochEnd { leader_epoch: LeaderEpoch::FIRST, end_offset: end };
@@ -71,7 +78,15 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
         first,
         LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out: bench.now > Timestamp(0) },
     )];
-    bench.ask(Request::ReportLogs(ReportLogs { broker, epoch, logs, objections: Vec::new() })).unwrap();
+    bench
+        .ask(Request::ReportLogs(ReportLogs {
+            broker,
+            epoch,
+            logs,
+            objections: Vec::new(),
+            damage: Vec::new(),
+        }))
+        .unwrap();
 }
 
 fn is_led(bench: &Bench) -> bool {

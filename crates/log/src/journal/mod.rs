@@ -43,6 +43,7 @@ pub(crate) use self::{
 use crate::{
     error::{Doing, StorageError},
     names::{LOG, PartitionName, segment_file},
+    synced::SyncedEnds,
 };
 
 /// The names of its files in the log directory.
@@ -64,6 +65,7 @@ pub struct Journal<D: Disk> {
     slots: Mutex<BTreeMap<String, Arc<Slot>>>,
     /// Held across writes and syncs.
     state: Mutex<State<D>>,
+    pub(crate) ends: SyncedEnds<D>,
 }
 
 #[derive(Debug)]
@@ -85,6 +87,7 @@ impl<D: Disk> Journal<D> {
     pub(crate) fn new(disk: D, dir: PathBuf) -> Self {
         let state = State { writer: Writer::new(0), frame: Vec::new(), logs: 0, older: Vec::new() };
         Self {
+            ends: SyncedEnds::new(&dir),
             disk,
             dir,
             file_bytes: AtomicU64::new(0),
@@ -186,6 +189,7 @@ impl<D: Disk> Journal<D> {
         }
         if state.frame.len() > FRAME_HEAD {
             state.writer.write(&mut state.frame)?;
+            self.ends.journal_synced(state.writer.position());
         }
         Ok(true)
     }
@@ -258,6 +262,7 @@ impl<D: Disk> Journal<D> {
     }
 
     fn forget_slot(&self, slot: &Slot, keeps_log: bool) -> Result<(), StorageError> {
+        self.ends.forget(slot.id);
         let mut known = lock(&slot.state);
         known.fence += 1;
         if !known.has_entries() {

@@ -66,6 +66,11 @@ impl<D: Disk> Link<D> {
         }
     }
 
+    /// As a recovery point that is written, for bytes that the journal has no copy of.
+    pub(crate) fn note_synced(&self, end: Offset) {
+        self.journal.ends.log_synced(self.slot.id, end);
+    }
+
     /// A sync of the log's segments has failed: the journal has the only safe copy, and must stay as it is.
     pub(crate) fn sync_failed(&self) {
         self.journal.fail();

@@ -25,17 +25,27 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct ManifestState {
     pub(super) manifest: Manifest,
-    /// Whether the directory had one when it was opened.
-    was_found: bool,
+    pub(super) ends: super::Ends,
+    /// The sequence of the one that the directory had when it was opened.
+    found_sequence: Option<u64>,
     /// Whether it is written: an earlier release would let it go stale.
     pub(super) is_enabled: bool,
     /// Whether both copies are known to say the same as `manifest`.
     pub(super) is_stored: bool,
+    /// The sequence of the last one that this process has written.
+    stored_sequence: Option<u64>,
+    /// Whether what is [synced](crate::synced) between two of them is noted.
+    notes_syncs: bool,
 }
 
 impl ManifestState {
-    pub(super) fn new(found: Option<Manifest>, meta: &super::MetaProperties) -> Self {
-        let was_found = found.is_some();
+    pub(super) fn new(
+        found: Option<Manifest>,
+        found_sequence: Option<u64>,
+        ends: super::Ends,
+        meta: &super::MetaProperties,
+    ) -> Self {
+        let is_enabled = found.is_some();
         let manifest = found.unwrap_or_else(|| Manifest {
             sequence: 0,
             is_closed: false,
@@ -43,7 +53,15 @@ impl ManifestState {
             meta: meta.clone(),
             logs: ListedLogs::new(),
         });
-        Self { manifest, was_found, is_enabled: was_found, is_stored: false }
+        Self {
+            manifest,
+            ends,
+            found_sequence,
+            is_enabled,
+            is_stored: false,
+            stored_sequence: None,
+            notes_syncs: false,
+        }
     }
 }
 
@@ -54,10 +72,35 @@ impl<D: Disk> LogDir<D> {
         self.manifest().is_enabled = true;
     }
 
+    /// Once it has a manifest, the directory also notes each sync between two of them. The caller has to
+    /// [make the notes durable](Self::sync_notes).
+    #[doc(hidden)]
+    pub fn note_syncs(&self) {
+        self.manifest().notes_syncs = true;
+    }
+
+    /// Makes the [notes of syncs](Self::note_syncs) outlast a power cut.
+    #[doc(hidden)]
+    pub fn sync_notes(&self) {
+        self.journal.ends.sync();
+    }
+
+    /// The number of the manifest that it had when it was opened. An older copy of the directory has a lower one.
+    #[doc(hidden)]
+    pub fn found_sequence(&self) -> u64 {
+        self.manifest().found_sequence.unwrap_or(0)
+    }
+
+    /// That of the last one that this process has stored in both copies. Waits while one is written.
+    #[doc(hidden)]
+    pub fn stored_sequence(&self) -> Option<u64> {
+        self.manifest().stored_sequence
+    }
+
     /// Whether it had a manifest when it was opened, so that a log which is neither there nor listed has never been here.
     #[doc(hidden)]
     pub fn had_manifest(&self) -> bool {
-        self.manifest().was_found
+        self.manifest().found_sequence.is_some()
     }
 
     /// The logs in its manifest.
@@ -71,14 +114,22 @@ impl<D: Disk> LogDir<D> {
     pub fn update_manifest(&self, change: impl FnOnce(&mut ListedLogs) -> bool) -> Result<(), StorageError> {
         let state = &mut *self.manifest();
         state.is_stored &= !change(&mut state.manifest.logs);
-        if !state.is_enabled || (state.is_stored && !state.manifest.is_closed) {
+        if !state.is_enabled {
+            return Ok(());
+        }
+        state.ends.store(&self.disk, &self.path)?;
+        if state.is_stored && !state.manifest.is_closed {
             return Ok(());
         }
         (state.manifest.is_closed, state.is_stored) = (false, false);
         state.manifest.meta.clone_from(&self.meta);
+        self.journal.ends.hand_to(&mut state.manifest);
         state.manifest.journal = self.journal.position()?;
         state.manifest.write(&self.disk, &self.path)?;
-        state.is_stored = true;
+        (state.is_stored, state.stored_sequence) = (true, Some(state.manifest.sequence));
+        if state.notes_syncs {
+            self.journal.ends.open(&self.disk);
+        }
         Ok(())
     }
 
@@ -177,6 +228,7 @@ fn is_gone<D: Disk>(disk: &D, path: &Path, log: &ListedLog) -> Result<bool, Stor
 
 /// Fills `opened` from Kafka's checkpoints, and replays the journal.
 pub(super) fn open_by_text<D: Disk>(disk: &D, dir: &Path, opened: &mut Opened) -> Result<(), StorageError> {
+    crate::synced::remove(disk, dir)?;
     let mut damaged = Vec::new();
     let mut read = |name: &'static str| match checkpoint::read_offsets(disk, &dir.join(name)) {
         Err(error) if error.cause.kind() == io::ErrorKind::InvalidData => {

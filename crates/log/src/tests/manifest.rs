@@ -122,3 +122,124 @@ fn truncated_records_are_kept_whole_and_for_a_while() {
         assert_eq!(disk.read_dir(&aside).is_ok(), is_kept);
     }
 }
+
+/// A log with 4 offsets that were made durable after the manifest was written, and then whatever `then` does.
+fn synced_since_manifest(
+    is_journaled: bool,
+    then: impl FnOnce(&LogDir<SimDisk>, &mut PartitionLog<SimDisk>),
+) -> SimDisk {
+    let disk = disk(1);
+    let (dir, _) = open_dir(&disk);
+    dir.create_partition(&name(), TOPIC).unwrap();
+    dir.enable_manifest();
+    dir.note_syncs();
+    dir.journal().enable(1 << 20, 5);
+    let mut log = fresh(&disk, Config::default());
+    log.flush().unwrap();
+    log.attach(dir.journal(), TopicPartition { topic: TOPIC, partition: PartitionIndex(0) });
+    let listed = ListedLog {
+        topic_id: Some(TOPIC),
+        recovery_point: Some(Offset(0)),
+        ..ListedLog::arriving(Offset(0))
+    };
+    dir.update_manifest(|logs| logs.insert(name(), listed).is_none()).unwrap();
+    for _ in 0..2 {
+        fill(&mut log, 1);
+        if is_journaled {
+            assert!(dir.journal().commit(&[log.journal_ticket(dir.journal()).unwrap()]).unwrap());
+        } else {
+            log.flush().unwrap();
+        }
+    }
+    then(&dir, &mut log);
+    dir.sync_notes();
+    drop((dir, log));
+    disk.crash_losing_all();
+    disk
+}
+
+#[test]
+fn a_last_sync_that_is_gone_is_no_torn_write() {
+    let nothing = |_: &LogDir<SimDisk>, _: &mut PartitionLog<SimDisk>| ();
+    let another_manifest =
+        |dir: &LogDir<SimDisk>, _: &mut PartitionLog<SimDisk>| dir.update_manifest(|_| true).unwrap();
+    for disk in [synced_since_manifest(false, nothing), synced_since_manifest(false, another_manifest)] {
+        for _ in 0..2 {
+            assert_eq!(open_dir(&disk).1.recovery_points[&name()], Offset(4));
+            disk.crash_losing_all();
+        }
+    }
+    for is_damaged in [false, true] {
+        let disk = synced_since_manifest(true, nothing);
+        if is_damaged {
+            let journal = disk.open(Path::new("/data/semel-journal-1"), Open::Write).unwrap();
+            journal.write_all_at(&[0; 512], 1024).unwrap();
+        }
+        for _ in 0..2 {
+            assert_eq!(open_dir(&disk).0.listed_logs()[&name()].completeness.is_incomplete(), is_damaged);
+            disk.crash_losing_all();
+        }
+    }
+}
+
+#[test]
+fn a_sync_that_was_truncated_since_is_no_loss() {
+    for has_checkpoint in [false, true] {
+        let disk = synced_since_manifest(false, |dir, log| {
+            log.truncate_to(Offset(2), NOW).unwrap();
+            dir.update_manifest(|_| has_checkpoint).unwrap();
+        });
+        let point = open_dir(&disk).1.recovery_points[&name()];
+        let (log, recovery) = open(&disk, Config::default(), unclean(point));
+        assert_eq!((log.log_end_offset(), recovery.lost), (Offset(2), None));
+    }
+}
+
+#[test]
+fn a_segment_that_the_journal_brings_back_behind_a_hole_is_no_gap() {
+    for is_older_copy in [false, true] {
+        let disk = synced_since_manifest(false, |dir, log| {
+            log.roll(NOW, &Vec::new).unwrap();
+            fill(log, 1);
+            assert!(dir.journal().commit(&[log.journal_ticket(dir.journal()).unwrap()]).unwrap());
+        });
+        if is_older_copy {
+            for entry in
+                disk.read_dir(Path::new(DIR)).unwrap().iter().filter(|entry| entry.name.contains("04."))
+            {
+                disk.remove_file(&Path::new(DIR).join(&entry.name)).unwrap();
+            }
+            let first = disk.open(&Path::new(DIR).join("00000000000000000000.log"), Open::Write).unwrap();
+            first.set_len(first.len().unwrap() / 2).unwrap();
+        }
+        let point = open_dir(&disk).1.recovery_points[&name()];
+        let (log, _) = open(&disk, Config::default(), unclean(point));
+        let hole = is_older_copy.then_some(semel_model::OffsetRange { start: Offset(2), end: Offset(4) });
+        assert_eq!((log.log_end_offset(), log.corrupt_ranges()), (Offset(6), Vec::from_iter(hole)));
+    }
+}
+
+#[test]
+fn another_logs_segment_of_the_same_shape_is_damage() {
+    let written = |seed: u64, stamp: i64| {
+        let disk = disk(seed);
+        let mut log = fresh(&disk, Config::default());
+        log.enable_seals();
+        for at in 0..4 {
+            let batch = batch(stamp + at, 2, 10);
+            log.append(&batch, log.log_end_offset(), LeaderEpoch(0), NOW, &Vec::new).unwrap();
+            if at == 1 {
+                log.roll(NOW, &Vec::new).unwrap();
+            }
+        }
+        log.close(&[]).unwrap();
+        disk
+    };
+    for base in [0, 4] {
+        let (own, other) = (written(1, 1000), written(2, 2000));
+        let path = Path::new(DIR).join(format!("{base:020}.log"));
+        own.open(&path, Open::Write).unwrap().write_all_at(&file(&other, &path), 0).unwrap();
+        let (log, _) = open(&own, Config::default(), crate::Known { clean: true, ..unclean(Offset(8)) });
+        assert!(log.read(Offset(base), 1 << 20, Offset(8), true).is_err(), "segment {base}");
+    }
+}

@@ -57,7 +57,14 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     let is_restored = recovery.is_some_and(|recovery| recovery.restored);
     let is_objector = |broker: &BrokerId| recovery.is_some_and(|one| one.objections.contains_key(broker));
     let unclean_epoch = recovery.and_then(|recovery| recovery.unclean_epoch);
-    let replicas: Vec<Reported<'_>> = (state.replicas.iter())
+    // An objector in the ELR has every committed record. If it has none since the election, none was committed since.
+    let uncommitted_from = recovery.and_then(|recovery| recovery.unverified_epoch).filter(|epoch| {
+        image.log_reports(id).any(|(broker, LogReport { log, .. })| {
+            let is_witness = state.elr.contains(&broker) && !log.completeness.is_incomplete();
+            is_witness && is_objector(&broker) && log.tip().leader_epoch < *epoch
+        })
+    });
+    let replicas: Vec<Reported> = (state.replicas.iter())
         .filter_map(|&broker| {
             let (_, report) = image.log_reports(id).find(|(of, _)| *of == broker)?;
             let is_running =
@@ -66,6 +73,8 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
             let is_overruled =
                 !had_all && unclean_epoch.is_some_and(|epoch| report.log.tip().leader_epoch < epoch);
             let is_online = is_running && !image.is_offline(id, broker);
+            let log = uncommitted_from.map_or_else(|| report.log.clone(), |epoch| before(&report.log, epoch));
+            let report = LogReport { log, ..*report };
             Some(Reported { broker, report, is_online, had_all, is_overruled })
         })
         .collect();
@@ -74,7 +83,7 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
         state.replicas.iter().copied().filter(|broker| online().all(|one| one.broker != *broker)).collect();
     let awaited = if is_restored { image.awaited_after_restore(id, state, awaited) } else { awaited };
 
-    let witnesses: Vec<(&Reported<'_>, EpochEnd)> =
+    let witnesses: Vec<(&Reported, EpochEnd)> =
         online().filter_map(|one| Some((one, one.witnessed()?))).collect();
     // A complete witness proves that whatever another has beyond it was not committed.
     let proof = witnesses.iter().max_by_key(|(one, tip)| (one.is_complete(), order(*tip)));
@@ -102,8 +111,8 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     let (lost_offsets, has_all_reports) = (lost_by(log), awaited.is_empty());
     let has_timed_out = proof.map_or(best, |(one, _)| one).report.has_timed_out;
     let has_waited = has_all_reports || has_timed_out;
-    let is_about_to_report = |broker: &BrokerId| image.is_alive(*broker) && !image.is_offline(id, *broker);
-    let is_unsynced = |one: &&Reported<'_>| one.report.log.completeness == Completeness::Unsynced;
+    let is_about_to_report = |broker: &BrokerId| image.is_online(id, *broker);
+    let is_unsynced = |one: &&Reported| one.report.log.completeness == Completeness::Unsynced;
     let intact = witnesses.iter().filter(|(one, _)| !is_unsynced(one)).count();
     let verdict = if proof.is_none() || !has_proof(log) {
         let is_intact = has_all_reports && lost_offsets == 0 && !log.completeness.is_incomplete();
@@ -144,9 +153,9 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
 }
 
 /// A replica that has reported.
-struct Reported<'a> {
+struct Reported {
     broker: BrokerId,
-    report: &'a LogReport,
+    report: LogReport,
     is_online: bool,
     /// It is in the ISR or the ELR.
     had_all: bool,
@@ -154,7 +163,7 @@ struct Reported<'a> {
     is_overruled: bool,
 }
 
-impl Reported<'_> {
+impl Reported {
     /// The tip before which every committed record lies, if it is a witness.
     fn witnessed(&self) -> Option<EpochEnd> {
         match self.report.log.completeness {
@@ -169,6 +178,13 @@ impl Reported<'_> {
     fn is_complete(&self) -> bool {
         self.report.log.completeness == Completeness::Complete
     }
+}
+
+/// A log without the records from `epoch` on, unless it knows some of them as committed.
+fn before(log: &ReplicaLog, epoch: LeaderEpoch) -> ReplicaLog {
+    let epochs = log.epochs.iter().copied().filter(|one| one.leader_epoch < epoch).collect();
+    let shorter = ReplicaLog { epochs, ..log.clone() };
+    if log.high_watermark <= shorter.log_end_offset() { shorter } else { log.clone() }
 }
 
 fn order(tip: EpochEnd) -> (LeaderEpoch, Offset) {

@@ -8,7 +8,10 @@ mod assess;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use semel_model::{
     BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, TopicId, TopicPartition,
@@ -20,7 +23,8 @@ use crate::{ClusterImage, Partition, version};
 /// The most leader epochs in a [`ReplicaLog`].
 pub const EPOCHS_MAX: usize = 16;
 
-/// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again.
+/// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again, and while one is
+/// damaged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRecovery {
     /// While it has no leader: each broker's latest report. See [`ClusterImage::log_reports`].
@@ -33,6 +37,8 @@ pub struct PartitionRecovery {
     pub unverified_epoch: Option<LeaderEpoch>,
     /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.
     pub restored: bool,
+    /// The replicas that have reported damaged batches. One leads, or is all that a reassignment leaves, only if none in sync is intact.
+    pub damaged: BTreeSet<BrokerId>,
 }
 
 /// A broker's report of its replica of a partition that has no leader.
@@ -104,6 +110,7 @@ impl PartitionRecovery {
         self.reports.retain(|broker, _| state.leader.is_none() && state.replicas.contains(broker));
         let follows = |broker: &BrokerId| state.leader.is_some() && state.isr.contains(broker);
         self.objections.retain(|broker, _| state.replicas.contains(broker) && !follows(broker));
+        self.damaged.retain(|broker| state.replicas.contains(broker));
         self.restored &= state.leader.is_none();
         if state.replicas.iter().all(follows) {
             (self.unclean_epoch, self.unverified_epoch) = (None, None);
@@ -118,10 +125,31 @@ impl ClusterImage {
         self.metadata_version() >= version::RECOVERY
     }
 
+    /// A topic, also if it is in the trash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn topic_or_trashed(&self, id: TopicId) -> Option<&crate::Topic> {
+        self.topic(id).or_else(|| Some(&self.trashed(id)?.topic))
+    }
+
     /// A partition's recovery, if it has one.
     #[must_use]
     pub fn recovery(&self, id: TopicPartition) -> Option<&PartitionRecovery> {
         self.recoveries.get(&id)
+    }
+
+    /// Whether a replica has reported damaged batches.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_damaged(&self, id: TopicPartition, broker: BrokerId) -> bool {
+        self.recovery(id).is_some_and(|recovery| recovery.damaged.contains(&broker))
+    }
+
+    /// Whether a replica's broker is alive, and does not have it offline.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_online(&self, id: TopicPartition, broker: BrokerId) -> bool {
+        self.is_alive(broker) && !self.is_offline(id, broker)
     }
 
     /// Every recovery of a partition that is not in the trash.
@@ -148,8 +176,8 @@ impl ClusterImage {
     }
 
     pub(crate) fn set_recovery(&mut self, id: TopicPartition, recovery: &PartitionRecovery) {
-        let topic = self.topic(id.topic).or_else(|| Some(&self.trashed(id.topic)?.topic));
-        let exists = topic.is_some_and(|topic| topic.partition(id.partition).is_some());
+        let exists =
+            self.topic_or_trashed(id.topic).is_some_and(|topic| topic.partition(id.partition).is_some());
         if exists && *recovery != PartitionRecovery::default() {
             self.recoveries.insert(id, recovery.clone());
         } else {

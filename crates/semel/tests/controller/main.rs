@@ -504,7 +504,7 @@ async fn partitions_brokers_and_features_are_administered_over_grpc() {
     let topic_id = semel_proto::metadata::topic_id_bytes(id.topic);
     let logs = vec![pb::report_logs_request::Log { topic_id, partition, report }];
     client
-        .report_logs(pb::ReportLogsRequest { broker_id, broker_epoch, logs, refusals: Vec::new() })
+        .report_logs(pb::ReportLogsRequest { broker_id, broker_epoch, logs, ..Default::default() })
         .await
         .unwrap();
     image_at(&cluster, 1, |image| led_by(image, Some(leader))).await;

@@ -1,11 +1,14 @@
 //! What this node has seen of the metadata, and the check that a controller has not lost it: see [`semel_metadata::history`].
 
-use semel_metadata::{Change, ClusterImage, history::Seen};
+use semel_metadata::{
+    Change, ClusterImage,
+    history::{Checkpoints, Seen},
+};
 use semel_model::MetadataIndex;
 use semel_proto::{
     internal::v1::{
-        CheckHistoryRequest, ReportInventoryRequest, check_history_response::Lineage,
-        history_service_client::HistoryServiceClient,
+        CheckHistoryRequest, ReportCheckpointsRequest, ReportInventoryRequest,
+        check_history_response::Lineage, history_service_client::HistoryServiceClient,
     },
     v1::{Error, ErrorCode},
 };
@@ -100,6 +103,17 @@ impl ControllerClient {
         let (address, _) = self.candidate()?;
         let mut client = HistoryServiceClient::new(self.channel(&address)?);
         self.once(&address, client.report_inventory(request)).await.map(drop)
+    }
+
+    /// Tells the next controller which checkpoints a broker has stored.
+    ///
+    /// Errors: as [`report_inventory`](Self::report_inventory).
+    #[doc(hidden)]
+    pub async fn report_checkpoints(&self, stored: &Checkpoints) -> Result<(), Error> {
+        let (address, _) = self.candidate()?;
+        let mut client = HistoryServiceClient::new(self.channel(&address)?);
+        let request = ReportCheckpointsRequest { checkpoints: Some(stored.into()) };
+        self.once(&address, client.report_checkpoints(request)).await.map(drop)
     }
 
     /// `None` if the controller does not know the call.

@@ -123,7 +123,14 @@ impl Running {
         if let Some(restore) = history.restore().filter(|_| history.awaits_inventory(self.id)) {
             // A backup is restored here only while it has every partition where it is.
             let (broker, epoch) = (self.id, self.registration.epoch);
-            let inventory = ReportInventory { broker, epoch, restore: restore.index, logs: [].into() };
+            let inventory = ReportInventory {
+                broker,
+                epoch,
+                restore: restore.index,
+                logs: [].into(),
+                settings: Vec::new(),
+                coordinator_topics: [].into(),
+            };
             self.controllers.ask(Request::ReportInventory(inventory), world);
         }
         let interval = world.settings.heartbeat;

@@ -50,14 +50,14 @@ impl Running {
         }
         let (image, epoch) = (self.controllers.session.image(), self.registration.epoch);
         if world.now >= self.given_up.report_at
-            && let Some(DueReports { logs, objections }) = self.given_up.reporter.due(
+            && let Some(DueReports { logs, objections, damage }) = self.given_up.reporter.due(
                 (self.id, epoch),
                 image,
                 world.now,
                 world.settings.recovery_timeout,
             )
         {
-            let request = ReportLogs { broker: self.id, epoch, logs, objections };
+            let request = ReportLogs { broker: self.id, epoch, logs, objections, damage };
             world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));
             self.controllers.ask(Request::ReportLogs(request), world);
             self.given_up.report_at = world.now + ROUND;

@@ -1,0 +1,148 @@
+//! The topic settings by which records are removed, as a broker remembers them beside its logs.
+//!
+//! Metadata that is restored from a backup may have earlier values, and one pass of retention or compaction would then remove what
+//! was meant to stay. So the broker goes on with the values that keep more, and gives them to the controllers with its inventory.
+
+use std::{collections::BTreeMap, fmt};
+
+use semel_model::{MetadataIndex, TopicId};
+
+use crate::{
+    ClusterImage,
+    config::{Effective, topic::*},
+    history::{Lineage, Seen, lineage},
+};
+
+const COUNT: usize = 7;
+
+/// In the order in which they are stored.
+fn names() -> [&'static str; COUNT] {
+    [
+        CLEANUP_POLICY.name(),
+        RETENTION_MS.name(),
+        RETENTION_BYTES.name(),
+        DELETE_RETENTION_MS.name(),
+        MIN_COMPACTION_LAG_MS.name(),
+        SEMEL_IDEMPOTENCY_WINDOW_MS.name(),
+        SEMEL_IDEMPOTENCY_KEYS.name(),
+    ]
+}
+
+/// Its text has a line for each topic: its id and the fields of [`Noted`], with tabs between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Retentions(BTreeMap<TopicId, Noted>);
+
+/// A topic's values, and the metadata that first had them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Noted {
+    index: MetadataIndex,
+    leadership: u64,
+    values: [String; COUNT],
+}
+
+impl Retentions {
+    /// Takes note of a topic's settings in `image`. Returns whether they are new.
+    pub fn note(&mut self, topic: TopicId, settings: &Effective, image: &ClusterImage) -> bool {
+        let values = names().map(|name| settings.text(name).unwrap_or_default().to_owned());
+        let (index, leadership) =
+            (image.index(), image.history().last_leadership().map_or(0, |last| last.id));
+        let is_new = self.0.get(&topic).is_none_or(|known| known.index < index && known.values != values);
+        if is_new {
+            self.0.insert(topic, Noted { index, leadership, values });
+        }
+        is_new
+    }
+
+    /// Forgets the topics that are not `wanted`.
+    pub fn retain(&mut self, wanted: impl Fn(TopicId) -> bool) {
+        self.0.retain(|topic, _| wanted(*topic));
+    }
+
+    /// The index of the metadata in which a topic got the values that it has.
+    #[must_use]
+    pub fn since(&self, topic: TopicId) -> Option<MetadataIndex> {
+        self.0.get(&topic).map(|noted| noted.index)
+    }
+
+    /// The topics that it knows.
+    pub fn topics(&self) -> impl Iterator<Item = TopicId> {
+        self.0.keys().copied()
+    }
+
+    /// The names and values that the restored `image` has lost, and that keep more than the topic's `settings` in it.
+    #[must_use]
+    pub fn lost(
+        &self,
+        topic: TopicId,
+        settings: &Effective,
+        image: &ClusterImage,
+    ) -> Vec<(&'static str, &str)> {
+        let newer = self.0.get(&topic).filter(|&&Noted { index, leadership, .. }| {
+            lineage(image, &Seen { index, leadership, ..Seen::default() }) == Lineage::Restored
+        });
+        let had = newer
+            .into_iter()
+            .flat_map(|noted| names().into_iter().zip(noted.values.iter().map(String::as_str)));
+        had.filter(|(name, had)| keeps_more(name, had, settings.text(name).unwrap_or_default())).collect()
+    }
+
+    /// Adds what [`Display`](fmt::Display) wrote, where that is newer.
+    pub fn merge(&mut self, text: &str) {
+        let parse = |line: &str| {
+            let mut fields = line.split('\t');
+            let (topic, index) =
+                (TopicId::parse(fields.next()?)?, MetadataIndex(fields.next()?.parse().ok()?));
+            let leadership = fields.next()?.parse().ok()?;
+            let values = fields.take(COUNT).map(str::to_owned).collect::<Vec<_>>().try_into().ok()?;
+            Some((topic, Noted { index, leadership, values }))
+        };
+        for (topic, noted) in text.lines().filter_map(parse) {
+            if self.0.get(&topic).is_none_or(|known| known.index < noted.index) {
+                self.0.insert(topic, noted);
+            }
+        }
+    }
+}
+
+impl fmt::Display for Retentions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(topic, Noted { index, leadership, values })| {
+            writeln!(f, "{topic}\t{index}\t{leadership}\t{}", values.join("\t"))
+        })
+    }
+}
+
+/// Whether the setting `name` keeps records or idempotency keys with the value `had` that it removes with the value `now`.
+#[must_use]
+pub fn keeps_more(name: &str, had: &str, now: &str) -> bool {
+    // A negative limit is none.
+    let limit = |text: &str| text.parse().ok().map(|limit: i64| limit.cast_unsigned());
+    if name == CLEANUP_POLICY.name() {
+        now.split(',')
+            .any(|policy| !policy.is_empty() && had.split(',').all(|kept| kept.trim() != policy.trim()))
+    } else if name == SEMEL_IDEMPOTENCY_KEYS.name() {
+        had == "true" && now != "true"
+    } else {
+        names().contains(&name) && limit(had) > limit(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_values_that_keep_more_count() {
+        for (name, more, less) in [
+            ("retention.ms", "2000", "1000"),
+            ("retention.bytes", "-1", "9223372036854775807"),
+            ("cleanup.policy", "compact", "compact,delete"),
+            ("semel.idempotency.keys", "true", "false"),
+        ] {
+            assert!(keeps_more(name, more, less), "{name}");
+            assert!(!keeps_more(name, less, more) && !keeps_more(name, more, more), "{name}");
+        }
+        assert!(keeps_more("cleanup.policy", "delete", "compact"));
+        assert!(!keeps_more("segment.ms", "2000", "1000"));
+    }
+}
