@@ -64,6 +64,11 @@ fn one_process(kind: FileSystem) -> Result<()> {
         let bulk = format!("bulk-{round}");
         semel(grpc, &format!("topic create {bulk} --partitions 1"))?;
         write_bulk(kafka, &bulk)?;
+        let producer = Conn::open(kafka)?.init_producer_id()?;
+        let numbered = |sequence| {
+            Batch::of(clock::unix_ms() - 3 * DAY_MS, &[(None, Some(b"x"))]).by(producer, sequence).encode()
+        };
+        ensure!(Conn::open(kafka)?.produce(&bulk, 0, &numbered(0))?.code == code::NONE);
         // In turn, so that they go through the journal.
         for partition in [0, 1, 0, 1] {
             await_code(kafka, "kept", partition, 100_000, code::NONE)?;
@@ -77,6 +82,10 @@ fn one_process(kind: FileSystem) -> Result<()> {
             disk.fill()?;
         }
         await_code(kafka, &bulk, 0, 1, KAFKA_STORAGE_ERROR)?;
+        // Not OUT_OF_ORDER_SEQUENCE_NUMBER for the batch behind a refused one.
+        for sequence in [1, 2] {
+            assert_eq!(Conn::open(kafka)?.produce(&bulk, 0, &numbered(sequence))?.code, KAFKA_STORAGE_ERROR);
+        }
         let read = semel(grpc, &format!("consume kept --group g{round} --exit-at-end"))?;
         ensure!(read.lines().count() == kept, "{} of {kept} records", read.lines().count());
 

@@ -108,6 +108,8 @@ struct State {
     verifications: Verifications<Work<Waiter>>,
     /// Records that were dropped for their idempotency keys since the replica was opened.
     duplicates_dropped: u64,
+    /// When a batch was last refused with KAFKA_STORAGE_ERROR, on the monotonic clock.
+    disk_refused_at: Option<std::time::Duration>,
     starts: deleted::DurableStarts,
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
@@ -163,6 +165,7 @@ impl Partition {
                 store,
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
+                disk_refused_at: None,
                 checked: verified::CheckedSegments::default(),
                 lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,

@@ -194,7 +194,7 @@ fn settled(
         let without = |those: &[BrokerId]| complete.iter().filter(|broker| !those.contains(broker)).count();
         let keeps_copies =
             without(&next.removing_replicas) >= without(&next.adding_replicas).min(target.len());
-        let keeps_intact = staying.iter().any(is_intact) || !isr.iter().any(is_intact);
+        let keeps_intact = image.irreplaceable(id, &staying, &next.removing_replicas).is_none();
         if is_led && has_arrived && are_enough && keeps_copies && keeps_intact && staying.iter().any(may_lead)
         {
             isr = staying;

@@ -2,6 +2,7 @@
 //!
 //! Metadata that is restored from a backup may have earlier values, and one pass of retention or compaction would then remove what
 //! was meant to stay. So the broker goes on with the values that keep more, and gives them to the controllers with its inventory.
+//! It may have been down when they changed, so it removes nothing until every broker has done that.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -64,6 +65,20 @@ impl Retentions {
         self.0.get(&topic).map(|noted| noted.index)
     }
 
+    /// The settings with which a topic loses no record, if a broker may yet tell the restored `image` of later ones than it has.
+    #[must_use]
+    pub fn suspended(&self, topic: TopicId, image: &ClusterImage) -> Vec<(&'static str, &'static str)> {
+        let restore = image.history().restore().filter(|_| awaits_settings(image));
+        if restore.is_none_or(|restore| self.since(topic).is_none_or(|since| since >= restore.index)) {
+            return Vec::new();
+        }
+        vec![
+            (RETENTION_MS.name(), "-1"),
+            (RETENTION_BYTES.name(), "-1"),
+            (MIN_COMPACTION_LAG_MS.name(), "9223372036854775807"),
+        ]
+    }
+
     /// The topics that it knows.
     pub fn topics(&self) -> impl Iterator<Item = TopicId> {
         self.0.keys().copied()
@@ -110,6 +125,14 @@ impl fmt::Display for Retentions {
             writeln!(f, "{topic}\t{index}\t{leadership}\t{}", values.join("\t"))
         })
     }
+}
+
+/// Whether the metadata was restored, and a broker that it knows from before has yet to report.
+#[must_use]
+pub fn awaits_settings(image: &ClusterImage) -> bool {
+    image.history().restore().is_some_and(|restore| {
+        restore.brokers.difference(&restore.inventoried).any(|broker| image.broker(*broker).is_some())
+    })
 }
 
 /// Whether the setting `name` keeps records or idempotency keys with the value `had` that it removes with the value `now`.

@@ -374,3 +374,32 @@ fn a_backup_from_before_the_first_transaction_finds_the_coordinators_topics() ->
     assert_eq!(semel(&cluster, "consume t --group g --exit-at-end")?.lines().count(), 1);
     load.finish()?.check(&cluster.addresses()).map(drop)
 }
+
+#[test]
+fn retention_waits_for_a_broker_that_may_know_a_later_setting() -> Result<()> {
+    let settings = [("log.retention.check.interval.ms", "50"), ("semel.unclean.recovery.timeout.ms", "0")];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    semel(&cluster, "topic create split --assign 0=1 --assign 1=2 --set retention.ms=1")?;
+    append(&cluster, "split", 0, "x")?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    cluster.stop_broker(0)?;
+    semel(&cluster, "topic alter split --set retention.ms=-1")?;
+    append(&cluster, "split", 1, "x")?;
+    cluster.stop_broker(1)?;
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_controller(0)?;
+    cluster.start_broker(0)?;
+    append(&cluster, "split", 0, "a")?;
+    semel(&cluster, "topic create expired --assign 0=1 --set retention.ms=1")?;
+    for end in 1..3 {
+        append(&cluster, "expired", 0, "x")?;
+        wait::until("a pass of retention", LIMIT, || {
+            Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 == end).then_some(()))
+        })?;
+    }
+    let start = Conn::open(cluster.kafka())?.list_offset("split", 0, -2)?.2;
+    ensure!(start <= 1, "the log starts at {start}");
+    Ok(())
+}

@@ -34,6 +34,9 @@ use crate::{
 pub use semel_partition::idempotency::Duplicate;
 pub use semel_store::{Claim, Protocol};
 
+/// How long batches may still come that a producer had sent before it heard of a refusal.
+const IN_FLIGHT: std::time::Duration = std::time::Duration::from_secs(5);
+
 /// What a request demands of its batch's append, beside what the records' headers do.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Demands {
@@ -265,11 +268,21 @@ impl Partition {
     /// With acks=all a refusal is held back until no other leader can answer otherwise; under the lock.
     fn refuse(
         self: &Arc<Self>,
-        state: &State,
+        state: &mut State,
         refused: NotAppended,
         acks: Acks,
     ) -> Result<Appended, Failure> {
-        let NotAppended { failure, final_at, expected_offset, unread } = refused;
+        let NotAppended { mut failure, final_at, expected_offset, unread } = refused;
+        // Batches that were sent behind one which the disk refused are out of order for that reason. Told so, librdkafka begins a new
+        // epoch in all its partitions, and sends batches again that are stored and unanswered.
+        let now = self.clock.monotonic();
+        if failure.code == ErrorCode::KafkaStorageError {
+            state.disk_refused_at = Some(now);
+        } else if failure.code == ErrorCode::OutOfOrderSequenceNumber
+            && state.disk_refused_at.is_some_and(|at| now < at + IN_FLIGHT)
+        {
+            failure = Failure::new(ErrorCode::KafkaStorageError, "the disk has refused an earlier batch");
+        }
         if let Some(error) = unread {
             self.read_failed(&error);
         }

@@ -36,7 +36,9 @@ impl Partitions {
         }
         let mut to_reconfigure = BTreeSet::new();
         // A node's file may have turned keys on before the cluster could keep them, and retention is remembered from here on.
-        let awaits_inventory = |image: &ClusterImage| image.history().awaits_inventory(self.me);
+        let awaits_inventory = |image: &ClusterImage| {
+            (image.history().awaits_inventory(self.me), semel_metadata::retention::awaits_settings(image))
+        };
         if reaches(version::IDEMPOTENCY_KEYS)
             || reaches(version::RECOVERY)
             || awaits_inventory(before) != awaits_inventory(after)

@@ -16,17 +16,20 @@ impl Partitions {
     pub(super) fn resolve(&self, image: &ClusterImage, topic: &Topic) -> Effective {
         let resolve = |configs| resolve_topic(image, self.me, self.settings.statics(), configs);
         let (settings, mut retentions) = (resolve(&topic.configs), self.retentions.lock());
+        let mut configs = topic.configs.clone();
         if image.history().awaits_inventory(self.me) {
-            let mut configs = topic.configs.clone();
             for (name, value) in retentions.lost(topic.id, &settings, image) {
                 configs.insert(name.into(), value.into());
             }
-            return resolve(&configs);
-        }
-        if image.has_recoveries() && retentions.note(topic.id, &settings, image) {
+        } else if image.has_recoveries() && retentions.note(topic.id, &settings, image) {
             self.directories.iter().for_each(|directory| directory.checkpoint_soon());
         }
-        settings
+        for (name, value) in
+            retentions.suspended(topic.id, image).into_iter().filter(|_| !topic.name.is_internal())
+        {
+            configs.insert(name.into(), value.into());
+        }
+        if configs == topic.configs { settings } else { resolve(&configs) }
     }
 
     /// The topic settings that the restored `image` has lost, and without which records would be removed.

@@ -69,15 +69,23 @@ fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -
                 asked.replicas.len()
             )));
         }
-        let is_intact = |broker: &&BrokerId| !changes.image().is_damaged(id, **broker);
-        if let (None, Some(intact)) =
-            (asked.replicas.iter().find(is_intact), current.isr.iter().find(is_intact))
-        {
-            return Err(Error::InvalidReplicaAssignment(format!(
-                "{id} would keep only damaged logs: keep the intact one on broker {intact}, or add another broker"
-            )));
+        let moving = moving_to(current, &asked.replicas);
+        if let Some(needed) = changes.image().irreplaceable(id, &asked.replicas, &moving.removing_replicas) {
+            let objects = changes
+                .image()
+                .recovery(id)
+                .is_some_and(|recovery| recovery.objections.contains_key(&needed));
+            return Err(Error::InvalidReplicaAssignment(if objects {
+                format!(
+                    "broker {needed} alone has committed records of {id}: keep it, or give them up by an unclean election first"
+                )
+            } else {
+                format!(
+                    "{id} would keep only damaged logs: keep the intact one on broker {needed}, or add another broker"
+                )
+            }));
         }
-        moving_to(current, &asked.replicas)
+        moving
     };
     settle_one(changes, id, Draft::of(state));
     Ok(())

@@ -145,6 +145,24 @@ impl ClusterImage {
         self.recovery(id).is_some_and(|recovery| recovery.damaged.contains(&broker))
     }
 
+    /// The replica among `leaving` that has records which none of `staying` can serve: it objects to losing them, or all those are
+    /// damaged.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn irreplaceable(
+        &self,
+        id: TopicPartition,
+        staying: &[BrokerId],
+        leaving: &[BrokerId],
+    ) -> Option<BrokerId> {
+        let recovery = self.recovery(id)?;
+        let are_damaged = staying.iter().all(|broker| recovery.damaged.contains(broker));
+        leaving.iter().copied().filter(|broker| self.broker(*broker).is_some()).find(|broker| {
+            recovery.objections.get(broker).is_some_and(|objection| objection.committed_offsets() > 0)
+                || are_damaged && !recovery.damaged.contains(broker)
+        })
+    }
+
     /// Whether a replica's broker is alive, and does not have it offline.
     #[doc(hidden)]
     #[must_use]
