@@ -35,7 +35,7 @@ class Kind:
     left_out: Reasons = dataclasses.field(default_factory=dict)
     # Whether it serves lookups, so that readers must also begin in the middle of the log.
     is_index: bool = False
-    # Whether it is one of a log directory's lists, such as Kafka's of offsets. None is made from another, so they are damaged in the same run.
+    # Whether it is one of a log directory's lists, mostly of offsets. None is made from another, so they are damaged in the same run.
     is_offset_list: bool = False
 
     def reason_against(self, fault: str, moment: str) -> str | None:

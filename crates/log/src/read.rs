@@ -155,6 +155,8 @@ impl<D: Disk> PartitionLog<D> {
         let mut place = self.place_of(offset)?;
         loop {
             if let Some((position, header)) = self.locate(&place, offset)? {
+                // Opening the segment may have found damage.
+                let bound = self.bound_before_damage(offset, bound)?;
                 return self.cut(&place, offset, position, &header, max_bytes, bound, min_one);
             }
             // Compaction may have emptied the rest of a segment.

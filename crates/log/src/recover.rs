@@ -818,6 +818,7 @@ impl<D: Disk> Opening<D> {
             self.seals.of(base_offset).filter(|seal| !unclean && (seal.size, seal.end_offset) == (size, end));
         if let Some(sealed) = seal.and_then(|seal| seal.batches)
             && tally.digest.replace(sealed).is_some_and(|found| found != sealed)
+            && self.corrupt.iter().all(|range| range.end <= base_offset)
         {
             self.note_corrupt(OffsetRange { start: base_offset, end });
         }
