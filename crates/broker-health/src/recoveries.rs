@@ -49,7 +49,7 @@ fn contested(image: &ClusterImage, id: TopicPartition, leader: BrokerId) -> Opti
 
 fn leaderless(image: &ClusterImage, id: TopicPartition) -> Option<PartitionRecovery> {
     let assessment = assess(image, id)?;
-    let is_about_to_report = assessment.awaited.iter().any(|broker| is_online(image, id, *broker));
+    let is_about_to_report = assessment.awaited.iter().any(|broker| image.is_online(id, *broker));
     let state = match (assessment.candidate, assessment.verdict) {
         (None, _) if !is_about_to_report => OFFLINE,
         (Some(_), Verdict::NeedsOperator) => NEEDS_OPERATOR,
@@ -71,7 +71,7 @@ fn leaderless(image: &ClusterImage, id: TopicPartition) -> Option<PartitionRecov
 
 /// Below the `metadata.version` of recoveries, the first replica that is online is elected.
 fn without_reports(image: &ClusterImage, id: TopicPartition, state: &Partition) -> PartitionRecovery {
-    let candidate = state.replicas.iter().find(|broker| is_online(image, id, **broker));
+    let candidate = state.replicas.iter().find(|broker| image.is_online(id, **broker));
     PartitionRecovery {
         state: if candidate.is_some() { NEEDS_OPERATOR } else { OFFLINE }.to_owned(),
         candidate: candidate.map(|broker| broker.get()),
@@ -80,15 +80,11 @@ fn without_reports(image: &ClusterImage, id: TopicPartition, state: &Partition) 
     }
 }
 
-fn is_online(image: &ClusterImage, id: TopicPartition, broker: BrokerId) -> bool {
-    image.is_online(id, broker)
-}
-
 fn replica(image: &ClusterImage, id: TopicPartition, state: &Partition, broker: BrokerId) -> ReplicaRecovery {
     let with_state = |name: &str| ReplicaRecovery {
         broker: broker.get(),
         state: name.to_owned(),
-        online: is_online(image, id, broker),
+        online: image.is_online(id, broker),
         in_sync: state.isr.contains(&broker) || state.elr.contains(&broker),
         ..Default::default()
     };

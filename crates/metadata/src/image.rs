@@ -727,7 +727,7 @@ impl ClusterImage {
 
     fn set_partition(&mut self, state: &PartitionState) {
         let id = state.partition.topic;
-        let Some(topic) = self.topic(id).or_else(|| Some(&self.trashed(id)?.topic)) else { return };
+        let Some(topic) = self.topic_or_trashed(id) else { return };
         let Ok(at) = usize::try_from(state.partition.partition.0) else { return };
         if at > topic.partitions.len() {
             return;
