@@ -22,10 +22,10 @@ const TRUNCATED: &str = "-truncated";
 const CHUNK: u64 = 1 << 20;
 
 impl<D: Disk> PartitionLog<D> {
-    /// Makes a directory for the records from `offset` on, and copies those of its segment there. Returns its path.
+    /// Makes a directory for records that are cut off, and copies those from `offset` on of its segment there. Returns its path.
     ///
     /// After an error the log is as it was.
-    pub(crate) fn keep_from(&self, offset: Offset, now: Timestamp) -> Result<PathBuf, TruncateError> {
+    pub(crate) fn keep_from(&self, offset: Option<Offset>, now: Timestamp) -> Result<PathBuf, TruncateError> {
         let topic_id = read_topic_id(&self.disk, &self.dir)?.unwrap_or(TopicId::ZERO);
         let name = self.dir.file_name().and_then(|name| PartitionName::parse(name.to_str()?));
         let (Some(name), Some(parent)) = (name, self.dir.parent()) else {
@@ -43,7 +43,7 @@ impl<D: Disk> PartitionLog<D> {
             time += 1;
         }
         let to = path(time);
-        let copied = self.copy_tail(offset.max(self.log_start_offset), &to, topic_id);
+        let copied = self.copy_tail(offset, &to, topic_id);
         if copied.is_err() {
             // On a full disk it is room that is needed.
             let _ = self.disk.remove_dir_all(&to);
@@ -51,11 +51,13 @@ impl<D: Disk> PartitionLog<D> {
         copied.map(|()| to)
     }
 
-    fn copy_tail(&self, offset: Offset, to: &Path, topic_id: TopicId) -> Result<(), TruncateError> {
+    fn copy_tail(&self, offset: Option<Offset>, to: &Path, topic_id: TopicId) -> Result<(), TruncateError> {
         self.disk.create_dir_durably(to).doing("create", to)?;
-        let place = self.place_of(offset)?;
-        if let Some((start, header)) = self.locate(&place, offset)? {
-            self.copy_segment(place.base_offset(), start, &segment_file(to, header.base_offset, LOG))?;
+        if let Some(offset) = offset {
+            let place = self.place_of(offset)?;
+            if let Some((start, header)) = self.locate(&place, offset)? {
+                self.copy_segment(place.base_offset(), start, &segment_file(to, header.base_offset, LOG))?;
+            }
         }
         // This syncs the directory too.
         Ok(write_topic_id(&self.disk, to, topic_id)?)
@@ -87,6 +89,8 @@ impl<D: Disk> PartitionLog<D> {
                 Err(cause) if cause.kind() == std::io::ErrorKind::CrossesDevices => {
                     self.copy_segment(base, 0, &path)?
                 }
+                // A damaged log may lack one.
+                Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
                 moved => moved.doing("rename", &from)?,
             }
         }

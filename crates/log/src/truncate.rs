@@ -125,9 +125,24 @@ impl<D: Disk> PartitionLog<D> {
         }
         // So that the truncation is noted on disk, wherever the checkpointed high watermark lies.
         self.flush()?;
-        let aside = self.keep_from(offset, now)?;
+        let aside = self.keep_from(Some(offset), now)?;
         let cut = self.cut_to(offset, Some(&aside), now).and_then(|()| Ok(self.keys_after_truncation()?));
         cut.inspect_err(|_| self.failed = true).map(|()| Some(aside))
+    }
+
+    /// As [`truncate_and_keep`](Self::truncate_and_keep) of all. The segments are only renamed, so they may be damaged and take no
+    /// more room.
+    #[doc(hidden)]
+    pub fn keep_all(&mut self, now: Timestamp) -> Result<Option<PathBuf>, TruncateError> {
+        let start = self.log_start_offset;
+        if start >= self.log_end_offset() {
+            return Ok(None);
+        }
+        self.flush()?;
+        let aside = self.keep_from(None, now)?;
+        let emptied =
+            self.restart_keeping(start, Some(&aside), now).and_then(|()| self.keys_after_truncation());
+        Ok(emptied.inspect_err(|_| self.failed = true).map(|()| Some(aside))?)
     }
 
     /// The lowest end that the log was cut to since a checkpoint may have been written.
@@ -284,6 +299,15 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+        self.restart_keeping(offset, None, now)
+    }
+
+    fn restart_keeping(
+        &mut self,
+        offset: Offset,
+        aside: Option<&Path>,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
         self.leave_journal()?;
         let all: Vec<Offset> = self.segments().collect();
         // Also before a later offset: a crash may leave any number of the first segments.
@@ -294,6 +318,7 @@ impl<D: Disk> PartitionLog<D> {
         let first = all.first().map_or(offset, |first| offset.min(*first));
         (self.durable.offset, self.flushed_end) =
             (self.durable.offset.min(first), self.flushed_end.min(first));
+        aside.map_or(Ok(()), |aside| self.move_later_segments(first.plus(-1), aside))?;
         for base in all.into_iter().rev() {
             self.doom_segment(base, now)?;
         }

@@ -176,10 +176,8 @@ impl<D: Disk> Store<D> {
     pub fn drop_damage(&mut self, in_sync: usize, now: Timestamp) -> Result<bool, FollowError> {
         let start = self.log.log_start_offset();
         if self.may_have_lost_tombstones() {
-            // It is not known yet whether the leader has all of it. A damaged log cannot be cut everywhere.
-            if self.log.corrupt_ranges().is_empty() {
-                self.log.truncate_and_keep(start, now)?;
-            }
+            // It is not known yet whether the leader has all of it.
+            self.log.keep_all(now)?;
             return self.restart_at(start, now).map(|()| true);
         }
         let Some(from) = refill_from(&self.log.corrupt_ranges(), self.log.log_end_offset(), in_sync) else {
@@ -187,7 +185,7 @@ impl<D: Disk> Store<D> {
         };
         // The others may have removed a tombstone that would be cut off here, and its value would stay.
         let is_compacted = self.log.config().cleanup_policy.compact && in_sync > 1;
-        if from <= start || is_compacted {
+        if self.set_aside_if_overruled(now)? || from <= start || is_compacted {
             self.restart_at(start, now)?;
         } else {
             // With the last whole batch: a damaged one can't be found to cut at.
@@ -216,17 +214,21 @@ impl<D: Disk> Store<D> {
 
     /// A follower drops all it has and goes on at `offset`, where its leader's log starts. Durable when it returns.
     pub fn start_over(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {
-        // The leader can no longer tell which of them it never had. A damaged log cannot be cut everywhere.
-        if self.replica.truncation_rules.is_overruled(self.tip().leader_epoch)
-            && self.log.corrupt_ranges().is_empty()
-            && let Some(path) = self.log.truncate_and_keep(self.log.log_start_offset(), now)?
-        {
+        self.set_aside_if_overruled(now)?;
+        self.restart_at(offset, now)
+    }
+
+    /// Before records go that were not compared with the leader's, which may never have had them. Whether the log was set aside.
+    fn set_aside_if_overruled(&mut self, now: Timestamp) -> Result<bool, FollowError> {
+        let is_overruled = self.replica.truncation_rules.is_overruled(self.tip().leader_epoch);
+        let kept = if is_overruled { self.log.keep_all(now)? } else { None };
+        if let Some(path) = &kept {
             tracing::warn!(
                 path = %path.display(),
                 "the leader may have been elected without some of this log, so it is set aside; read it with `semel log read`"
             );
         }
-        self.restart_at(offset, now)
+        Ok(kept.is_some())
     }
 
     pub(crate) fn restart_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), FollowError> {

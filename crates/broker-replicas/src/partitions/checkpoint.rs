@@ -53,8 +53,9 @@ impl Partitions {
             partition.checkpointed(log_start_offset);
         }
         self.store_retentions(directory);
-        let (image, hosted) = (self.metadata.image(), self.hosted.load());
-        directory.dir.forget_ends(|id| image.was_deleted(id.topic) || hosted.get(id).is_some());
+        // Looked up under the lock of the notes: a log is no longer hosted when its end is noted.
+        let (image, is_hosted) = (self.metadata.image(), |id| self.hosted.load().get(id).is_some());
+        directory.dir.forget_ends(|id| image.was_deleted(id.topic) || is_hosted(id));
     }
 
     /// Lists logs that were just opened in their directories' manifests, which is cheaper than a whole checkpoint.

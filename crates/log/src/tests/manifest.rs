@@ -123,6 +123,22 @@ fn truncated_records_are_kept_whole_and_for_a_while() {
     }
 }
 
+#[test]
+fn a_damaged_log_is_kept_whole() {
+    let disk = disk(1);
+    let _dir = open_dir(&disk);
+    let mut log = fresh(&disk, small());
+    fill(&mut log, 40);
+    let all: Vec<u8> = contents(&log).into_iter().flat_map(|(_, bytes)| bytes).collect();
+    log.note_corrupt(semel_model::OffsetRange { start: Offset(0), end: Offset(2) });
+    let aside = log.keep_all(NOW).unwrap().unwrap();
+    disk.crash_losing_all();
+    let (log, _) = open(&disk, small(), unclean(Offset(80)));
+    assert_eq!((log.log_end_offset(), log.corrupt_ranges()), (Offset(0), Vec::new()));
+    let segments = crate::survey::segments(&disk, &aside).unwrap();
+    assert_eq!(segments.iter().flat_map(|(_, path)| file(&disk, path)).collect::<Vec<u8>>(), all);
+}
+
 /// A log with 4 offsets that were made durable after the manifest was written, and then whatever `then` does.
 fn synced_since_manifest(
     is_journaled: bool,
