@@ -115,12 +115,14 @@ groups:
           description: 'Their groups or transactions wait. See why: semel cluster health.'
           runbook: docs/runbooks.md#semelshardsnotserved
       - alert: SemelClientsAreRefused
-        expr: sum by (namespace) (rate(semel_kafka_connections_refused_total[5m])) > 1
+        expr: |
+          sum by (namespace) (rate(semel_kafka_connections_refused_total[5m])) > 1
+            or max by (namespace) (semel_health_causes{cause="clients_refused"}) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'Brokers refuse {{ $value | humanize }} connections a second'
-          description: 'One address has more connections than max.connections.per.ip. The brokers'' logs name it.'
+          summary: Brokers turn new clients away
+          description: 'A limit of connections or producers is reached. The brokers'' logs name it.'
           runbook: docs/runbooks.md#semelclientsarerefused
       # Causes that only the brokers' health check sees; docs/health.md has the alert of each cause.
       - alert: SemelControllerImpaired

@@ -277,6 +277,24 @@ fn a_damaged_replica_neither_leads_nor_is_all_that_stays() -> Result<()> {
 }
 
 #[test]
+fn a_drain_tells_of_the_last_copies_of_a_deleted_topic() -> Result<()> {
+    let (mut cluster, _) = written(&[])?;
+    cluster.semel(30, &["topic", "create", "only", "--assign", "0=2"])?.ok()?;
+    for topic in ["t", "only"] {
+        cluster.semel(30, &["topic", "delete", topic])?.ok()?;
+    }
+    let names_it = |said: &str| said.contains("deleted topic only,");
+    let drained = cluster.semel(30, &["cluster", "drain", "2"])?;
+    ensure!(names_it(&drained.stderr), "{}", drained.stderr);
+    drained.ok()?;
+    cluster.stop_broker(1)?;
+    let unregister = || cluster.semel(30, &["cluster", "unregister", "2"]);
+    wait::until("the refusal", LIMIT, || Ok(names_it(&unregister()?.stderr).then_some(())))?;
+    cluster.semel(30, &["topic", "purge", "only"])?.ok()?;
+    unregister()?.ok().map(drop)
+}
+
+#[test]
 fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start() -> Result<()> {
     let (mut cluster, _) = written(&[])?;
     cluster.stop_broker(1)?;

@@ -341,6 +341,28 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
 }
 
 #[test]
+fn limits_that_turn_new_clients_away() -> Result<()> {
+    let cluster = Cluster::of(1, 1, &[("semel.producer.state.max.entries", "1")])?;
+    cluster.create_topic("t", 1, 1)?;
+    let await_health = |text: &str, is_there: bool| {
+        wait::until(text, LIMIT, || {
+            Ok((cluster.semel(30, &["cluster", "health"])?.stdout.contains(text) == is_there).then_some(()))
+        })
+    };
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    for (limit, is_reached) in [("max.connections=1", true), ("max.connections=100", false)] {
+        cluster.semel(30, &["config", "set", limit])?.ok()?;
+        await_health("clients_refused", is_reached)?;
+    }
+    for _ in 0..2 {
+        let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"x"))]).by(conn.init_producer_id()?, 0);
+        conn.produce("t", 0, &batch.encode())?;
+    }
+    await_health("semel.producer.state.max.entries", true)
+}
+
+#[test]
 fn appends_that_wait_for_a_follower() -> Result<()> {
     let mut cluster = Cluster::of(1, 2, &[("broker.session.timeout.ms", "60000")])?;
     let cli = Cli::of(&cluster);

@@ -82,6 +82,18 @@ fn damage_that_nobody_reads_is_found_and_mended() -> Result<()> {
 }
 
 #[test]
+fn damage_that_nobody_knows_of_is_mended_before_the_other_replicas_go() -> Result<()> {
+    let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
+    flip(&cluster.path("b2/t-0"), 3 * size + PLACES[1])?;
+    cluster.semel(60, &["topic", "reassign", "t", "--partition", "0", "--replicas", "2"])?.ok()?;
+    cluster.await_in_sync("t", 1)?;
+    let mut conn = Conn::open(cluster.kafka_of(1))?;
+    conn.await_topic("t", 1)?;
+    assert_eq!(batches(&conn.read_all("t", 0)?).count(), BATCHES);
+    cluster.stop()
+}
+
+#[test]
 fn the_only_replica_hides_nothing_but_the_damaged_batch() -> Result<()> {
     for place in PLACES {
         let mut node = Dev::set(&["semel.log.scrub.interval.ms=1000"])?;

@@ -55,6 +55,17 @@ impl RecoveryService for RecoveryApi {
         Ok(Response::new(pb::DescribeRecoveriesResponse { partitions: partitions.await? }))
     }
 
+    async fn list_last_copies(
+        &self,
+        request: Request<pb::ListLastCopiesRequest>,
+    ) -> Result<Response<pb::ListLastCopiesResponse>, Status> {
+        let (context, request) = split(request);
+        let topics = self.run(&self.descriptions, context, move |ops, context| {
+            Ok(ops.admin.last_copies(context, &request.brokers))
+        });
+        Ok(Response::new(pb::ListLastCopiesResponse { topics: topics.await?.into_iter().collect() }))
+    }
+
     async fn list_truncated_logs(
         &self,
         request: Request<pb::ListTruncatedLogsRequest>,

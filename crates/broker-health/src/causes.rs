@@ -275,6 +275,9 @@ impl Diagnosis<'_> {
             let message = "it has not applied the latest metadata, so it may not serve the partitions that it was given";
             self.add(kind::METADATA_STALE, subject, message.to_owned(), None);
         }
+        if !report.refusals.is_empty() {
+            self.add(kind::CLIENTS_REFUSED, subject, report.refusals.join("; "), None);
+        }
         for (kind, what, faults) in [
             (
                 kind::PARTITIONS_NOT_SERVED,

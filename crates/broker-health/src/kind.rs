@@ -42,6 +42,8 @@ kinds! {
         "the broker's log has the error; if it lasts, restart the broker so that other replicas lead";
     PARTITIONS_STALLED = "partitions_stalled", Critical,
         "check the disks and the network of the brokers that it waits for; stop one that hangs, so that it leaves the ISR";
+    CLIENTS_REFUSED = "clients_refused", Critical,
+        "raise the limit, or find the client that keeps opening connections or starting producers";
     PARTITIONS_OFFLINE = "partitions_offline", Critical,
         "bring back a broker that was in the ISR; see what each replica has: semel topic elect-leaders --unclean --dry-run";
     PARTITIONS_RECOVERING = "partitions_recovering", Critical,

@@ -55,6 +55,8 @@ pub struct HealthCheck {
     checks: Semaphore,
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
+    /// Gives `max.connections` while that is reached.
+    connection_limit: Box<dyn Fn() -> Option<usize> + Send + Sync>,
 }
 
 /// Which nodes are probed.
@@ -265,7 +267,15 @@ impl HealthCheck {
             checks,
             letter_failures,
             metadata_lag: MetadataLag::default(),
+            connection_limit: Box::new(|| None),
         }
+    }
+
+    /// `reached` gives the limit of Kafka connections while that is reached.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_connection_limit(self, reached: impl Fn() -> Option<usize> + Send + Sync + 'static) -> Self {
+        Self { connection_limit: Box::new(reached), ..self }
     }
 
     /// Makes `failure` a cause of ill health for as long as the result is kept.
@@ -326,9 +336,12 @@ impl HealthCheck {
                 .is_some_and(|state| state.isr.len() < one.min_insync_replicas().min(state.replicas.len()))
         };
         let faults = self.faults();
+        let at_limit = (self.connection_limit)()
+            .map(|limit| format!("it has {limit} Kafka connections, all that max.connections and its limit of open files allow: new ones wait"));
 
         ProbeBrokerResponse {
             directories,
+            refusals: at_limit.into_iter().chain(self.partitions.producer_refusal()).collect(),
             under_min_isr: Some(sample(partitions.iter().filter(is_under_min_isr), |one| one.name())),
             transactions,
             metadata_error: self.membership.metadata_error().unwrap_or_default(),

@@ -14,6 +14,8 @@ pub struct GivenUp {
     /// What the controller has to know to elect a leader.
     #[doc(hidden)]
     pub reports: std::sync::Arc<LogReports>,
+    /// Wakes the scrubber.
+    pub(crate) scrubber: std::sync::Arc<crate::directory::Attention>,
 }
 
 /// This broker's logs of partitions without a leader, and its refusals to truncate.

@@ -41,15 +41,24 @@ impl ProducerBudget {
             return Ok(());
         }
         self.refused.inc();
-        let why = format!(
-            "this broker remembers {} producers, its semel.producer.state.max.entries: new ones are refused until others \
-             reach producer.id.expiration.ms",
-            self.entries_max
-        );
+        let why = self.why();
         if !self.is_refusing.swap(true, Ordering::Relaxed) {
             tracing::error!("{why}");
         }
         Err(Failure::new(ErrorCode::ThrottlingQuotaExceeded, why))
+    }
+
+    /// Why new producers are refused, if they are.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.is_refusing.load(Ordering::Relaxed).then(|| self.why())
+    }
+
+    fn why(&self) -> String {
+        format!(
+            "this broker remembers {} producers, its semel.producer.state.max.entries: new ones are refused until others \
+             reach producer.id.expiration.ms",
+            self.entries_max
+        )
     }
 
     /// The true count, which replication, expiry and deleted topics change too.

@@ -9,7 +9,7 @@ use semel_partition::DueReports;
 use semel_proto::{
     internal::v1::{
         ReportLogsRequest,
-        report_logs_request::{Damage, Log, Refusal},
+        report_logs_request::{Damage, Log, Refusal, Scrubbed},
     },
     metadata::topic_id_bytes,
 };
@@ -57,6 +57,10 @@ async fn send(membership: &Membership, epoch: BrokerEpoch, due: DueReports) {
         partition: id.partition.get(),
         damaged,
     });
+    let scrubbed = due
+        .scrubbed
+        .iter()
+        .map(|id| Scrubbed { topic_id: topic_id_bytes(id.topic), partition: id.partition.get() });
     let (broker_id, broker_epoch) = (membership.id.get(), epoch.get());
     let request = ReportLogsRequest {
         broker_id,
@@ -64,6 +68,7 @@ async fn send(membership: &Membership, epoch: BrokerEpoch, due: DueReports) {
         logs: logs.collect(),
         refusals: refusals.collect(),
         damage: damage.collect(),
+        scrubbed: scrubbed.collect(),
     };
     let asked = membership.controller.call(ATTEMPT, Repeat::Safe, |mut client| {
         let request = request.clone();

@@ -126,7 +126,9 @@ impl Broker {
         }
 
         let Layers { membership, partitions, clock, tasks, .. } = &layers;
-        let check = Arc::new(HealthCheck::new(membership.clone(), partitions.clone(), clock.clone()));
+        let limits = listener.limits.clone();
+        let check = HealthCheck::new(membership.clone(), partitions.clone(), clock.clone());
+        let check = Arc::new(check.with_connection_limit(move || limits.reached()));
         let operations = Operations::new(
             membership,
             partitions,

@@ -1,6 +1,6 @@
 //! `semel cluster rebalance`, `drain` and `unregister`: which brokers hold the cluster's data.
 
-use semel_client::Cluster;
+use semel_client::{Cluster, v1::ErrorCode};
 use semel_model::BrokerId;
 use semel_planner::{Move, TooFewBrokers};
 use serde_json::json;
@@ -8,11 +8,13 @@ use serde_json::json;
 use crate::{
     failure::Failure,
     moves::{self, Pace},
-    output::{Io, many},
+    output::{Io, list, many},
 };
 
 /// While one plan is carried out, topics may be created: how often to look again.
 const ROUNDS_MAX: usize = 5;
+
+const KEEP_LAST_COPIES: &str = "restore it and drain again, or give it up: semel topic purge TOPIC";
 
 pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mut Io) -> Result<(), Failure> {
     let layout = moves::layout(cluster).await?;
@@ -42,12 +44,36 @@ pub(crate) async fn drain(
 ) -> Result<(), Failure> {
     let moved = empty(cluster, broker, &[broker], pace, json, io).await?;
     report(&moved, pace, json, io)?;
-    if !json && !pace.dry_run {
+    if let Some(what) = last_copies(cluster, &[broker]).await? {
+        io.tell_line(&format!("warning: {what}; {KEEP_LAST_COPIES}"));
+    } else if !json && !pace.dry_run {
         io.print(&format!(
             "broker {broker} has no replicas left: stop it, then semel cluster unregister {broker}\n"
         ))?;
     }
     Ok(())
+}
+
+/// Names the deleted topics that would be lost with these brokers: a reassignment cannot move them.
+async fn last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<Option<String>, Failure> {
+    let topics = match cluster.admin().list_last_copies(brokers.to_vec()).await {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Vec::new(),
+        listed => listed?,
+    };
+    Ok(topics.split_first().map(|(first, others)| {
+        let others =
+            if others.is_empty() { String::new() } else { format!(", and of {} more", others.len()) };
+        format!(
+            "broker {} has the last copy of deleted topic {first}, which can still be restored{others}",
+            list(brokers)
+        )
+    }))
+}
+
+/// Errors: a deleted topic would be lost with these brokers.
+pub(crate) async fn check_last_copies(cluster: &Cluster, brokers: &[i32]) -> Result<(), Failure> {
+    let found = if brokers.is_empty() { None } else { last_copies(cluster, brokers).await? };
+    found.map_or(Ok(()), |what| Err(Failure::Other { what, next: Some(KEEP_LAST_COPIES.to_owned()) }))
 }
 
 /// Moves everything off a broker, and nothing to any of `leaving`; what was moved.
@@ -156,6 +182,9 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
                 "move them first: semel cluster drain {broker}; or leave them without: --force"
             )),
         });
+    }
+    if !force {
+        check_last_copies(cluster, &[broker]).await?;
     }
     Ok(held)
 }

@@ -150,12 +150,19 @@ enum Obstacle {
     NoLeader(Vec<i32>),
     /// These replicas of the target must catch up, and are offline.
     Offline(Vec<i32>),
+    /// The only replica that stays has to be found intact.
+    Unscrubbed(i32),
 }
 
 impl Obstacle {
     fn of(partition: &v1::Partition) -> Option<Self> {
         if partition.leader < 0 {
             return Some(Self::NoLeader([&partition.isr[..], &partition.eligible_leader_replicas].concat()));
+        }
+        if let [only] = target(partition)[..]
+            && partition.isr.contains(&only)
+        {
+            return Some(Self::Unscrubbed(only));
         }
         let is_offline = |id: &i32| partition.offline_replicas.contains(id);
         let (offline, copying): (Vec<i32>, Vec<i32>) =
@@ -172,6 +179,10 @@ impl Obstacle {
             Self::Offline(brokers) => {
                 format!("{name} keeps its old replicas until broker {} is back and in sync", list(brokers))
             }
+            Self::Unscrubbed(broker) => format!(
+                "{name} keeps its old replicas until broker {broker} has scrubbed its log and found it intact; \
+                 semel cluster health names damage"
+            ),
         }
     }
 }

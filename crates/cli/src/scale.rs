@@ -105,6 +105,7 @@ pub(crate) async fn make_way(
         // Before anything moves: all of them can go, or none goes.
         layout.drain(*broker).map_err(|error| balance::not_drained(*broker, &error))?;
     }
+    balance::check_last_copies(cluster, &leaving).await?;
     if !pace.dry_run {
         io.confirm(
             &voters.iter().map(|id| format!("remove controller {id} from the quorum")).collect::<Vec<_>>(),

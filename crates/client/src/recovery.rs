@@ -102,6 +102,19 @@ impl Admin {
         });
         Ok(listed.await?.paths)
     }
+
+    /// The names of the deleted topics that could no longer be restored whole without these brokers.
+    ///
+    /// Errors: `UNSUPPORTED_VERSION` from a broker of an earlier release.
+    #[doc(hidden)]
+    pub async fn list_last_copies(&self, brokers: Vec<i32>) -> Result<Vec<String>, Error> {
+        let request = &pb::ListLastCopiesRequest { brokers };
+        let response =
+            self.call_any("list the last copies of deleted topics", Safety::Read, |channel| async move {
+                RecoveryServiceClient::new(channel).list_last_copies(request.clone()).await
+            });
+        Ok(response.await?.topics)
+    }
 }
 
 fn partition(given: pb::PartitionRecovery) -> PartitionRecovery {

@@ -194,7 +194,8 @@ fn settled(
         let without = |those: &[BrokerId]| complete.iter().filter(|broker| !those.contains(broker)).count();
         let keeps_copies =
             without(&next.removing_replicas) >= without(&next.adding_replicas).min(target.len());
-        let keeps_intact = image.irreplaceable(id, &staying, &next.removing_replicas).is_none();
+        let keeps_intact = image.irreplaceable(id, &staying, &next.removing_replicas).is_none()
+            && image.awaited_scrub(id, &next).is_none();
         if is_led && has_arrived && are_enough && keeps_copies && keeps_intact && staying.iter().any(may_lead)
         {
             isr = staying;

@@ -514,6 +514,9 @@ pub(crate) fn report_logs(request: pb::ReportLogsRequest) -> Result<Request, Mal
         damage: (request.damage.iter())
             .map(|one| Ok((partition_id(&one.topic_id, one.partition)?, one.damaged)))
             .collect::<Result<_, MalformedMetadata>>()?,
+        scrubbed: (request.scrubbed.iter())
+            .map(|one| partition_id(&one.topic_id, one.partition))
+            .collect::<Result<_, MalformedMetadata>>()?,
     }))
 }
 

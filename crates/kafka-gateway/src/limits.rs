@@ -48,6 +48,14 @@ impl ConnectionLimits {
         self.0.changed.notify_waiters();
     }
 
+    /// The limit of all connections, if it is reached.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reached(&self) -> Option<usize> {
+        let counts = self.counts();
+        (counts.total >= counts.total_max).then_some(counts.total_max)
+    }
+
     /// Waits while there are too many connections in all. `None`: the address has too many.
     pub(crate) async fn admit(&self, ip: IpAddr) -> Option<Permit> {
         loop {

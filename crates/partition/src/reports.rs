@@ -6,7 +6,7 @@ use std::{
 };
 
 use semel_metadata::{
-    ClusterImage,
+    ClusterImage, Partition,
     recovery::{LogReport, Objection, ReplicaLog},
 };
 use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
@@ -24,10 +24,12 @@ pub struct LogReporter {
     objections: BTreeMap<TopicPartition, (LeaderEpoch, Objection)>,
     /// `None` until the logs have been looked at.
     damaged: Option<BTreeSet<TopicPartition>>,
+    /// The logs that a reassignment waits for, and whether each was found intact.
+    scrubs: BTreeMap<TopicPartition, bool>,
 }
 
 /// What the metadata lacks of them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DueReports {
     /// Of partitions without a leader.
     pub logs: Vec<(TopicPartition, LogReport)>,
@@ -35,6 +37,8 @@ pub struct DueReports {
     pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
     /// The logs that have damaged batches (`true`), or no longer have any.
     pub damage: Vec<(TopicPartition, bool)>,
+    /// The logs that were scrubbed for a reassignment, and found intact.
+    pub scrubbed: Vec<TopicPartition>,
 }
 
 impl LogReporter {
@@ -59,6 +63,27 @@ impl LogReporter {
     pub fn forget(&mut self, id: TopicPartition) {
         self.logs.remove(&id);
         self.objections.remove(&id);
+        self.scrubs.remove(&id);
+    }
+
+    /// Notes a partition's new state. Returns whether broker `me` has to scrub its log, as a reassignment leaves it alone.
+    pub fn await_scrub(&mut self, id: TopicPartition, me: BrokerId, state: &Partition) -> bool {
+        let is_due = state.sole_survivor() == Some(me) && state.isr.contains(&me);
+        if !is_due {
+            self.scrubs.remove(&id);
+        }
+        is_due && !*self.scrubs.entry(id).or_default()
+    }
+
+    /// The logs that are still to be scrubbed.
+    #[must_use]
+    pub fn unscrubbed(&self) -> Vec<TopicPartition> {
+        self.scrubs.iter().filter(|(_, is_intact)| !**is_intact).map(|(id, _)| *id).collect()
+    }
+
+    /// Notes that a log was scrubbed whole, and is intact.
+    pub fn scrubbed(&mut self, id: TopicPartition) {
+        self.scrubs.entry(id).and_modify(|is_intact| *is_intact = true);
     }
 
     /// Notes a refusal to truncate for the leader of `leader_epoch`. Returns whether it is new.
@@ -112,12 +137,15 @@ impl LogReporter {
                 .map(|id| (id, damaged.contains(&id)))
                 .filter(move |(id, now)| image.is_damaged(*id, me) != *now && is_mine(id))
         });
+        let scrubbed =
+            self.scrubs.iter().filter(|(id, is_intact)| **is_intact && image.is_scrub_due(**id, me));
         let due = DueReports {
+            scrubbed: scrubbed.map(|(id, _)| *id).take(REPORTS_MAX).collect(),
             damage: damage.take(REPORTS_MAX).collect(),
             logs: logs.take(REPORTS_MAX).collect(),
             objections: objections.take(REPORTS_MAX).collect(),
         };
-        (!due.logs.is_empty() || !due.objections.is_empty() || !due.damage.is_empty()).then_some(due)
+        (due != DueReports::default()).then_some(due)
     }
 
     /// Whether a replica that is listed as offline stays so, because it could be elected on a report that is missing or outdated.

@@ -23,6 +23,7 @@ pub(crate) fn to_record(id: TopicPartition, recovery: &PartitionRecovery) -> pb:
         unverified_epoch: recovery.unverified_epoch.map(LeaderEpoch::get),
         restored: recovery.restored,
         damaged: recovery.damaged.iter().map(|broker| broker.0).collect(),
+        scrubbed: recovery.scrubbed.map(BrokerId::get),
     }
 }
 
@@ -45,6 +46,7 @@ pub(crate) fn from_record(record: pb::PartitionRecovery) -> Result<Record, Malfo
             unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
             restored: record.restored,
             damaged: record.damaged.into_iter().map(BrokerId).collect(),
+            scrubbed: record.scrubbed.map(BrokerId),
         },
     })
 }

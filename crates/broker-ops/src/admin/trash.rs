@@ -1,12 +1,12 @@
 //! Deleted topics that can be restored. Forwarded to the controller.
 
 use semel_acl::{CLUSTER, Operation, Resource};
-use std::{cmp::Reverse, time::Duration};
+use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::{DELETE_TOPIC_ENABLE, SEMEL_TOPIC_RESTORE_WINDOW_MS};
-use semel_model::TopicId;
+use semel_model::{BrokerId, TopicId};
 use semel_proto::{internal::v1 as internal, metadata::topic_id_bytes, v1};
 use semel_service::{access::Denied, controllers::Repeat};
 
@@ -45,6 +45,15 @@ impl Admin {
         let mut topics: Vec<_> = topics.collect();
         topics.sort_by_key(|topic| Reverse(topic.deleted_at_ms));
         topics
+    }
+
+    /// The names of the deleted topics that need one of `brokers` to be restored whole.
+    #[doc(hidden)]
+    pub fn last_copies(&self, context: &RequestContext, brokers: &[i32]) -> BTreeSet<String> {
+        let (image, rights) = (self.membership.metadata.image(), self.access.of(context));
+        let brokers = brokers.iter().copied().map(BrokerId).collect();
+        let names = image.trashed_only_on(&brokers).map(|topic| topic.name.to_string());
+        names.filter(|name| rights.sees(name)).collect()
     }
 
     /// Errors: UNKNOWN_TOPIC_ID, TOPIC_ALREADY_EXISTS, TOPIC_DELETION_DISABLED.

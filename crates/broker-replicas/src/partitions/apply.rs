@@ -8,10 +8,13 @@ use std::{
 use semel_log::{Known, PartitionName};
 use semel_metadata::{Change, ClusterImage, changes_between, config::broker::SEMEL_JOURNAL_BYTES, version};
 use semel_model::{TopicId, TopicPartition};
-use semel_partition::assignment::{Step, steps};
+use semel_partition::{
+    TruncationRules,
+    assignment::{Step, steps},
+};
 
 use super::{Partitions, hosted::Hosted};
-use crate::partition::Partition;
+use crate::{directory::Call, partition::Partition};
 
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
 const SMALL_LOG_BYTES: u64 = 16 << 20;
@@ -138,8 +141,12 @@ impl Partitions {
         if !self.given_up.failed.lock().may_take_role(id, self.me, image, is_damaged, is_current) {
             return self.follow_recovery(&partition, image);
         }
-        if is_damaged && let Err(error) = partition.drop_damage(state, self.clock.now()) {
-            tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
+        if is_damaged {
+            let rules = TruncationRules::of(id, self.me, image);
+            partition.with_store(|store| store.replica.truncation_rules = rules);
+            if let Err(error) = partition.drop_damage(state, self.clock.now()) {
+                tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
+            }
         }
         partition.take_role(state, self.clock.now());
         if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
@@ -162,12 +169,11 @@ impl Partitions {
             }
             log
         });
-        self.given_up.reports.reporter.lock().note(
-            id,
-            state.leader_epoch,
-            log.flatten(),
-            self.clock.monotonic(),
-        );
+        let mut reporter = self.given_up.reports.reporter.lock();
+        reporter.note(id, state.leader_epoch, log.flatten(), self.clock.monotonic());
+        if reporter.await_scrub(id, self.me, state) {
+            self.given_up.scrubber.call(Call::Heal);
+        }
     }
 
     fn reconfigure(&self, topics: &BTreeSet<TopicId>, image: &ClusterImage) {

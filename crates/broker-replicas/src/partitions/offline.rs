@@ -108,6 +108,12 @@ impl Partitions {
         )
     }
 
+    /// Why new producers are refused, if they are.
+    #[doc(hidden)]
+    pub fn producer_refusal(&self) -> Option<String> {
+        self.metrics.producers.refusal()
+    }
+
     /// What the controllers have to be told of this broker's offline replicas, by `image`.
     pub fn offline_report(&self, broker_epoch: BrokerEpoch, image: &ClusterImage) -> Option<OfflineReport> {
         let mut unavailable = self.unopened.lock().clone();

@@ -2,7 +2,7 @@
 
 use semel_metadata::{
     Record,
-    recovery::{LogReport, Objection},
+    recovery::{LogReport, Objection, PartitionRecovery},
 };
 use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
@@ -27,6 +27,8 @@ pub struct ReportLogs {
     pub objections: Vec<(TopicPartition, LeaderEpoch, Objection)>,
     /// Its logs that have damaged batches (`true`), or no longer have any.
     pub damage: Vec<(TopicPartition, bool)>,
+    /// Its logs that it has scrubbed for a reassignment, and found intact.
+    pub scrubbed: Vec<TopicPartition>,
 }
 
 impl Control {
@@ -55,6 +57,18 @@ impl Control {
                 changes.push(Record::PartitionRecovery { partition: id, recovery });
                 settle_one(&mut changes, id, Draft::of(state));
             }
+        }
+        for id in request.scrubbed {
+            let image = changes.image();
+            let Some(state) = image.partition(id).filter(|_| image.is_scrub_due(id, broker)).cloned() else {
+                continue;
+            };
+            let recovery = PartitionRecovery {
+                scrubbed: Some(broker),
+                ..image.recovery(id).cloned().unwrap_or_default()
+            };
+            changes.push(Record::PartitionRecovery { partition: id, recovery });
+            settle_one(&mut changes, id, Draft::of(state));
         }
         for (id, report) in request.logs {
             let Some((state, mut recovery)) = current(&changes, id, report.leader_epoch) else { continue };

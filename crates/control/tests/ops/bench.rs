@@ -72,8 +72,27 @@ impl Bench {
     pub(crate) fn report(&mut self, id: TopicPartition, broker: i32, log: ReplicaLog, has_timed_out: bool) {
         let (epoch, leader_epoch) = (self.epoch(broker), self.image().partition(id).unwrap().leader_epoch);
         let logs = vec![(id, LogReport { broker_epoch: epoch, leader_epoch, log, has_timed_out })];
-        let request =
-            ReportLogs { broker: BrokerId(broker), epoch, logs, objections: Vec::new(), damage: Vec::new() };
+        let request = ReportLogs {
+            broker: BrokerId(broker),
+            epoch,
+            logs,
+            objections: Vec::new(),
+            damage: Vec::new(),
+            scrubbed: Vec::new(),
+        };
+        self.ask(Request::ReportLogs(request)).unwrap();
+    }
+
+    /// A broker reports what a scrub of its log has found.
+    pub(crate) fn scrub(&mut self, id: TopicPartition, broker: i32, is_intact: bool) {
+        let request = ReportLogs {
+            broker: BrokerId(broker),
+            epoch: self.epoch(broker),
+            logs: Vec::new(),
+            objections: Vec::new(),
+            damage: vec![(id, !is_intact)],
+            scrubbed: is_intact.then_some(id).into_iter().collect(),
+        };
         self.ask(Request::ReportLogs(request)).unwrap();
     }
 

@@ -29,6 +29,10 @@ fn script(bench: &mut Bench, steps: &[(&str, &[i32])]) -> String {
             "move" => moves(bench, "t", brokers, false),
             "resize" => moves(bench, "t", brokers, true),
             "isr" => bench.isr("t", brokers),
+            "intact" | "damaged" => {
+                bench.scrub(bench.first("t"), brokers[0], *step == "intact");
+                "ok".to_owned()
+            }
             "fence" => {
                 brokers.iter().for_each(|id| bench.fence(*id));
                 "ok".to_owned()
@@ -127,6 +131,7 @@ fn enough_replicas_stay_in_sync() {
         ("resize", &[1, 2]),
         ("isr", &[1, 2, 3]),
         ("resize", &[2]),
+        ("intact", &[2]),
         ("resize", &[2, 3, 4]),
         ("isr", &[2, 3]),
         ("isr", &[2, 3, 4]),
@@ -138,7 +143,8 @@ fn enough_replicas_stay_in_sync() {
             isr [1, 3]: 1 0 [1, 3] of [1, 2, 3]
             resize [1, 2]: 1 0 [1, 3] of [1, 2, 3] +[] -[3]
             isr [1, 2, 3]: 1 1 [1, 2] of [1, 2]
-            resize [2]: 2 2 [2] of [2]
+            resize [2]: 1 1 [1, 2] of [2, 1] +[] -[1]
+            intact [2]: 2 2 [2] of [2]
             resize [2, 3, 4]: 2 2 [2] of [2, 3, 4] +[3, 4] -[]
             isr [2, 3]: 2 2 [2, 3] of [2, 3, 4] +[3, 4] -[]
             isr [2, 3, 4]: 2 2 [2, 3, 4] of [2, 3, 4]"#]],
@@ -160,6 +166,37 @@ fn a_lower_replication_factor_keeps_the_copies_that_it_needs() {
             live [3]: 1 0 [1, 2] of [2, 3, 1] +[] -[1]
             isr [1, 2, 3]: 2 1 [2, 3] of [2, 3]"#]],
     );
+}
+
+#[test]
+fn the_only_replica_that_stays_is_found_intact_first() {
+    let mut bench = Bench::with_brokers(3);
+    bench.topic_on("t", &[1, 2, 3]);
+    let steps: &[(&str, &[i32])] = &[
+        // Before the reassignment, and of another replica.
+        ("intact", &[2]),
+        ("resize", &[2]),
+        ("intact", &[3]),
+        ("damaged", &[2]),
+        ("isr", &[1, 3]),
+        ("intact", &[2]),
+        ("isr", &[1, 2, 3]),
+        ("intact", &[2]),
+    ];
+    check(
+        &script(&mut bench, steps),
+        &expect![[r#"
+            1 0 [1, 2, 3] of [1, 2, 3]
+            intact [2]: 1 0 [1, 2, 3] of [1, 2, 3]
+            resize [2]: 1 0 [1, 2, 3] of [2, 1, 3] +[] -[1, 3]
+            intact [3]: 1 0 [1, 2, 3] of [2, 1, 3] +[] -[1, 3]
+            damaged [2]: 1 0 [1, 2, 3] of [2, 1, 3] +[] -[1, 3]
+            isr [1, 3]: 1 0 [1, 3] of [2, 1, 3] +[] -[1, 3]
+            intact [2]: 1 0 [1, 3] of [2, 1, 3] +[] -[1, 3]
+            isr [1, 2, 3]: 1 0 [1, 2, 3] of [2, 1, 3] +[] -[1, 3]
+            intact [2]: 2 1 [2] of [2]"#]],
+    );
+    assert_eq!(bench.image().recovery(bench.first("t")), None);
 }
 
 #[test]

@@ -77,6 +77,7 @@ fn an_objection_is_settled_by_an_election_or_by_an_operator() {
                 logs: Vec::new(),
                 objections,
                 damage: Vec::new(),
+                scrubbed: Vec::new(),
             };
             bench.ask(Request::ReportLogs(request)).unwrap();
         };

@@ -85,6 +85,7 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
             logs,
             objections: Vec::new(),
             damage: Vec::new(),
+            scrubbed: Vec::new(),
         }))
         .unwrap();
 }

@@ -23,8 +23,8 @@ use crate::{ClusterImage, Partition, version};
 /// The most leader epochs in a [`ReplicaLog`].
 pub const EPOCHS_MAX: usize = 16;
 
-/// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again, and while one is
-/// damaged.
+/// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again, while one is
+/// damaged, and while it is lowered to one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRecovery {
     /// While it has no leader: each broker's latest report. See [`ClusterImage::log_reports`].
@@ -39,6 +39,8 @@ pub struct PartitionRecovery {
     pub restored: bool,
     /// The replicas that have reported damaged batches. One leads, or is all that a reassignment leaves, only if none in sync is intact.
     pub damaged: BTreeSet<BrokerId>,
+    /// The [only replica that stays](Partition::sole_survivor), once it has scrubbed its log and found it intact.
+    pub scrubbed: Option<BrokerId>,
 }
 
 /// A broker's report of its replica of a partition that has no leader.
@@ -111,6 +113,7 @@ impl PartitionRecovery {
         let follows = |broker: &BrokerId| state.leader.is_some() && state.isr.contains(broker);
         self.objections.retain(|broker, _| state.replicas.contains(broker) && !follows(broker));
         self.damaged.retain(|broker| state.replicas.contains(broker));
+        self.scrubbed.take_if(|broker| state.sole_survivor() != Some(*broker) || !follows(broker));
         self.restored &= state.leader.is_none();
         if state.replicas.iter().all(follows) {
             (self.unclean_epoch, self.unverified_epoch) = (None, None);
@@ -118,7 +121,40 @@ impl PartitionRecovery {
     }
 }
 
+impl Partition {
+    /// The replica that a reassignment leaves alone with its old log. A new replica has checked each batch that it copied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sole_survivor(&self) -> Option<BrokerId> {
+        let mut staying = self.replicas.iter().filter(|broker| !self.removing_replicas.contains(broker));
+        let first = *staying.next()?;
+        (self.replicas.len() > 1 && staying.next().is_none() && !self.adding_replicas.contains(&first))
+            .then_some(first)
+    }
+}
+
 impl ClusterImage {
+    /// The replica that has to scrub its log before the reassignment in `state` removes all other copies.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaited_scrub(&self, id: TopicPartition, state: &Partition) -> Option<BrokerId> {
+        let is_scrubbed = |broker| self.recovery(id).is_some_and(|one| one.scrubbed == Some(broker));
+        state
+            .sole_survivor()
+            .filter(|broker| self.has_recoveries() && !is_scrubbed(*broker) && !self.is_damaged(id, *broker))
+    }
+
+    /// Whether `broker` is to scrub its log now: it is [awaited](Self::awaited_scrub), and has every committed record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_scrub_due(&self, id: TopicPartition, broker: BrokerId) -> bool {
+        self.partition(id).is_some_and(|state| {
+            self.awaited_scrub(id, state) == Some(broker)
+                && state.leader.is_some()
+                && state.isr.contains(&broker)
+        })
+    }
+
     /// Whether the cluster's `metadata.version` has recoveries.
     #[must_use]
     pub fn has_recoveries(&self) -> bool {
@@ -130,6 +166,22 @@ impl ClusterImage {
     #[must_use]
     pub fn topic_or_trashed(&self, id: TopicId) -> Option<&crate::Topic> {
         self.topic(id).or_else(|| Some(&self.trashed(id)?.topic))
+    }
+
+    /// The deleted topics with a partition whose every complete copy is on one of `brokers`.
+    #[doc(hidden)]
+    pub fn trashed_only_on<'a>(
+        &'a self,
+        brokers: &'a BTreeSet<BrokerId>,
+    ) -> impl Iterator<Item = &'a crate::Topic> {
+        let is_only_there = |state: &Partition| {
+            let mut holders =
+                state.isr.iter().chain(&*state.elr).filter(|id| self.broker(**id).is_some()).peekable();
+            holders.peek().is_some() && holders.all(|id| brokers.contains(id))
+        };
+        self.trash()
+            .map(|trashed| &trashed.topic)
+            .filter(move |topic| topic.partitions.iter().any(is_only_there))
     }
 
     /// A partition's recovery, if it has one.

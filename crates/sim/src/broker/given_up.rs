@@ -50,14 +50,14 @@ impl Running {
         }
         let (image, epoch) = (self.controllers.session.image(), self.registration.epoch);
         if world.now >= self.given_up.report_at
-            && let Some(DueReports { logs, objections, damage }) = self.given_up.reporter.due(
+            && let Some(DueReports { logs, objections, damage, scrubbed }) = self.given_up.reporter.due(
                 (self.id, epoch),
                 image,
                 world.now,
                 world.settings.recovery_timeout,
             )
         {
-            let request = ReportLogs { broker: self.id, epoch, logs, objections, damage };
+            let request = ReportLogs { broker: self.id, epoch, logs, objections, damage, scrubbed };
             world.history.note(world.now, Some(self.me), None, || format!("{request:?}"));
             self.controllers.ask(Request::ReportLogs(request), world);
             self.given_up.report_at = world.now + ROUND;
@@ -73,6 +73,10 @@ impl Running {
             self.checkpoint_at = world.now;
         }
         self.given_up.reporter.note(id, state.leader_epoch, log, world.now);
+        // No batch is damaged here in the middle of a log.
+        if self.given_up.reporter.await_scrub(id, self.id, state) {
+            self.given_up.reporter.scrubbed(id);
+        }
     }
 
     fn heal(&mut self, world: &mut World) {
