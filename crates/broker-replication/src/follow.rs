@@ -473,6 +473,9 @@ impl Fetcher {
         let Some((partition, leader_epoch)) = self.arrived(&part) else { return };
         let (id, now) = (partition.id, self.common.clock.now());
         match part.end {
+            None if partition.is_outdated_by(&part.batches) => {
+                self.change(partition, move |partition| partition.copy_again(leader_epoch, now));
+            }
             None => {
                 let leader = LeaderOffsets {
                     high_watermark: Offset(part.high_watermark),

@@ -65,6 +65,21 @@ impl<D: Disk> LogDir<D> {
         Ok(to)
     }
 
+    /// Keeps a partition's directory as [records that were cut off](crate::cut_off), on stable storage when this returns. Returns its path.
+    #[doc(hidden)]
+    pub fn keep_partition(
+        &self,
+        name: &PartitionName,
+        topic_id: TopicId,
+        now: semel_model::Timestamp,
+    ) -> Result<PathBuf, StorageError> {
+        let to = crate::cut_off::free_path(self.disk(), self.path(), name, topic_id, now);
+        self.journal().forget(name)?;
+        self.rename(&self.path_of(name), &to)?;
+        self.partitions.fetch_sub(1, Ordering::Relaxed);
+        Ok(to)
+    }
+
     /// Renames the directory of a deleted topic's partition to `<name>.<topic id>-trashed`, on stable storage when this returns.
     pub fn trash_partition(&self, name: &PartitionName, topic_id: TopicId) -> Result<(), StorageError> {
         let to = self.aside_path(name, topic_id, TRASHED);

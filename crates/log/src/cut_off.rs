@@ -36,13 +36,7 @@ impl<D: Disk> PartitionLog<D> {
             )
             .into());
         };
-        let path = |time: i64| parent.join(aside_name(&name, topic_id, &format!(".{time}{TRUNCATED}")));
-        let mut time = now.get();
-        // Each round passes another directory.
-        while self.disk.read_dir(&path(time)).is_ok() {
-            time += 1;
-        }
-        let to = path(time);
+        let to = free_path(&self.disk, parent, &name, topic_id, now);
         let copied = self.copy_tail(offset, &to, topic_id);
         if copied.is_err() {
             // On a full disk it is room that is needed.
@@ -96,6 +90,22 @@ impl<D: Disk> PartitionLog<D> {
         }
         self.disk.sync_dir(to).doing("sync", to)
     }
+}
+
+pub(crate) fn free_path(
+    disk: &impl Disk,
+    parent: &Path,
+    name: &PartitionName,
+    topic_id: TopicId,
+    now: Timestamp,
+) -> PathBuf {
+    let path = |time: i64| parent.join(aside_name(name, topic_id, &format!(".{time}{TRUNCATED}")));
+    let mut time = now.get();
+    // Each round passes another directory.
+    while disk.read_dir(&path(time)).is_ok() {
+        time += 1;
+    }
+    path(time)
 }
 
 impl<D: Disk> LogDir<D> {

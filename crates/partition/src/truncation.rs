@@ -14,6 +14,8 @@ pub struct TruncationRules {
     unclean_epoch: Option<LeaderEpoch>,
     unverified_epoch: Option<LeaderEpoch>,
     has_objected: bool,
+    /// The first leader epoch of a restore that its log is older than: it may not have been a replica all the time.
+    pub precedes_restore: Option<LeaderEpoch>,
 }
 
 /// What a follower does with records that its leader lacks.
@@ -39,6 +41,7 @@ impl TruncationRules {
             unclean_epoch: recovery.and_then(|one| one.unclean_epoch),
             unverified_epoch: recovery.and_then(|one| one.unverified_epoch),
             has_objected: recovery.is_some_and(|one| one.objections.contains_key(&me)),
+            precedes_restore: None,
         }
     }
 

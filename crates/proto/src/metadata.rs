@@ -672,6 +672,11 @@ mod tests {
                 key: "metrics".into(),
                 value: Some("*".into()),
             },
+            Record::Checkpoints(semel_metadata::history::Checkpoints {
+                broker: BrokerId(2),
+                epoch: BrokerEpoch(3),
+                sequences: [(semel_metadata::DirectoryId([1; 16]), 4)].into(),
+            }),
         ]
     }
 

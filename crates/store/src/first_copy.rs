@@ -3,11 +3,15 @@
 //! Replicas compact by themselves, and keep tombstones only for those that are assigned. So one may have removed a value with its
 //! tombstone before the new replica came. Who took the value from one leader, or kept it from an earlier assignment, and the rest of
 //! the log from another, would keep that value for ever; likewise an aborted record.
+//!
+//! Restored metadata does not know who was assigned all the time. So a replica with a log from before the restore begins again if its
+//! leader has compacted what it lacks.
 
 use semel_env::Disk;
 use semel_log::CopyState;
-use semel_metadata::Partition;
-use semel_model::{BrokerId, Regression, Timestamp};
+use semel_metadata::{ClusterImage, Partition};
+use semel_model::{BrokerId, EpochEnd, LeaderEpoch, Regression, Timestamp};
+use semel_record::BatchHeader;
 
 use crate::{FollowError, Store};
 
@@ -62,6 +66,45 @@ impl<D: Disk> Store<D> {
             Ok(starts_over)
         };
         go_on().inspect_err(|_| self.log.mark_failed())
+    }
+
+    /// Whether the leader's `batches` show that this log is to be [copied again](Self::copy_again).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_outdated_by(&self, mut batches: &[u8]) -> bool {
+        let Some(restore) = self.replica.truncation_rules.precedes_restore else { return false };
+        let mut tip = self.tip();
+        while tip.leader_epoch < restore
+            && let Ok(header) = BatchHeader::parse(batches)
+        {
+            let lacks_records =
+                header.leader_epoch < restore && header.record_count <= header.last_offset_delta;
+            if lacks_records || header.base_offset > tip.end_offset {
+                return true;
+            }
+            tip = EpochEnd { leader_epoch: header.leader_epoch, end_offset: header.next_offset() };
+            batches = batches.get(header.size_in_bytes()..).unwrap_or_default();
+        }
+        false
+    }
+
+    /// Sets the log aside, and begins a first copy. Durable when it returns.
+    #[doc(hidden)]
+    pub fn copy_again(&mut self, now: Timestamp) -> Result<(), FollowError> {
+        self.log.keep_all(now)?;
+        self.restart_at(self.log.log_start_offset(), now)?;
+        self.replica.truncation_rules.precedes_restore = None;
+        let is_whole = !self.log.config().cleanup_policy.compact;
+        let state = CopyState { leader_epoch: self.replica.leader_epoch(), is_whole };
+        self.log.set_copy_state(state).map_err(FollowError::StartOver)
+    }
+
+    /// The first leader epoch of the last restore, if this log is from before it and was not copied since.
+    pub(crate) fn precedes_restore(&self, image: &ClusterImage) -> Option<LeaderEpoch> {
+        let first = LeaderEpoch(image.history().restore()?.first_epoch);
+        let is_copied =
+            || self.log.copy_state().ok().flatten().is_some_and(|noted| noted.leader_epoch >= first);
+        (!self.is_empty() && self.tip().leader_epoch < first && !is_copied()).then_some(first)
     }
 
     /// What is to be noted now, if anything.

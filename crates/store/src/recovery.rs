@@ -25,6 +25,7 @@ impl<D: Disk> Store<D> {
     ) -> Option<ReplicaLog> {
         let (me, state) = (self.replica.broker(), image.partition(id)?);
         self.replica.truncation_rules = TruncationRules::of(id, me, image);
+        self.replica.truncation_rules.precedes_restore = self.precedes_restore(image);
         if state.leader.is_none() {
             return Some(self.replica_log());
         }

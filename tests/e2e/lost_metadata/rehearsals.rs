@@ -57,7 +57,9 @@ fn busy_cluster(voters: usize) -> Result<(Cluster, append::Load)> {
     let mut cluster = Cluster::of(voters, 3, &settings)?;
     Kind::ALL.into_iter().try_for_each(|kind| cluster.add(kind).map(drop))?;
     cluster.create_topic("lists-0", 2, 3)?;
-    for topic in ["moved --assign 0=1", "widened --assign 0=1,2", "shrunk --assign 0=1,2,3", "deleted"] {
+    for topic in
+        ["moved --assign 0=1", "widened --assign 0=1,2", "shrunk --assign 0=1,2,3", "deleted --assign 0=1"]
+    {
         semel(&cluster, &format!("topic create {topic}"))?;
         append(&cluster, topic.split(' ').next().unwrap_or_default(), 0, "a")?;
     }
@@ -99,6 +101,48 @@ fn check_history(cluster: &Cluster, load: append::Load) -> Result<()> {
     cluster.await_in_sync("widened", 2)?;
     load.await_more(5, LIMIT)?;
     load.finish()?.check(&cluster.addresses()).map(drop)
+}
+
+#[test]
+fn a_replica_that_was_removed_since_the_backup_brings_no_deleted_key_back() -> Result<()> {
+    let settings = [("semel.unclean.recovery.timeout.ms", "0"), ("log.cleaner.backoff.ms", "100")];
+    let mut cluster = Cluster::of(1, 2, &settings)?;
+    let compaction = [
+        "cleanup.policy=compact",
+        "segment.ms=100",
+        "min.cleanable.dirty.ratio=0.001",
+        "delete.retention.ms=0",
+    ];
+    semel(&cluster, &format!("topic create t --assign 0=1,2 --set {}", compaction.join(" --set ")))?;
+    cluster.await_in_sync("t", 2)?;
+    let put = |cluster: &Cluster, key: &[u8], value: Option<&[u8]>| {
+        let batch = Batch::of(clock::unix_ms(), &[(Some(key), value)]).encode();
+        wait::until("an append", LIMIT, || {
+            Ok((Conn::open(cluster.kafka_of(0))?.produce("t", 0, &batch)?.code == code::NONE).then_some(()))
+        })
+    };
+    let has_key = |cluster: &Cluster, broker: &str| {
+        let log = cluster.path(broker).join("t-0");
+        Ok::<_, anyhow::Error>(
+            semel(cluster, &format!("log read {} --json", log.display()))?.contains("secret"),
+        )
+    };
+    put(&cluster, b"secret", Some(b"v"))?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    cluster.stop_broker(1)?;
+    semel(&cluster, "topic reassign t --partition 0 --replicas 1")?;
+    put(&cluster, b"secret", None)?;
+    wait::until("the tombstone to go", LIMIT, || {
+        put(&cluster, b"other", Some(b"v"))?;
+        Ok(has_key(&cluster, "b1").is_ok_and(|has| !has).then_some(()))
+    })?;
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_node(CONTROLLER)?;
+    cluster.start_broker(1)?;
+    cluster.await_in_sync("t", 2)?;
+    wait::until("the same table", LIMIT, || Ok(has_key(&cluster, "b2").is_ok_and(|has| !has).then_some(())))
 }
 
 /// Broker 4 is not in the backup, has the only copy of a partition, and is down when the others go on.

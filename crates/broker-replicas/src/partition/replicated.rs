@@ -262,6 +262,23 @@ impl Partition {
         self.change_log(leader_epoch, |store| store.start_over(offset, now))
     }
 
+    /// See [`semel_store::Store::is_outdated_by`].
+    #[doc(hidden)]
+    pub fn is_outdated_by(&self, batches: &[u8]) -> bool {
+        !batches.is_empty() && self.lock_untimed().store.is_outdated_by(batches)
+    }
+
+    /// See [`semel_store::Store::copy_again`]. Blocks.
+    #[doc(hidden)]
+    pub fn copy_again(&self, leader_epoch: LeaderEpoch, now: Timestamp) -> Result<(), Failure> {
+        self.change_log(leader_epoch, |store| store.copy_again(now))?;
+        tracing::warn!(
+            partition = self.name(),
+            "the metadata was restored and the leader has compacted what this replica lacks, so its log is set aside and copied again"
+        );
+        Ok(())
+    }
+
     /// Whether it was opened with damage, and has had no role since.
     pub(crate) fn was_opened_damaged(&self) -> bool {
         self.lock().store.was_opened_damaged()

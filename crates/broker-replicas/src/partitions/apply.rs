@@ -13,7 +13,7 @@ use semel_partition::{
     assignment::{Step, steps},
 };
 
-use super::{Partitions, hosted::Hosted};
+use super::{Partitions, hosted::Hosted, removal::Remains};
 use crate::{directory::Call, partition::Partition};
 
 /// A log that is set aside with fewer bytes is checked whole if it comes back, which spares two syncs now.
@@ -207,12 +207,11 @@ impl Partitions {
             self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
         }
         let end = partition.with_store(|store| store.after_failure().end_to_note());
+        let remains = Remains { known: known.flatten(), end };
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
 
-        if let Err(error) =
-            self.discard(&partition.directory(), &name, Some(id.topic), (known.flatten(), end), image)
-        {
+        if let Err(error) = self.discard(&partition.directory(), &name, Some(id.topic), remains, image) {
             tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
         }
     }

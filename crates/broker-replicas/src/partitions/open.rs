@@ -11,7 +11,7 @@ use semel_metadata::{ClusterImage, Topic, config::broker};
 use semel_model::{Completeness, Millis, TopicId, TopicName, TopicPartition};
 use semel_store::{ClosedLog, OpenError, Opening};
 
-use super::{FoundLog, Partitions, hosted::Hosted};
+use super::{FoundLog, Partitions, hosted::Hosted, removal::Remains};
 use crate::{
     directory::Directory,
     partition::Partition,
@@ -120,13 +120,7 @@ impl Partitions {
             }
             // Deleted and created again while this broker was away.
             Some(FoundLog { directory, log }) if log.topic_id.is_some_and(|found| found != id.topic) => {
-                self.discard(
-                    &directory,
-                    &name,
-                    log.topic_id,
-                    (Some(log.known), Some(log.end_to_note())),
-                    image,
-                )?;
+                self.discard(&directory, &name, log.topic_id, Remains::of(&log), image)?;
                 self.found.lock().remove(&name);
                 self.forget_name(&directory, &name)?;
                 None
@@ -174,7 +168,7 @@ impl Partitions {
         let (mut store, recovery) = match opened {
             Ok(opened) => opened,
             Err(OpenError::Directory(LogDirError::InconsistentTopicId { found, .. })) => {
-                self.discard(&directory, &name, Some(found), (None, None), image)?;
+                self.discard(&directory, &name, Some(found), Remains::default(), image)?;
                 self.forget_name(&directory, &name)?;
                 // From the top: this topic's own log may be waiting for the name.
                 return self.open(id, topic, settings, image);

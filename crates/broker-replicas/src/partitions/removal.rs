@@ -12,19 +12,32 @@ use semel_env::RealDisk;
 use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
 use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic};
 use semel_model::{Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
+use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};
 use crate::directory::Directory;
 
+/// What is known of a log that is discarded, and needed again if it comes back.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Remains {
+    pub(super) known: Option<Known>,
+    pub(super) end: Option<NotedEnd>,
+}
+
+impl Remains {
+    pub(super) const fn of(log: &ClosedLog) -> Self {
+        Self { known: Some(log.known), end: Some(log.end_to_note()) }
+    }
+}
+
 impl Partitions {
-    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`; `known` and `end` are needed again if
-    /// the log comes back.
+    /// Frees a partition's name in a directory. `topic` is the id in its `partition.metadata`.
     pub(super) fn discard(
         &self,
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
-        (known, end): (Option<Known>, Option<NotedEnd>),
+        Remains { known, end }: Remains,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
         let (dir, reserve) = (&directory.dir, directory.reserve());
@@ -141,6 +154,9 @@ impl Partitions {
             if image.was_deleted(id.topic) || (is_elsewhere && self.is_placement_certain(id, image)) {
                 // Its readers have had their time.
                 let path = directory.dir.doom_trashed(&log)?;
+                // Restored metadata may have the topic again, and this was no loss.
+                directory.dir.forget_ends(|noted| noted == id);
+                directory.checkpoint_soon();
                 self.doomed.lock().push((self.clock.monotonic_stamp(), directory.clone(), path));
             } else if is_elsewhere || (state.is_none() && image.trashed(id.topic).is_none()) {
                 tell_of_stray(id, &directory.dir.set_trashed_aside(&log)?, image);
@@ -164,17 +180,38 @@ impl Partitions {
                 .and_then(|topic| topic.partition(name.partition))
                 .is_some_and(|state| !is_wanted || is_assigned(state))
             {
-                let path = directory.dir.path().join(name.to_string());
-                tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
-            } else if let Err(error) = self.discard(
-                &directory,
-                &name,
-                log.topic_id,
-                (Some(log.known), Some(log.end_to_note())),
-                image,
-            ) {
+                self.retire_unused(&directory, &name, log.topic_id, image);
+            } else if let Err(error) = self.discard(&directory, &name, log.topic_id, Remains::of(&log), image)
+            {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
+        }
+    }
+
+    /// A log of a partition that has left this broker while it was down is kept for a while, as nobody has compared it with the others.
+    /// It does not stay under its name: restored metadata would take it for a replica.
+    fn retire_unused(
+        &self,
+        directory: &Directory,
+        name: &PartitionName,
+        topic: Option<TopicId>,
+        image: &ClusterImage,
+    ) {
+        let has_left = |topic: &TopicId| {
+            let id = TopicPartition { topic: *topic, partition: name.partition };
+            image.has_recoveries()
+                && image.partition(id).is_some_and(|state| !state.replicas.contains(&self.me))
+                && self.is_placement_certain(id, image)
+        };
+        let Some(topic) = topic.filter(has_left) else {
+            let path = directory.dir.path().join(name.to_string());
+            return tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
+        };
+        match directory.reserve().cover(|| directory.dir.keep_partition(name, topic, self.clock.now())) {
+            Ok(path) => {
+                tracing::info!(partition = %name, path = %path.display(), "partition has left this broker, its log is set aside")
+            }
+            Err(error) => tracing::warn!(partition = %name, error = one_line(&error), "cannot remove log"),
         }
     }
 

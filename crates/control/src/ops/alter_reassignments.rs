@@ -105,12 +105,12 @@ fn check(image: &ClusterImage, asked: &Reassignment) -> Result<(), Error> {
 }
 
 /// A partition on its way to `target`. Whoever has it and shall not goes at the end. One that an earlier move was still
-/// adding goes at once, unless it has every committed record and too few others are in sync.
+/// adding goes at once, unless it has every committed record and too few others are in sync, or only one stays.
 pub(crate) fn moving_to(current: &Partition, target: &[BrokerId]) -> Partition {
     let is_adding = |broker: &BrokerId| current.adding_replicas.contains(broker);
     let is_forsaken = |broker: &BrokerId| is_adding(broker) && !target.contains(broker);
     let others_in_sync = current.isr.iter().filter(|broker| !is_forsaken(broker)).count();
-    let is_short = others_in_sync < target.len() || current.leader.is_none();
+    let is_short = others_in_sync < target.len() || target.len() == 1 || current.leader.is_none();
     let is_complete = |broker: &BrokerId| current.isr.contains(broker) || current.elr.contains(broker);
     let is_needed = |broker: &BrokerId| others_in_sync == 0 || (is_short && is_complete(broker));
     let remains = |broker: &BrokerId| !is_forsaken(broker) || is_needed(broker);

@@ -97,6 +97,12 @@ fn widen(
             format!("topic '{name}' has {now} partitions, more than the {} asked for", request.count)
         }));
     }
+    if let Some(broker) = semel_metadata::retention::awaited_broker(changes.image()) {
+        return Err(Error::PolicyViolation(format!(
+            "the metadata was restored, and broker {broker} has not reported yet whether it has more partitions of '{name}'; start \
+             it, or unregister it if it is gone"
+        )));
+    }
     let more = wanted - now;
     spend(&mut budget.partitions, more)?;
     let placed = if request.assignments.is_empty() {

@@ -200,6 +200,20 @@ fn the_only_replica_that_stays_is_found_intact_first() {
 }
 
 #[test]
+fn a_new_copy_outlasts_a_cancelled_or_replaced_move_until_the_only_other_is_found_intact() {
+    for (target, survivor, held) in
+        [(&[][..], 1, "[1, 2] +[] -[2]"), (&[1], 1, "[1, 2] +[] -[2]"), (&[2], 2, "[2, 1] +[2] -[1]")]
+    {
+        let mut bench = Bench::with_brokers(3);
+        bench.topic_on("t", &[1]);
+        script(&mut bench, &[("resize", &[2, 3]), ("isr", &[1, 2]), ("resize", target)]);
+        assert!(bench.whole_state("t").ends_with(held), "{}", bench.whole_state("t"));
+        bench.scrub(bench.first("t"), survivor, true);
+        assert!(bench.whole_state("t").ends_with(&format!("of [{survivor}]")), "{}", bench.whole_state("t"));
+    }
+}
+
+#[test]
 fn an_eligible_copy_stays_until_the_target_has_caught_up() {
     let mut bench = Bench::with_brokers(3);
     bench.topic_on("t", &[1, 2, 3]);

@@ -3,7 +3,11 @@
 use semel_control::{
     Request,
     machine::Entry,
-    ops::{inventory::ReportInventory, report_logs::ReportLogs},
+    ops::{
+        create_partitions::{CreatePartitions, WiderTopic},
+        inventory::ReportInventory,
+        report_logs::ReportLogs,
+    },
 };
 use semel_metadata::{
     Partition, Record,
@@ -92,6 +96,22 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
 
 fn is_led(bench: &Bench) -> bool {
     bench.image().partition(bench.first("t")).unwrap().leader.is_some()
+}
+
+#[test]
+fn no_partition_is_added_that_a_broker_may_have() {
+    let mut bench = restored(&[1]);
+    for broker in 1..=4 {
+        assert!(widen(&mut bench).contains(&format!("broker {broker} has not reported")));
+        reports(&mut bench, broker, &[], None);
+    }
+    widen(&mut bench);
+    assert_eq!(bench.image().topic_by_name("t").unwrap().partition_count(), 2);
+}
+
+fn widen(bench: &mut Bench) -> String {
+    let topics = vec![WiderTopic { name: "t".to_owned(), count: 2, assignments: Vec::new() }];
+    format!("{:?}", bench.ask(Request::CreatePartitions(CreatePartitions { topics, validate_only: false })))
 }
 
 #[test]

@@ -122,14 +122,13 @@ impl PartitionRecovery {
 }
 
 impl Partition {
-    /// The replica that a reassignment leaves alone with its old log. A new replica has checked each batch that it copied.
+    /// The replica that a reassignment leaves alone.
     #[doc(hidden)]
     #[must_use]
     pub fn sole_survivor(&self) -> Option<BrokerId> {
         let mut staying = self.replicas.iter().filter(|broker| !self.removing_replicas.contains(broker));
         let first = *staying.next()?;
-        (self.replicas.len() > 1 && staying.next().is_none() && !self.adding_replicas.contains(&first))
-            .then_some(first)
+        (self.replicas.len() > 1 && staying.next().is_none()).then_some(first)
     }
 }
 
