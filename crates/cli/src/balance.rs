@@ -165,8 +165,12 @@ pub(crate) async fn unregister(
 pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool) -> Result<usize, Failure> {
     let admin = cluster.admin();
     let described = admin.describe_cluster().await?;
-    let known = described.brokers.iter().find(|one| one.id == broker).ok_or_else(|| unknown(broker))?;
-    if !known.fenced {
+    let known = described.brokers.iter().find(|one| one.id == broker);
+    // Restored metadata may wait for a broker that is not registered in it.
+    if known.is_none() && !force {
+        return Err(unknown(broker));
+    }
+    if known.is_some_and(|known| !known.fenced) {
         return Err(Failure::Other {
             what: format!("broker {broker} is serving"),
             next: Some("stop it first: it would register again".to_owned()),

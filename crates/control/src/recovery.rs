@@ -117,6 +117,8 @@ impl<S: LogStore> Recovery<S> {
                 brokers: self.image.brokers().map(|broker| broker.id).collect(),
                 brokers_as_of: last,
                 inventoried: [].into(),
+                absent: [].into(),
+                unregistered: [].into(),
             }));
         }
         records.iter().for_each(|record| self.image.apply(index, record));

@@ -45,6 +45,10 @@ pub struct Restore {
     pub brokers_as_of: MetadataIndex,
     /// The brokers that have reported which logs they hold besides those assigned to them.
     pub inventoried: BTreeSet<BrokerId>,
+    /// The log directories that their brokers had in the copy, and have reported without.
+    pub absent: BTreeMap<DirectoryId, BrokerId>,
+    /// Those of `brokers` that an operator has unregistered before they reported.
+    pub unregistered: BTreeSet<BrokerId>,
 }
 
 /// The newest checkpoint that each of a broker's log directories has reported. A directory that has an earlier one is an older copy.
@@ -174,6 +178,14 @@ impl Restore {
         seen.index > self.brokers_as_of && !seen.brokers.is_empty()
     }
 
+    /// The brokers that have yet to report, also those that were added after the copy was taken.
+    pub fn unreported(&self) -> impl Iterator<Item = BrokerId> {
+        self.brokers
+            .difference(&self.inventoried)
+            .copied()
+            .filter(|broker| !self.unregistered.contains(broker))
+    }
+
     /// Whether a broker is part of the cluster, and was not unregistered after the copy was taken.
     #[must_use]
     pub fn has_broker(&self, broker: BrokerId) -> bool {
@@ -278,6 +290,12 @@ impl ClusterImage {
         let others =
             restore.brokers.difference(&restore.inventoried).filter(|one| !state.replicas.contains(one));
         unreported.extend(others.filter(|broker| waits_for_all || self.is_alive(**broker)));
+        // With more replicas than that, one that it has moved to would have reported its log.
+        let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();
+        if state.replicas.len() <= partial.len() && self.log_reports(id).all(is_empty) {
+            unreported.retain(|broker| !partial.contains(broker));
+            unreported.extend(partial);
+        }
         unreported
     }
 }

@@ -130,14 +130,9 @@ impl fmt::Display for Retentions {
 /// Whether the metadata was restored, and a broker that it knows from before has yet to report.
 #[must_use]
 pub fn awaits_settings(image: &ClusterImage) -> bool {
-    awaited_broker(image).is_some()
-}
-
-/// The first such broker.
-#[must_use]
-pub fn awaited_broker(image: &ClusterImage) -> Option<semel_model::BrokerId> {
-    let restore = image.history().restore()?;
-    restore.brokers.difference(&restore.inventoried).copied().find(|broker| image.broker(*broker).is_some())
+    image.history().restore().is_some_and(|restore| {
+        restore.brokers.difference(&restore.inventoried).any(|broker| image.broker(*broker).is_some())
+    })
 }
 
 /// Whether the setting `name` keeps records or idempotency keys with the value `had` that it removes with the value `now`.

@@ -56,6 +56,13 @@ impl From<&Restore> for pb::Restore {
             broker_ids: numbers(&restore.brokers),
             brokers_index: restore.brokers_as_of.0,
             inventoried_broker_ids: numbers(&restore.inventoried),
+            absent_directories: (restore.absent.iter())
+                .map(|(id, broker)| pb::restore::AbsentDirectory {
+                    id: id.0.to_vec().into(),
+                    broker_id: broker.0,
+                })
+                .collect(),
+            unregistered_broker_ids: numbers(&restore.unregistered),
         }
     }
 }
@@ -69,6 +76,10 @@ impl From<pb::Restore> for Restore {
             brokers: brokers(restore.broker_ids),
             brokers_as_of: MetadataIndex(restore.brokers_index),
             inventoried: brokers(restore.inventoried_broker_ids),
+            absent: (restore.absent_directories.iter())
+                .filter_map(|one| Some((DirectoryId(one.id[..].try_into().ok()?), BrokerId(one.broker_id))))
+                .collect(),
+            unregistered: brokers(restore.unregistered_broker_ids),
         }
     }
 }

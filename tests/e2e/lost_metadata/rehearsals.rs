@@ -145,6 +145,33 @@ fn a_replica_that_was_removed_since_the_backup_brings_no_deleted_key_back() -> R
     wait::until("the same table", LIMIT, || Ok(has_key(&cluster, "b2").is_ok_and(|has| !has).then_some(())))
 }
 
+#[test]
+fn a_partition_that_may_have_moved_waits_for_a_disk_that_is_not_mounted() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[("semel.unclean.recovery.timeout.ms", "0")])?;
+    semel(&cluster, "topic create t --assign 0=1")?;
+    append(&cluster, "t", 0, "a")?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    semel(&cluster, "topic reassign t --partition 0 --replicas 2")?;
+    wait::until("the move", LIMIT, || Ok((!cluster.path("b1/t-0").exists()).then_some(())))?;
+    cluster.stop_broker(1)?;
+    let (disk, unmounted) = (cluster.path("b2"), cluster.path("unmounted"));
+    fs::rename(&disk, &unmounted)?;
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_node(CONTROLLER)?;
+    cluster.start_broker(1)?;
+    // Partitions can be added once every broker has reported.
+    semel(&cluster, "topic create probe")?;
+    wait::until("the reports", LIMIT, || Ok(semel(&cluster, "topic add-partitions probe --total 2").ok()))?;
+    ensure!(cluster.partitions("t")?[0]["leader"].as_u64().is_none(), "an empty log leads");
+    cluster.stop_broker(1)?;
+    fs::remove_dir_all(&disk)?;
+    fs::rename(&unmounted, &disk)?;
+    cluster.start_broker(1)?;
+    await_values(&cluster, "t", 0, "a")
+}
+
 /// Broker 4 is not in the backup, has the only copy of a partition, and is down when the others go on.
 #[test]
 fn a_backup_is_recovered_after_partitions_have_moved() -> Result<()> {

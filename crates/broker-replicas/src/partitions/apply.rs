@@ -207,7 +207,7 @@ impl Partitions {
             self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
         }
         let end = partition.with_store(|store| store.after_failure().end_to_note());
-        let remains = Remains { known: known.flatten(), end };
+        let remains = Remains { known: known.flatten(), end, precedes_restore: false };
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
 

@@ -120,7 +120,7 @@ impl Partitions {
             }
             // Deleted and created again while this broker was away.
             Some(FoundLog { directory, log }) if log.topic_id.is_some_and(|found| found != id.topic) => {
-                self.discard(&directory, &name, log.topic_id, Remains::of(&log), image)?;
+                self.discard(&directory, &name, log.topic_id, Remains::of(&log, image), image)?;
                 self.found.lock().remove(&name);
                 self.forget_name(&directory, &name)?;
                 None

@@ -10,23 +10,31 @@ use std::{
 
 use semel_env::RealDisk;
 use semel_log::{Known, LogDir, NotedEnd, PartitionName, StorageError, TrashedLog};
-use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic};
+use semel_metadata::{ClusterImage, CoordinatorKind, Partition, Topic, history::Restore};
 use semel_model::{Millis, Offset, PartitionIndex, TopicId, TopicPartition, causes::one_line};
 use semel_store::ClosedLog;
 
 use super::{FoundLog, Partitions};
 use crate::directory::Directory;
 
-/// What is known of a log that is discarded, and needed again if it comes back.
+/// What is known of a log that is discarded.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Remains {
+    /// Both are needed again if it comes back.
     pub(super) known: Option<Known>,
     pub(super) end: Option<NotedEnd>,
+    /// Whether it has records, and none since the metadata was last restored.
+    pub(super) precedes_restore: bool,
 }
 
 impl Remains {
-    pub(super) const fn of(log: &ClosedLog) -> Self {
-        Self { known: Some(log.known), end: Some(log.end_to_note()) }
+    pub(super) fn of(log: &ClosedLog, image: &ClusterImage) -> Self {
+        let precedes = |restore: &Restore| match log.history.tip {
+            Some(tip) => tip.end_offset > Offset::ZERO && tip.leader_epoch.get() < restore.first_epoch,
+            None => true,
+        };
+        let precedes_restore = image.history().restore().is_some_and(precedes);
+        Self { known: Some(log.known), end: Some(log.end_to_note()), precedes_restore }
     }
 }
 
@@ -37,12 +45,13 @@ impl Partitions {
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
-        Remains { known, end }: Remains,
+        Remains { known, end, precedes_restore }: Remains,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
         let (dir, reserve) = (&directory.dir, directory.reserve());
         let id = TopicPartition { topic: topic.unwrap_or(TopicId::ZERO), partition: name.partition };
-        let is_elsewhere = image.partition(id).is_some() && self.is_placement_certain(id, image);
+        let is_elsewhere =
+            image.partition(id).is_some() && !precedes_restore && self.is_placement_certain(id, image);
         // A controller that ran on a backup may have purged a topic that was restored and written to since.
         let is_deleted = image.was_deleted(id.topic) && self.is_placement_certain(id, image);
         if topic.is_some() && (is_deleted || is_elsewhere) {
@@ -175,13 +184,16 @@ impl Partitions {
             };
             // Restored metadata must learn of it, and finds it among those that are set aside.
             let is_wanted = log.topic_id.is_some() && image.history().awaits_inventory(self.me);
+            // It may also have been in a directory that was absent when the partition was looked for.
+            let is_wanted = is_wanted || log.topic_id.is_some() && Remains::of(&log, image).precedes_restore;
             let is_assigned = |state: &Partition| state.replicas.contains(&self.me);
             if topic
                 .and_then(|topic| topic.partition(name.partition))
                 .is_some_and(|state| !is_wanted || is_assigned(state))
             {
                 self.retire_unused(&directory, &name, log.topic_id, image);
-            } else if let Err(error) = self.discard(&directory, &name, log.topic_id, Remains::of(&log), image)
+            } else if let Err(error) =
+                self.discard(&directory, &name, log.topic_id, Remains::of(&log, image), image)
             {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
@@ -244,8 +256,8 @@ fn tell_of_stray(id: TopicPartition, path: &std::path::Path, image: &ClusterImag
     if image.topic(id.topic).is_some() {
         return tracing::warn!(
             partition = %id, path = %path.display(),
-            "restored metadata does not have this log on this broker, so it is set aside and kept; it is used again if the \
-             controllers add this broker to the partition, and may be deleted by hand otherwise"
+            "restored metadata does not have this log on this broker, so it is set aside and kept; the partition may be found here; if it \
+             has a leader already, read this log with `semel log read`, and then delete it by hand"
         );
     }
     let why = match image.was_deleted(id.topic) {

@@ -97,10 +97,11 @@ fn widen(
             format!("topic '{name}' has {now} partitions, more than the {} asked for", request.count)
         }));
     }
-    if let Some(broker) = semel_metadata::retention::awaited_broker(changes.image()) {
+    if let Some(broker) = changes.image().history().restore().and_then(|restore| restore.unreported().next())
+    {
         return Err(Error::PolicyViolation(format!(
             "the metadata was restored, and broker {broker} has not reported yet whether it has more partitions of '{name}'; start \
-             it, or unregister it if it is gone"
+             it, or if it is gone: semel cluster unregister {broker} --force"
         )));
     }
     let more = wanted - now;

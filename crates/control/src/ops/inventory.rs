@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
-    Broker, ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, Topic, history::Restore,
-    retention::keeps_more,
+    Broker, ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, RegisterBroker, Topic,
+    history::Restore, retention::keeps_more,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
@@ -81,6 +81,24 @@ impl Control {
             settle_restored(&mut changes);
         }
         Ok(changes.finish(false, Reply::Done))
+    }
+}
+
+/// Before a broker's registration is recorded: its inventory will lack the directories that are gone, and is due again when one is back.
+pub(crate) fn note_directories(changes: &mut Changes<'_>, new: &RegisterBroker) {
+    let image = changes.image();
+    let Some(before) = image.history().restore() else { return };
+    let mut restore = before.clone();
+    restore.absent.retain(|id, _| !new.directories.contains(id));
+    if restore.absent.len() < before.absent.len() {
+        restore.inventoried.remove(&new.broker);
+    }
+    if let Some(known) = image.broker(new.broker).filter(|_| !before.inventoried.contains(&new.broker)) {
+        let gone = known.directories.iter().filter(|id| !new.directories.contains(id));
+        restore.absent.extend(gone.map(|id| (*id, new.broker)));
+    }
+    if restore != *before {
+        changes.push(Record::Restore(restore));
     }
 }
 

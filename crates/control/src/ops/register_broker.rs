@@ -19,7 +19,7 @@ use crate::{
     election::{Draft, reelect, reelect_replicas_of},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::{repeated, trash},
+    ops::{inventory, repeated, trash},
 };
 
 /// A registration.
@@ -89,6 +89,7 @@ impl Control {
                 reelect_replicas_of(&mut changes, id);
             }
         }
+        inventory::note_directories(&mut changes, &request.broker);
         let kept = self.kept(&request);
         if kept != Kept::All {
             let default = default_durability(&self.image, &request);

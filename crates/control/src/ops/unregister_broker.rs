@@ -32,15 +32,24 @@ impl Control {
         request: UnregisterBroker,
     ) -> Result<Outcome<Self>, Error> {
         let id = request.broker;
-        let known = self
-            .image
-            .broker(id)
-            .ok_or_else(|| Error::BrokerIdNotRegistered(format!("there is no broker {id}")))?;
-        if known.is_alive() {
+        let known = self.image.broker(id);
+        // Restored metadata may know of a broker only from what other nodes have seen.
+        let restore =
+            self.image.history().restore().filter(|one| one.unreported().any(|broker| broker == id));
+        if known.is_none() && restore.is_none() {
+            return Err(Error::BrokerIdNotRegistered(format!("there is no broker {id}")));
+        }
+        if self.image.is_alive(id) {
             return Err(Error::InvalidRequest(format!("broker {id} is running: stop it first")));
         }
         let mut changes = Changes::on(self, ctx);
-        changes.push(Record::UnregisterBroker { broker: id, epoch: known.epoch });
+        if let Some(known) = known {
+            changes.push(Record::UnregisterBroker { broker: id, epoch: known.epoch });
+        }
+        if let Some(mut restore) = restore.cloned() {
+            restore.unregistered.insert(id);
+            changes.push(Record::Restore(restore));
+        }
         if self.image.access_control().is_some() && changes.image().access_control().is_none() {
             return Err(Error::InvalidRequest(format!(
                 "only the file of broker {id} has authorizer.class.name, so ACLs would end with it: set it on the controllers first"

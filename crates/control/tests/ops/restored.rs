@@ -7,6 +7,7 @@ use semel_control::{
         create_partitions::{CreatePartitions, WiderTopic},
         inventory::ReportInventory,
         report_logs::ReportLogs,
+        unregister_broker::UnregisterBroker,
     },
 };
 use semel_metadata::{
@@ -37,6 +38,8 @@ fn restored(replicas: &[i32]) -> Bench {
         brokers: image.brokers().map(|broker| broker.id).collect(),
         brokers_as_of: image.index(),
         inventoried: [].into(),
+        absent: [].into(),
+        unregistered: [].into(),
     };
     let recovery = PartitionRecovery { restored: true, ..PartitionRecovery::default() };
     bench.index = RESTORED_AT;
@@ -101,10 +104,12 @@ fn is_led(bench: &Bench) -> bool {
 #[test]
 fn no_partition_is_added_that_a_broker_may_have() {
     let mut bench = restored(&[1]);
-    for broker in 1..=4 {
+    for broker in 1..=3 {
         assert!(widen(&mut bench).contains(&format!("broker {broker} has not reported")));
         reports(&mut bench, broker, &[], None);
     }
+    bench.fence(4);
+    bench.ask(Request::UnregisterBroker(UnregisterBroker { broker: BrokerId(4) })).unwrap();
     widen(&mut bench);
     assert_eq!(bench.image().topic_by_name("t").unwrap().partition_count(), 2);
 }

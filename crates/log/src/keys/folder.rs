@@ -12,9 +12,10 @@ use semel_model::Timestamp;
 
 use super::{
     KeyBudget,
+    budget::{Charge, Resource},
     format::{PAGE_BYTES, Page},
     lifecycle::unless_full,
-    manifest::{Listed, OpenManifest, OpenRun, Run},
+    manifest::{Listed, Manifest, OpenManifest, OpenRun, Run},
     run::RunFile,
     writer::WrittenRun,
 };
@@ -62,6 +63,25 @@ impl<D: Disk> Folder<D> {
 
     pub(super) fn has_runs(&self) -> bool {
         !self.runs.is_empty()
+    }
+
+    pub(super) fn has_unlisted_run(&self, manifest: &Manifest<Listed>) -> bool {
+        self.runs.iter().any(|id| manifest.runs.iter().all(|run| run.file.id != *id))
+    }
+
+    /// A run's file as it is now under its name, which the one that is open need not be.
+    pub(super) fn reopen_run(
+        &self,
+        run: &RunFile<D>,
+        budget: &Arc<KeyBudget>,
+    ) -> Result<RunFile<D>, StorageError> {
+        RunFile::open_charged(
+            &self.disk,
+            self.run_path(run.id),
+            run.id,
+            run.layout,
+            Charge::new(budget, Resource::Disk, 0),
+        )
     }
 
     pub(super) fn free_bytes(&self) -> Result<u64, StorageError> {

@@ -82,21 +82,6 @@ impl<D: Disk> KeyIndex<D> {
         inputs.iter().for_each(|input| input.file.set_filter(None));
         file.map_or(Ok(()), |file| file.load_filter(&self.budget)).map(|()| true)
     }
-
-    /// Reads every run to find damage, which is [noted](Self::is_damaged). `go_on` is told the bytes of each step.
-    pub fn scrub(&self, go_on: &mut dyn FnMut(usize) -> bool) -> Result<(), StorageError> {
-        // Held weakly: a scrub is slow, and a run that was merged must give back its space.
-        let files: Vec<_> = self.state().sealed.runs.iter().map(|run| Arc::downgrade(&run.file)).collect();
-        for file in files.iter().filter_map(std::sync::Weak::upgrade).filter(|file| !file.is_damaged()) {
-            let mut reader = PageReader::new(&file, 0..file.layout.pages());
-            while let Some((_, page)) = reader.next()? {
-                if !go_on(page.len()) {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The longest row of runs that is worth a merge. A run goes as a whole when its last key expires, so none spans more than half

@@ -25,6 +25,7 @@ mod manifest;
 mod merge;
 mod positions;
 mod run;
+mod scrub;
 mod seal;
 mod tail;
 mod transactions;

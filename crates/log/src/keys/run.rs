@@ -56,6 +56,16 @@ impl<D: Disk> RunFile<D> {
         layout: Layout,
         budget: &Arc<KeyBudget>,
     ) -> Result<Self, StorageError> {
+        Self::open_charged(disk, path, id, layout, Charge::new(budget, Resource::Disk, layout.file_bytes()))
+    }
+
+    pub(super) fn open_charged(
+        disk: &D,
+        path: PathBuf,
+        id: u64,
+        layout: Layout,
+        disk_space: Charge,
+    ) -> Result<Self, StorageError> {
         let file = match disk.open_cached(&path, Open::Read) {
             Err(cause) if cause.kind() == io::ErrorKind::NotFound => None,
             opened => Some(opened.doing("open", &path)?),
@@ -68,7 +78,7 @@ impl<D: Disk> RunFile<D> {
             file,
             filter: Mutex::default(),
             is_damaged: AtomicBool::new(false),
-            _disk_space: Charge::new(budget, Resource::Disk, layout.file_bytes()),
+            _disk_space: disk_space,
         };
         if len != Some(layout.file_bytes()) {
             run.mark_damaged();

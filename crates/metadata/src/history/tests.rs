@@ -45,6 +45,8 @@ fn a_recovery_covers_only_what_was_seen_before_it() {
         brokers: BTreeSet::new(),
         brokers_as_of: MetadataIndex(10),
         inventoried: BTreeSet::new(),
+        absent: [].into(),
+        unregistered: BTreeSet::new(),
     };
     recovered.apply(MetadataIndex(1000), &Record::Restore(restore));
     assert_eq!(lineage(&recovered, &seen(&led(backup, 22, 20))), Lineage::Restored);

@@ -70,6 +70,37 @@ fn a_scrub_finds_damage_and_the_log_mends_it() {
 }
 
 #[test]
+fn a_scrub_finds_or_mends_what_the_next_start_would_meet() {
+    for (number, damage) in DAMAGES.into_iter().enumerate() {
+        let mut node = Node::new(1, AMPLE, DAY);
+        node.fill(3, KEYS / 3);
+        damage(&node);
+        let _ = node.keys().scrub(&mut |_| true);
+        assert_eq!(node.keys().is_damaged(), number < 4, "damage {number}");
+        if number >= 4 {
+            node.power_cut();
+            assert!(!node.keys().is_damaged(), "damage {number}");
+        }
+    }
+}
+
+#[test]
+fn an_older_manifest_is_damage() {
+    let mut node = Node::new(1, AMPLE, DAY);
+    let path = node.store.log.dir().join("semel-keys");
+    node.fill(1, 10);
+    let older = node.disk.read(&path, 1 << 20).unwrap();
+    node.fill(1, 10);
+    node.store.log.roll(node.now, &Vec::new).unwrap();
+    node.delete_all_records();
+    node.store.log.enforce_retention(node.now, node.end(), &Vec::new).unwrap();
+    node.store.close().unwrap();
+    node.disk.write_atomic(&path, &older).unwrap();
+    node.power_cut();
+    assert!(node.store.find_keys(&[keyed(15)], node.now).is_err());
+}
+
+#[test]
 fn a_run_that_begins_inside_a_batch_is_mended() {
     let mut node = Node::new(1, AMPLE, DAY);
     node.append([7, 7, 8]);
