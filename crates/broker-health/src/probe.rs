@@ -321,6 +321,11 @@ impl HealthCheck {
             },
         ));
         let (mut directories, transactions): (Vec<_>, Vec<_>) = reports.await.into_iter().unzip();
+        // A quota can keep a log from being opened on a disk that has free space.
+        let has_unopened = self.partitions.has_unopened_logs();
+        for (report, directory) in directories.iter_mut().zip(self.partitions.directories()) {
+            report.refuses_writes |= has_unopened && directory.health.status().refused_a_write;
+        }
         directories.extend(self.partitions.unusable_directories().iter().map(|unusable| {
             internal::probe_broker_response::Directory {
                 path: unusable.path.display().to_string(),

@@ -30,6 +30,8 @@ const TICK: Duration = Duration::from_millis(200);
 const LATE_TRANSACTION: i64 = 300_000;
 /// How often logs that could not be opened are tried again.
 const HEAL: Duration = Duration::from_secs(5);
+/// Between two attempts to open a log, at least.
+const REOPEN_PAUSE: Duration = Duration::from_millis(200);
 /// How often closed segments that were never synced are looked for.
 const ROLLED: Duration = Duration::from_secs(5);
 /// How often the files of deleted segments and topics are looked for.
@@ -122,6 +124,10 @@ fn run(partitions: &Partitions) {
         let now = partitions.clock.monotonic();
         if calls.heal || heal.due(spaced(HEAL, partitions), now) {
             partitions.heal();
+            // A failed opening calls for the next one.
+            if calls.heal && partitions.has_unopened_logs() {
+                std::thread::sleep(REOPEN_PAUSE);
+            }
         }
         if expiry.due(settings.duration(PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS), now) {
             let wall = partitions.clock.now();

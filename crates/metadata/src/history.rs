@@ -282,7 +282,13 @@ impl ClusterImage {
     ) -> Vec<BrokerId> {
         let Some(restore) = self.history.restore() else { return unreported };
         let is_empty = |(_, report): (BrokerId, &LogReport)| report.log.log_end_offset().get() == 0;
+        // A broker that was down when the partition left it still has its log, and all replicas may be on brokers that are down now.
+        let has_kept_running =
+            |(_, report): (BrokerId, &LogReport)| report.broker_epoch.0.unsigned_abs() < restore.index.0;
+        let may_be_left_over = state.replicas.len() <= restore.unreported().count()
+            && !self.log_reports(id).any(has_kept_running);
         let may_have_moved = state.is_reassigning()
+            || may_be_left_over
             || self.log_reports(id).any(is_empty)
             || state.replicas.iter().any(|broker| !restore.has_broker(*broker));
         let waits_for_all = may_have_moved || !self.log_reports(id).any(|(_, report)| report.has_timed_out);
@@ -290,9 +296,9 @@ impl ClusterImage {
         let others =
             restore.brokers.difference(&restore.inventoried).filter(|one| !state.replicas.contains(one));
         unreported.extend(others.filter(|broker| waits_for_all || self.is_alive(**broker)));
-        // With more replicas than that, one that it has moved to would have reported its log.
-        let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();
-        if state.replicas.len() <= partial.len() && self.log_reports(id).all(is_empty) {
+        // It may lie in a directory that nobody has seen.
+        if self.log_reports(id).all(is_empty) {
+            let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();
             unreported.retain(|broker| !partial.contains(broker));
             unreported.extend(partial);
         }

@@ -146,6 +146,29 @@ fn a_replica_that_was_removed_since_the_backup_brings_no_deleted_key_back() -> R
 }
 
 #[test]
+fn a_log_that_is_left_over_does_not_lead_while_the_holder_is_down() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[("semel.unclean.recovery.timeout.ms", "0")])?;
+    semel(&cluster, "topic create t --assign 0=1")?;
+    append(&cluster, "t", 0, "a")?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    semel(&cluster, "topic alter t --replication-factor 2")?;
+    cluster.stop_broker(0)?;
+    semel(&cluster, "topic alter t --replication-factor 1")?;
+    append(&cluster, "t", 0, "b")?;
+    cluster.stop_broker(1)?;
+    restore(&mut cluster, &backup)?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_node(CONTROLLER)?;
+    cluster.start_broker(0)?;
+    wait::until("election_needed", LIMIT, || {
+        Ok(cluster.semel(30, &["cluster", "health"])?.stdout.contains("election_needed").then_some(()))
+    })?;
+    cluster.start_broker(1)?;
+    await_values(&cluster, "t", 0, "ab")
+}
+
+#[test]
 fn a_partition_that_may_have_moved_waits_for_a_disk_that_is_not_mounted() -> Result<()> {
     let mut cluster = Cluster::of(1, 2, &[("semel.unclean.recovery.timeout.ms", "0")])?;
     semel(&cluster, "topic create t --assign 0=1")?;
@@ -161,9 +184,10 @@ fn a_partition_that_may_have_moved_waits_for_a_disk_that_is_not_mounted() -> Res
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_node(CONTROLLER)?;
     cluster.start_broker(1)?;
-    // Partitions can be added once every broker has reported.
-    semel(&cluster, "topic create probe")?;
-    wait::until("the reports", LIMIT, || Ok(semel(&cluster, "topic add-partitions probe --total 2").ok()))?;
+    wait::until("the reports", LIMIT, || {
+        let added = cluster.semel(30, &["topic", "add-partitions", "t", "--total", "2"])?;
+        Ok(added.stderr.contains("without one of its log directories").then_some(()))
+    })?;
     ensure!(cluster.partitions("t")?[0]["leader"].as_u64().is_none(), "an empty log leads");
     cluster.stop_broker(1)?;
     fs::remove_dir_all(&disk)?;
@@ -462,6 +486,11 @@ fn retention_waits_for_a_broker_that_may_know_a_later_setting() -> Result<()> {
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_controller(0)?;
     cluster.start_broker(0)?;
+    // It fails for the partition on broker 2.
+    wait::until("the election", LIMIT, || {
+        cluster.semel(30, &["topic", "elect-leaders", "split", "--unclean"])?;
+        Ok(cluster.partitions("split")?[0]["leader"].as_u64())
+    })?;
     append(&cluster, "split", 0, "a")?;
     semel(&cluster, "topic create expired --assign 0=1 --set retention.ms=1")?;
     for end in 1..3 {

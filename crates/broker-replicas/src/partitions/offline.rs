@@ -108,6 +108,12 @@ impl Partitions {
         )
     }
 
+    /// Whether a log could not be opened, and is tried again.
+    #[doc(hidden)]
+    pub fn has_unopened_logs(&self) -> bool {
+        !self.unopened.lock().is_empty()
+    }
+
     /// Why new producers are refused, if they are.
     #[doc(hidden)]
     pub fn producer_refusal(&self) -> Option<String> {

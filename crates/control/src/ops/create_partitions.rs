@@ -11,6 +11,7 @@ use crate::{
         budget::Budget,
         coordinators::settle_all,
         create_topics::{Assignment, assigned, push_partitions, spend},
+        inventory,
     },
     placement::place,
     random::Random,
@@ -97,13 +98,7 @@ fn widen(
             format!("topic '{name}' has {now} partitions, more than the {} asked for", request.count)
         }));
     }
-    if let Some(broker) = changes.image().history().restore().and_then(|restore| restore.unreported().next())
-    {
-        return Err(Error::PolicyViolation(format!(
-            "the metadata was restored, and broker {broker} has not reported yet whether it has more partitions of '{name}'; start \
-             it, or if it is gone: semel cluster unregister {broker} --force"
-        )));
-    }
+    inventory::check_partitions_are_known(changes.image(), name, factor)?;
     let more = wanted - now;
     spend(&mut budget.partitions, more)?;
     let placed = if request.assignments.is_empty() {

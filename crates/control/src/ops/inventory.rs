@@ -134,6 +134,29 @@ pub(crate) fn check_not_awaited(image: &ClusterImage, name: &TopicName) -> Resul
     }
 }
 
+/// Errors: [`Error::PolicyViolation`] while a topic with `factor` replicas may have partitions that no broker has reported.
+pub(crate) fn check_partitions_are_known(
+    image: &ClusterImage,
+    name: &str,
+    factor: usize,
+) -> Result<(), Error> {
+    let Some(restore) = image.history().restore() else { return Ok(()) };
+    let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();
+    let (broker, lacks, remedy) = match (restore.unreported().next(), partial.first()) {
+        (Some(broker), _) => (broker, "has not reported yet", "start it, or if it is gone"),
+        (None, Some(broker)) if factor <= partial.len() => (
+            *broker,
+            "has started without one of its log directories",
+            "bring that back, or if it is gone, stop the broker for a moment",
+        ),
+        (None, _) => return Ok(()),
+    };
+    Err(Error::PolicyViolation(format!(
+        "the metadata was restored, and broker {broker} {lacks}, so it may have more partitions of '{name}'; {remedy}: semel cluster \
+         unregister {broker} --force"
+    )))
+}
+
 /// Unless another broker has brought a value that keeps more.
 fn set_again(changes: &mut Changes<'_>, topic: TopicId, name: &str, value: &str) {
     let is_lost = |topic: &&Topic| topic.configs.get(name).is_none_or(|now| keeps_more(name, value, now));

@@ -35,7 +35,9 @@ impl Control {
         let known = self.image.broker(id);
         // Restored metadata may know of a broker only from what other nodes have seen.
         let restore =
-            self.image.history().restore().filter(|one| one.unreported().any(|broker| broker == id));
+            self.image.history().restore().filter(|one| {
+                one.unreported().chain(one.absent.values().copied()).any(|broker| broker == id)
+            });
         if known.is_none() && restore.is_none() {
             return Err(Error::BrokerIdNotRegistered(format!("there is no broker {id}")));
         }
@@ -48,6 +50,7 @@ impl Control {
         }
         if let Some(mut restore) = restore.cloned() {
             restore.unregistered.insert(id);
+            restore.absent.retain(|_, broker| *broker != id);
             changes.push(Record::Restore(restore));
         }
         if self.image.access_control().is_some() && changes.image().access_control().is_none() {

@@ -107,6 +107,10 @@ impl<D: Disk> Folder<D> {
         let path = self.dir.join(KEY_MANIFEST);
         self.disk.write_atomic(&path, &manifest.to_bytes()).doing("write", &path)?;
         self.has_manifest = true;
+        // It stands in for one that was lost, which an operator may have a copy of.
+        if manifest.runs.iter().any(|run| run.file.is_damaged() && run.file.layout.entries == 0) {
+            return Ok(());
+        }
         let listed: BTreeSet<u64> = manifest.runs.iter().map(|run| run.file.id).collect();
         for id in &self.runs - &listed {
             self.remove_run(id);

@@ -226,10 +226,13 @@ impl<D: Disk> PartitionLog<D> {
     ) -> Result<(), ReadError> {
         let mut folder = self.key_folder(now)?;
         let bytes = folder.read_manifest()?;
-        // Keys are sealed before their records go, so only an older copy of the manifest lacks both a run and the records.
+        // Keys are sealed before their records go, so a manifest that ends before them is an older copy. That matters if keys were sealed
+        // since, or a marker is gone.
         let removed_below = self.log_start_offset.max(self.cleaned_to);
         let is_stale = |stored: &Manifest<Listed>| {
-            !stored.is_missing && stored.sealed_end < removed_below && folder.has_unlisted_run(stored)
+            !stored.is_missing
+                && stored.sealed_end < removed_below
+                && (folder.has_unlisted_run(stored) || !stored.transactions.open.is_empty())
         };
         let stored = bytes.as_deref().and_then(Manifest::parse).filter(|stored| !is_stale(stored));
         let (is_unrecorded, is_new) = (stored.is_none(), bytes.is_none() && !folder.has_runs());

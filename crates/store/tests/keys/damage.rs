@@ -86,18 +86,30 @@ fn a_scrub_finds_or_mends_what_the_next_start_would_meet() {
 
 #[test]
 fn an_older_manifest_is_damage() {
+    older_manifest(|node| node.fill(1, 10));
+    older_manifest(|node| node.copy(marker(ProducerId(9), Outcome::Abort, node.now)).unwrap());
+}
+
+fn older_manifest(since: fn(&mut Node)) {
     let mut node = Node::new(1, AMPLE, DAY);
     let path = node.store.log.dir().join("semel-keys");
     node.fill(1, 10);
+    node.copy(batch([100], Some(ProducerId(9)), node.now)).unwrap();
+    node.keys().seal(node.now).unwrap();
     let older = node.disk.read(&path, 1 << 20).unwrap();
-    node.fill(1, 10);
+    since(&mut node);
     node.store.log.roll(node.now, &Vec::new).unwrap();
     node.delete_all_records();
     node.store.log.enforce_retention(node.now, node.end(), &Vec::new).unwrap();
     node.store.close().unwrap();
+    let newer = node.disk.read(&path, 1 << 20).unwrap();
     node.disk.write_atomic(&path, &older).unwrap();
     node.power_cut();
-    assert!(node.store.find_keys(&[keyed(15)], node.now).is_err());
+    assert!(node.store.find_keys(&[keyed(100)], node.now).is_err());
+
+    node.disk.write_atomic(&path, &newer).unwrap();
+    node.power_cut();
+    assert_eq!(node.find([5]), [Some(5)]);
 }
 
 #[test]
