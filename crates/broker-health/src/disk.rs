@@ -104,7 +104,8 @@ pub(super) async fn report(
         failure: if has_failed { "an I/O error took it offline" } else { &inspection.space_error }.to_owned(),
         total_bytes: inspection.total_bytes,
         usable_bytes: inspection.usable_bytes,
-        refuses_writes: directory.is_full(),
+        // A quota refuses writes on a disk that has free space.
+        refuses_writes: directory.is_full() || disk.refused_a_write,
         pending_ms: millis(disk.pending),
         slowest_ms: millis(disk.slowest),
         logs_set_aside: directory.dir.stray_count() as u64,

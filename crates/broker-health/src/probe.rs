@@ -321,11 +321,6 @@ impl HealthCheck {
             },
         ));
         let (mut directories, transactions): (Vec<_>, Vec<_>) = reports.await.into_iter().unzip();
-        // A quota can keep a log from being opened on a disk that has free space.
-        let has_unopened = self.partitions.has_unopened_logs();
-        for (report, directory) in directories.iter_mut().zip(self.partitions.directories()) {
-            report.refuses_writes |= has_unopened && directory.health.status().refused_a_write;
-        }
         directories.extend(self.partitions.unusable_directories().iter().map(|unusable| {
             internal::probe_broker_response::Directory {
                 path: unusable.path.display().to_string(),
@@ -346,7 +341,10 @@ impl HealthCheck {
 
         ProbeBrokerResponse {
             directories,
-            refusals: at_limit.into_iter().chain(self.partitions.producer_refusal()).collect(),
+            refusals: [at_limit, self.partitions.producer_refusal(), self.partitions.key_refusal()]
+                .into_iter()
+                .flatten()
+                .collect(),
             under_min_isr: Some(sample(partitions.iter().filter(is_under_min_isr), |one| one.name())),
             transactions,
             metadata_error: self.membership.metadata_error().unwrap_or_default(),

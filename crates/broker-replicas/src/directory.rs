@@ -129,8 +129,12 @@ impl Directory {
 
     /// See [`DiskSpace::check`].
     pub(crate) fn check_space(&self) -> bool {
-        let space = *self.space.lock();
-        self.disk_space.check(self.dir.partition_count(), space)
+        let (space, was_full) = (*self.space.lock(), self.is_full());
+        let checked = self.disk_space.check(self.dir.partition_count(), space);
+        if was_full && !self.is_full() {
+            self.health.has_room();
+        }
+        checked
     }
 
     /// For the writes without which no space can be freed, or nothing can be read.
@@ -161,9 +165,10 @@ impl Directory {
         }
     }
 
-    /// Whether its replicas step aside where they can be spared: its disk is full or has [stalled](Self::is_stalled).
+    /// Whether its replicas step aside where they can be spared: its disk is full, has lately had no space for a write, or has
+    /// [stalled](Self::is_stalled).
     pub(crate) fn holds_writes_up(&self, stall_timeout: std::time::Duration) -> bool {
-        self.is_stalled(stall_timeout) || self.is_full()
+        self.is_stalled(stall_timeout) || self.is_full() || self.health.status().refused_a_write
     }
 
     /// Something that is only in the checkpoints changed.

@@ -48,6 +48,11 @@ impl DiskMonitor {
         self.0.lock().refused_at = Some(Instant::now());
     }
 
+    /// A disk that was full has room again.
+    pub(crate) fn has_room(&self) {
+        self.0.lock().refused_at = None;
+    }
+
     /// As of now.
     pub fn status(&self) -> DiskStatus {
         let (operations, now) = (self.0.lock(), Instant::now());

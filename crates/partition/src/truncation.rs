@@ -11,6 +11,8 @@ use semel_model::{BrokerId, LeaderEpoch, TopicPartition};
 pub struct TruncationRules {
     /// Whether every unclean election since its log was last in sync is recorded.
     is_recorded: bool,
+    /// Whether a reassignment adds it: elections may have been forgotten since an earlier assignment.
+    is_added: bool,
     unclean_epoch: Option<LeaderEpoch>,
     unverified_epoch: Option<LeaderEpoch>,
     has_objected: bool,
@@ -38,6 +40,7 @@ impl TruncationRules {
         let is_added = image.partition(id).is_some_and(|state| state.adding_replicas.contains(&me));
         Self {
             is_recorded: image.has_recoveries() && !is_added,
+            is_added: image.has_recoveries() && is_added,
             unclean_epoch: recovery.and_then(|one| one.unclean_epoch),
             unverified_epoch: recovery.and_then(|one| one.unverified_epoch),
             has_objected: recovery.is_some_and(|one| one.objections.contains_key(&me)),
@@ -55,15 +58,15 @@ impl TruncationRules {
     #[must_use]
     pub fn decide(&self, last_epoch: LeaderEpoch, is_committed: bool) -> Truncation {
         let precedes = |election: Option<LeaderEpoch>| election.is_some_and(|epoch| last_epoch < epoch);
-        if precedes(self.unclean_epoch) {
+        if self.is_added || precedes(self.unclean_epoch) {
             Truncation::SetAside
         } else if is_committed {
             if self.is_recorded { Truncation::Refuse } else { Truncation::SetAside }
         } else if precedes(self.unverified_epoch) {
             // The high watermark of a follower that crashed lags, and this leader was never compared with it.
             if self.has_objected { Truncation::SetAside } else { Truncation::Refuse }
-        } else if self.unverified_epoch.is_some() {
-            // It may have led alone for long, and taken records with acks=1.
+        } else if self.unverified_epoch.is_some() || self.precedes_restore.is_some() {
+            // It may have led alone for long, and taken records with acks=1. And a restore forgets elections.
             Truncation::SetAside
         } else {
             Truncation::Discard
@@ -83,6 +86,8 @@ mod tests {
         for (rules, last_epoch, expected) in [
             (plain, 4, [Discard, Refuse]),
             (TruncationRules::default(), 4, [Discard, SetAside]),
+            (TruncationRules { is_added: true, ..TruncationRules::default() }, 4, [SetAside, SetAside]),
+            (TruncationRules { precedes_restore: Some(LeaderEpoch(9)), ..plain }, 4, [SetAside, Refuse]),
             (unclean, 4, [SetAside, SetAside]),
             (unclean, 5, [Discard, Refuse]),
             (unverified, 4, [Refuse, Refuse]),

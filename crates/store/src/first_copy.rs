@@ -60,6 +60,10 @@ impl<D: Disk> Store<D> {
             let is_new = noted.is_none_or(|noted| noted.leader_epoch < next.leader_epoch);
             let starts_over = is_new && !next.is_whole && !self.is_empty();
             if starts_over {
+                // What is left from an earlier assignment may be all there is of some records.
+                if noted.is_none_or(|noted| noted.is_whole) {
+                    self.log.keep_all(now)?;
+                }
                 self.restart_at(self.log.log_start_offset(), now)?;
             }
             self.log.set_copy_state(next).map_err(FollowError::StartOver)?;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use semel_broker_membership::LiveSettings;
 use semel_log::{
     ReadError,
-    keys::{KeyBudget, KeyLimits},
+    keys::{KeyBudget, KeyLimits, KeysFull},
 };
 use semel_metadata::config::broker::{SEMEL_IDEMPOTENCY_DISK_BYTES, SEMEL_IDEMPOTENCY_MEMORY_BYTES};
 use semel_model::{Millis, TopicPartition};
@@ -41,6 +41,14 @@ fn limits(settings: &LiveSettings) -> KeyLimits {
 }
 
 impl Partitions {
+    /// Why new idempotency keys are refused, if they are.
+    #[doc(hidden)]
+    pub fn key_refusal(&self) -> Option<String> {
+        let limit_bytes = limits(&self.settings).disk_bytes;
+        let used = self.keys.budget.disk_bytes();
+        (used > 0 && used >= limit_bytes).then(|| KeysFull { limit_bytes }.to_string())
+    }
+
     /// The partitions that have an index, each with it.
     pub(crate) fn keyed(&self) -> Vec<(Arc<Partition>, Arc<KeyIndex>)> {
         let (hosted, mut indexes) = (self.hosted.load(), self.keys.indexes.lock());

@@ -109,8 +109,7 @@ impl Partitions {
     }
 
     /// Whether a log could not be opened, and is tried again.
-    #[doc(hidden)]
-    pub fn has_unopened_logs(&self) -> bool {
+    pub(crate) fn has_unopened_logs(&self) -> bool {
         !self.unopened.lock().is_empty()
     }
 
