@@ -305,8 +305,8 @@ fn a_drain_tells_of_the_last_copies_of_a_deleted_topic() -> Result<()> {
     unregister()?.ok().map(drop)
 }
 
-#[test]
-fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start() -> Result<()> {
+/// Broker 1 has taken g alone and is down, and broker 2 was elected without it.
+fn with_unclean_election() -> Result<Cluster> {
     let (mut cluster, _) = written(&[])?;
     cluster.stop_broker(1)?;
     produce(&cluster, 0, "g")?;
@@ -315,10 +315,48 @@ fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start()
     wait::until("the election", LIMIT, || {
         Ok(cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok().ok())
     })?;
-    ["x", "y", "z"].iter().try_for_each(|value| produce(&cluster, 1, value).map(drop))?;
-    cluster.semel(30, &["topic", "delete-records", "t", "--all-partitions", "--before", "8"])?.ok()?;
-    cluster.start_broker(0)?;
-    cluster.await_in_sync("t", 2)?;
+    Ok(cluster)
+}
+
+#[test]
+fn records_that_an_election_cut_off_are_kept_also_behind_the_leaders_log_start() -> Result<()> {
+    for (values, log_start) in [(&["x"][..], "7"), (&["x", "y", "z"], "8")] {
+        let mut cluster = with_unclean_election()?;
+        values.iter().try_for_each(|value| produce(&cluster, 1, value).map(drop))?;
+        cluster
+            .semel(30, &["topic", "delete-records", "t", "--all-partitions", "--before", log_start])?
+            .ok()?;
+        cluster.start_broker(0)?;
+        cluster.await_in_sync("t", 2)?;
+        assert_eq!(set_aside(&cluster, "b1")?, "abcdefg");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_frozen_leader_that_is_replaced_and_removed_keeps_what_it_alone_has() -> Result<()> {
+    let (mut cluster, _) =
+        written(&[("broker.session.timeout.ms", "3000"), ("broker.heartbeat.interval.ms", "300")])?;
+    cluster.stop_broker(1)?;
+    produce(&cluster, 0, "g")?;
+    cluster.broker(0)?.pause()?;
+    cluster.start_broker(1)?;
+    let server = format!("--server={}", cluster.grpc_of(1));
+    let semel = |words: &str| {
+        let mut command = Command::new(semel_tests::node::binary("semel")?);
+        command.args(words.split(' ')).arg(&server);
+        semel_tests::tools::run(command, None, LIMIT)?.ok()
+    };
+    wait::until("the election", LIMIT, || {
+        let _ = semel("topic elect-leaders t --unclean");
+        Ok(Conn::open(cluster.kafka_of(1))?
+            .list_offset("t", 0, -1)
+            .is_ok_and(|found| found.2 == 6)
+            .then_some(()))
+    })?;
+    semel("topic alter t --replication-factor 1")?;
+    cluster.broker(0)?.resume()?;
+    wait::until("the log to go", LIMIT, || Ok((!cluster.path("b1/t-0").exists()).then_some(())))?;
     assert_eq!(set_aside(&cluster, "b1")?, "abcdefg");
     Ok(())
 }

@@ -13,6 +13,7 @@ pub struct TruncationRules {
     is_recorded: bool,
     /// Whether a reassignment adds it: elections may have been forgotten since an earlier assignment.
     is_added: bool,
+    is_in_sync: bool,
     unclean_epoch: Option<LeaderEpoch>,
     unverified_epoch: Option<LeaderEpoch>,
     has_objected: bool,
@@ -41,6 +42,7 @@ impl TruncationRules {
         Self {
             is_recorded: image.has_recoveries() && !is_added,
             is_added: image.has_recoveries() && is_added,
+            is_in_sync: image.partition(id).is_some_and(|state| state.isr.contains(&me)),
             unclean_epoch: recovery.and_then(|one| one.unclean_epoch),
             unverified_epoch: recovery.and_then(|one| one.unverified_epoch),
             has_objected: recovery.is_some_and(|one| one.objections.contains_key(&me)),
@@ -52,6 +54,12 @@ impl TruncationRules {
     #[must_use]
     pub fn is_overruled(&self, last_epoch: LeaderEpoch) -> bool {
         self.unclean_epoch.max(self.unverified_epoch).is_some_and(|epoch| last_epoch < epoch)
+    }
+
+    /// Whether such a log may still have records that the election has given up.
+    #[must_use]
+    pub fn may_have_given_up(&self, last_epoch: LeaderEpoch) -> bool {
+        !self.is_in_sync && last_epoch != LeaderEpoch::NONE && self.is_overruled(last_epoch)
     }
 
     /// For records up to one of `last_epoch`. `is_committed`: some of them are below the follower's high watermark.

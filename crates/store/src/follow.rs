@@ -129,7 +129,14 @@ impl<D: Disk> Store<D> {
         }
         // Batches are copied whole, so a log that starts inside one is copied from that batch's base.
         let base = self.read_for_follower(start, 1).map_or(start, |slice| slice.start_offset.min(start));
-        if tip.end_offset > base { FlowStart::StartOver(base) } else { compare(tip, base, self.tip(), ended) }
+        // Nothing here tells any more which of the follower's records an election has given up, so it has to set all aside.
+        let is_overruled = tip.leader_epoch != LeaderEpoch::NONE
+            && self.replica.truncation_rules.is_overruled(tip.leader_epoch);
+        if tip.end_offset > base || tip.end_offset == base && is_overruled {
+            FlowStart::StartOver(base)
+        } else {
+            compare(tip, base, self.tip(), ended)
+        }
     }
 
     /// The batches for a follower whose log ends at `next`: one at least, if there is any.

@@ -5,7 +5,7 @@ use semel_metadata::{
     ClusterImage,
     recovery::{EPOCHS_MAX, ReplicaLog},
 };
-use semel_model::{BrokerEpoch, Completeness, EpochEnd, TopicPartition};
+use semel_model::{BrokerEpoch, Completeness, EpochEnd, LeaderEpoch, TopicPartition};
 use semel_partition::{TruncationRules, fetcher::KeysEnd};
 
 use crate::Store;
@@ -35,6 +35,15 @@ impl<D: Disk> Store<D> {
             self.replica.completeness = Completeness::Complete;
         }
         None
+    }
+
+    /// Whether a replica that is removed in `leader_epoch` may have records that an election has given up, also one that it never heard of.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_uncompared(&self, leader_epoch: LeaderEpoch) -> bool {
+        let last_epoch = self.tip().leader_epoch;
+        self.replica.truncation_rules.may_have_given_up(last_epoch)
+            || last_epoch != LeaderEpoch::NONE && leader_epoch > self.replica.leader_epoch().next()
     }
 
     fn replica_log(&self) -> ReplicaLog {

@@ -207,7 +207,11 @@ impl Partitions {
             self.unsynced_trash.lock().push((id.topic, partition.directory().dir.path().to_owned()));
         }
         let end = partition.with_store(|store| store.after_failure().end_to_note());
-        let remains = Remains { known: known.flatten(), end, precedes_restore: false };
+        let is_uncompared = image
+            .partition(id)
+            .and_then(|state| partition.with_store(|store| store.is_uncompared(state.leader_epoch)))
+            == Some(true);
+        let remains = Remains { known: known.flatten(), end, precedes_restore: false, is_uncompared };
         partition.retire();
         let name = PartitionName { topic: partition.topic.clone(), partition: id.partition };
 

@@ -25,6 +25,8 @@ pub(super) struct Remains {
     pub(super) end: Option<NotedEnd>,
     /// Whether it has records, and none since the metadata was last restored.
     pub(super) precedes_restore: bool,
+    /// See [`semel_store::Store::is_uncompared`].
+    pub(super) is_uncompared: bool,
 }
 
 impl Remains {
@@ -34,7 +36,7 @@ impl Remains {
             None => true,
         };
         let precedes_restore = image.history().restore().is_some_and(precedes);
-        Self { known: Some(log.known), end: Some(log.end_to_note()), precedes_restore }
+        Self { known: Some(log.known), end: Some(log.end_to_note()), precedes_restore, is_uncompared: false }
     }
 }
 
@@ -45,7 +47,7 @@ impl Partitions {
         directory: &Arc<Directory>,
         name: &PartitionName,
         topic: Option<TopicId>,
-        Remains { known, end, precedes_restore }: Remains,
+        Remains { known, end, precedes_restore, is_uncompared }: Remains,
         image: &ClusterImage,
     ) -> Result<(), anyhow::Error> {
         let (dir, reserve) = (&directory.dir, directory.reserve());
@@ -54,6 +56,14 @@ impl Partitions {
             image.partition(id).is_some() && !precedes_restore && self.is_placement_certain(id, image);
         // A controller that ran on a backup may have purged a topic that was restored and written to since.
         let is_deleted = image.was_deleted(id.topic) && self.is_placement_certain(id, image);
+        if is_elsewhere && is_uncompared && image.has_recoveries() {
+            let path = reserve.cover(|| dir.keep_partition(name, id.topic, self.clock.now()))?;
+            tracing::warn!(
+                partition = %name, path = %path.display(),
+                "partition has left this broker, whose log may have records that an election gave up, so it is set aside"
+            );
+            return Ok(());
+        }
         if topic.is_some() && (is_deleted || is_elsewhere) {
             let path = reserve.cover(|| dir.doom_partition(name, self.entropy.uuid().as_u128()))?;
             self.remove_later(directory.clone(), path);
