@@ -278,12 +278,19 @@ fn a_damaged_replica_neither_leads_nor_is_all_that_stays() -> Result<()> {
 
 #[test]
 fn a_log_whose_partition_has_left_while_the_broker_was_down_is_kept_for_a_while() -> Result<()> {
-    let (mut cluster, _) = written(&[])?;
-    cluster.stop_broker(1)?;
-    cluster.semel(30, &["topic", "alter", "t", "--replication-factor", "1"])?.ok()?;
-    cluster.start_broker(1)?;
-    wait::until("the log to go", LIMIT, || Ok((!cluster.path("b2/t-0").exists()).then_some(())))?;
-    assert_eq!(set_aside(&cluster, "b2")?, "abcdef");
+    for is_deleted in [false, true] {
+        let (mut cluster, _) = written(&[])?;
+        cluster.stop_broker(1)?;
+        cluster.semel(30, &["topic", "alter", "t", "--replication-factor", "1"])?.ok()?;
+        if is_deleted {
+            cluster.semel(30, &["topic", "delete", "t"])?.ok()?;
+        }
+        cluster.start_broker(1)?;
+        if is_deleted {
+            cluster.semel(30, &["topic", "restore", "t"])?.ok()?;
+        }
+        assert_eq!(wait::until("the log to go", LIMIT, || Ok(set_aside(&cluster, "b2").ok()))?, "abcdef");
+    }
     Ok(())
 }
 

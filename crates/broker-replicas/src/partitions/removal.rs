@@ -170,7 +170,16 @@ impl Partitions {
         for log in logs {
             let (id, state) = (log.partition, image.partition(log.partition));
             let is_elsewhere = state.is_some_and(|state| !state.replicas.contains(&self.me));
-            if image.was_deleted(id.topic) || (is_elsewhere && self.is_placement_certain(id, image)) {
+            let has_left = is_elsewhere && self.is_placement_certain(id, image);
+            // It has left while this broker was down, like a log that was not in the trash.
+            if let Some(topic) = image.topic(id.topic).filter(|_| has_left && image.has_recoveries()) {
+                let name = PartitionName { topic: topic.name.clone(), partition: id.partition };
+                if directory.dir.take_partition_back(&name, id.topic)? {
+                    self.retire_unused(directory, &name, Some(id.topic), image);
+                    continue;
+                }
+            }
+            if image.was_deleted(id.topic) || has_left {
                 // Its readers have had their time.
                 let path = directory.dir.doom_trashed(&log)?;
                 // Restored metadata may have the topic again, and this was no loss.
