@@ -129,12 +129,12 @@ impl Directory {
 
     /// See [`DiskSpace::check`].
     pub(crate) fn check_space(&self) -> bool {
-        let (space, was_full) = (*self.space.lock(), self.is_full());
-        let checked = self.disk_space.check(self.dir.partition_count(), space);
-        if was_full && !self.is_full() {
+        let space = *self.space.lock();
+        let has_changed = self.disk_space.check(self.dir.partition_count(), space);
+        if has_changed && !self.is_full() {
             self.health.has_room();
         }
-        checked
+        has_changed
     }
 
     /// For the writes without which no space can be freed, or nothing can be read.

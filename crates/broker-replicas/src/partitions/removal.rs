@@ -91,6 +91,12 @@ impl Partitions {
             && !image.recovery(id).is_some_and(|recovery| recovery.restored)
     }
 
+    /// Whether the partition is [certain](Self::is_placement_certain) to be on other brokers only.
+    fn has_left(&self, id: TopicPartition, image: &ClusterImage) -> bool {
+        image.partition(id).is_some_and(|state| !state.replicas.contains(&self.me))
+            && self.is_placement_certain(id, image)
+    }
+
     /// The logs here that `image` does not assign to this broker: those of its topics, and with their kind those of a coordinators'
     /// topic that it lacks. Reads the directories.
     ///
@@ -170,7 +176,7 @@ impl Partitions {
         for log in logs {
             let (id, state) = (log.partition, image.partition(log.partition));
             let is_elsewhere = state.is_some_and(|state| !state.replicas.contains(&self.me));
-            let has_left = is_elsewhere && self.is_placement_certain(id, image);
+            let has_left = self.has_left(id, image);
             // It has left while this broker was down, like a log that was not in the trash.
             if let Some(topic) = image.topic(id.topic).filter(|_| has_left && image.has_recoveries()) {
                 let name = PartitionName { topic: topic.name.clone(), partition: id.partition };
@@ -201,19 +207,18 @@ impl Partitions {
                 Some(id) => image.topic(id),
                 None => image.topic_by_name(name.topic.as_str()),
             };
-            // Restored metadata must learn of it, and finds it among those that are set aside.
-            let is_wanted = log.topic_id.is_some() && image.history().awaits_inventory(self.me);
-            // It may also have been in a directory that was absent when the partition was looked for.
-            let is_wanted = is_wanted || log.topic_id.is_some() && Remains::of(&log, image).precedes_restore;
+            let remains = Remains::of(&log, image);
+            // Restored metadata must learn of it, and finds it among those that are set aside. It may also have been in a directory that
+            // was absent when the partition was looked for.
+            let is_wanted = log.topic_id.is_some()
+                && (image.history().awaits_inventory(self.me) || remains.precedes_restore);
             let is_assigned = |state: &Partition| state.replicas.contains(&self.me);
             if topic
                 .and_then(|topic| topic.partition(name.partition))
                 .is_some_and(|state| !is_wanted || is_assigned(state))
             {
                 self.retire_unused(&directory, &name, log.topic_id, image);
-            } else if let Err(error) =
-                self.discard(&directory, &name, log.topic_id, Remains::of(&log, image), image)
-            {
+            } else if let Err(error) = self.discard(&directory, &name, log.topic_id, remains, image) {
                 tracing::warn!(partition = %name, error = format!("{error:#}"), "cannot remove log");
             }
         }
@@ -230,9 +235,7 @@ impl Partitions {
     ) {
         let has_left = |topic: &TopicId| {
             let id = TopicPartition { topic: *topic, partition: name.partition };
-            image.has_recoveries()
-                && image.partition(id).is_some_and(|state| !state.replicas.contains(&self.me))
-                && self.is_placement_certain(id, image)
+            image.has_recoveries() && self.has_left(id, image)
         };
         let Some(topic) = topic.filter(has_left) else {
             let path = directory.dir.path().join(name.to_string());
