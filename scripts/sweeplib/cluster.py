@@ -24,6 +24,7 @@ TIMEOUT_S = 40
 BROKER_SETTINGS = {
     "auto.create.topics.enable": "false",
     "broker.heartbeat.interval.ms": 500,
+    "log.retention.check.interval.ms": 1000,
     "log.cleaner.backoff.ms": 500,
     "log.cleaner.dedupe.buffer.size": 1 << 20,
     "log.segment.delete.delay.ms": 0,

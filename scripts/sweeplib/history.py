@@ -15,12 +15,13 @@ LEADS: tuple[int, ...] = (1, 2, 3)
 FOLLOWS: tuple[int, ...] = (2, 1, 3)
 SINGLE: tuple[int, ...] = (1,)
 WIDTH = 7
-EVENTS, SINGLES, TABLE, MOVED, DELETED = "events", "singles", "table", "moved", "deleted"
+EVENTS, SINGLES, TABLE, MOVED, DELETED, TRIMMED = "events", "singles", "table", "moved", "deleted", "trimmed"
 OFFSETS_TOPIC, TRANSACTIONS_TOPIC = "__consumer_offsets", "__transaction_state"
 ASSIGNMENTS: dict[str, list[tuple[int, ...]]] = {
     EVENTS: [LEADS] * WIDTH + [FOLLOWS] * WIDTH,
     SINGLES: [SINGLE] * WIDTH,
     TABLE: [LEADS, FOLLOWS],
+    TRIMMED: [LEADS, FOLLOWS],
     OFFSETS_TOPIC: [LEADS, FOLLOWS],
     TRANSACTIONS_TOPIC: [LEADS, FOLLOWS],
 }
@@ -163,6 +164,7 @@ class History:
         create(self.cluster, self.client, EVENTS, ASSIGNMENTS[EVENTS], KEYED)
         create(self.cluster, self.client, SINGLES, ASSIGNMENTS[SINGLES], KEYED | {"min.insync.replicas": "1"})
         create(self.cluster, self.client, TABLE, [(2, 3)] * 2, COMPACTED)
+        create(self.cluster, self.client, TRIMMED, ASSIGNMENTS[TRIMMED], SMALL_SEGMENTS)
         create(self.cluster, self.client, MOVED, [(1, 2)], {"min.insync.replicas": "1"})
         create(self.cluster, self.client, DELETED, [LEADS], {})
         self.cluster.await_health()
@@ -202,10 +204,19 @@ class History:
             self.cluster.semel("topic", "delete-records", topic, "--all-partitions", "--before=1", "--yes")
         for partition, log in self.model.logs.items():
             log.start = int(split(partition)[0] in (EVENTS, SINGLES, DELETED))
+        for index in range(len(ASSIGNMENTS[TRIMMED])):
+            self.delete_first_segment(index)
         self.rounds(1, keep=False)
         self.client.close_producers()
         self.cluster.semel("topic", "delete", DELETED, "--yes")
         del self.model.topics[DELETED], self.model.replicas[f"{DELETED}-0"]
+
+    def delete_first_segment(self, index: int) -> None:
+        partition = f"{TRIMMED}-{index}"
+        first, second, *_ = sorted((self.cluster.brokers[0].data / partition).glob("*.log"))
+        self.model.logs[partition].start = start = int(second.stem)
+        self.cluster.semel("topic", "delete-records", TRIMMED, f"--partition={index}", f"--before={start}", "--yes")
+        require(lambda: not first.exists(), f"the first segment of {partition} is deleted")
 
     def leave_open(self) -> None:
         """A transaction that never ends, and records behind it. Many partitions are written at once, so they go through the journal."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from .cluster import BROKER, CONTROLLER, COORDINATORS
-from .history import DELETED, EVENTS, OFFSETS_TOPIC, TABLE, TRANSACTIONS_TOPIC
+from .history import DELETED, EVENTS, OFFSETS_TOPIC, TABLE, TRANSACTIONS_TOPIC, TRIMMED
 
 FLIPS = ("flip-start", "flip-middle", "flip-end")
 ZEROED, TRUNCATED, DELETE, OLDER, EIO, ENOSPC, EMPTY = "zeroed", "truncated", "deleted", "older", "eio", "enospc", "empty"
@@ -84,6 +84,7 @@ KINDS = [
     Kind("key-run", BROKER, "*.keys", EVENTS, left_out=IMMUTABLE),
     Kind("key-manifest", BROKER, "semel-keys", EVENTS),
     Kind("segment-seal", BROKER, "semel-seal-[0-9]*", EVENTS, left_out=SEAL),
+    Kind("first-segment-seal", BROKER, "semel-seal-first-*", TRIMMED, left_out=SEAL),
     Kind("epochs-seal", BROKER, "semel-seal-epochs-*", EVENTS, left_out=SEAL),
     Kind("partition-directory", BROKER, "", EVENTS),
     Kind("compacted-segment", BROKER, "00000000000000000000.log", TABLE),

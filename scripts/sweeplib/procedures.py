@@ -6,7 +6,7 @@ from collections.abc import Callable
 from . import disks
 from .cases import Run, Scene
 from .cluster import Node, SweepError, require, stop
-from .history import COMPACTED, DELETED, EVENTS, KEYED, LEADS, MOVED, SINGLES, STOPPED_LAST, TABLE, create, reassign
+from .history import COMPACTED, DELETED, EVENTS, KEYED, LEADS, MOVED, SINGLES, SMALL_SEGMENTS, STOPPED_LAST, TABLE, TRIMMED, create, reassign
 from .kinds import RUNNING
 from .trial import Trial
 
@@ -115,7 +115,7 @@ class Rehearsal(Trial):
         self.add_controllers(first)
         self.cluster.semel("config", "set", "min.insync.replicas=2")
         single = {"min.insync.replicas": "1"}
-        for topic, settings in (EVENTS, KEYED), (SINGLES, KEYED | single), (TABLE, COMPACTED), (MOVED, single):
+        for topic, settings in (EVENTS, KEYED), (SINGLES, KEYED | single), (TABLE, COMPACTED), (MOVED, single), (TRIMMED, SMALL_SEGMENTS):
             self.cluster.semel("topic", "alter", topic, "--yes", *(f"--set={name}={value}" for name, value in settings.items()))
             self.model.topics[topic] = {name: {value} for name, value in settings.items()}
         # The manual says that they are forgotten.

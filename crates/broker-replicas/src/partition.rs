@@ -113,7 +113,6 @@ struct State {
     starts: deleted::DurableStarts,
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
-    checked: verified::CheckedSegments,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -166,7 +165,6 @@ impl Partition {
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
                 disk_refused_at: None,
-                checked: verified::CheckedSegments::default(),
                 lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,
                 retired: false,
@@ -225,11 +223,11 @@ impl Partition {
             let mut state = self.lock_untimed();
             let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
             let Some(slice) = &read.slice else { return Ok(read) };
-            let (check, segment) = (self.check_due(&mut state, slice), self.segment_due(&state, slice));
+            let (check, offsets) = (self.check_due(&mut state, slice), state.store.log.offset_check(slice));
             drop(state);
             page_in(slice);
             if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
-                && segment.map_or(Ok(true), |base| self.is_segment_intact(base))?
+                && self.are_offsets_intact(offsets)?
             {
                 return Ok(read);
             }

@@ -66,6 +66,7 @@ mod lookup;
 mod manifest;
 mod metadata_checkpoint;
 mod names;
+mod offset_check;
 mod partition;
 mod producers;
 mod read;
@@ -103,6 +104,8 @@ pub use lookup::TimestampOffset;
 #[doc(hidden)]
 pub use manifest::{ListedLog, ListedLogs};
 pub use names::PartitionName;
+#[doc(hidden)]
+pub use offset_check::OffsetCheck;
 pub use partition::{PartitionLog, ProducersNow};
 pub use producers::ProducersAt;
 pub use read::Slice;

@@ -26,7 +26,7 @@ use crate::{
     keys::Keys,
     names::{self, CORRUPT_RANGES, DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX},
     scan::{MaxTimestamp, Tally},
-    seal::Seals,
+    seal::{PrefixDigest, Seals},
     snapshot,
     truncate::Truncated,
     txn_index::{self, TxnIndex},
@@ -94,11 +94,13 @@ pub(crate) struct Closed {
     pub max: OnceLock<MaxTimestamp>,
     /// Whether a transaction was aborted in it; known once it was open.
     pub has_aborted: OnceLock<bool>,
+    /// In a compacted log, once a scrub has found it intact. The last is that of the whole segment.
+    pub digests: Vec<PrefixDigest>,
 }
 
 impl Closed {
     pub(crate) const fn new(size: u32, max: OnceLock<MaxTimestamp>) -> Self {
-        Self { size, max, has_aborted: OnceLock::new() }
+        Self { size, max, has_aborted: OnceLock::new(), digests: Vec::new() }
     }
 }
 
@@ -415,6 +417,7 @@ impl<D: Disk> PartitionLog<D> {
             });
         }
         let closed = Closed {
+            digests: Vec::new(),
             size: old.size,
             max: OnceLock::from(old.tally.max),
             has_aborted: OnceLock::from(old.txn.count() > 0),

@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile};
-use semel_model::Offset;
+use semel_model::{Offset, OffsetRange};
 use semel_record::{Batch, BatchHeader, ControlRecord, DecodeLimits, ProducerSnapshotEntry};
 
 use crate::{
@@ -17,6 +17,8 @@ use crate::{
 
 /// A control batch has one record of a few bytes; a larger one is nobody's.
 const CONTROL_BYTES_MAX: usize = 64 << 10;
+/// The size of the batch that ends a transaction.
+const MARKER_BYTES: usize = 78;
 
 /// The producers' table as some snapshot has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,8 +71,8 @@ impl<D: Disk> PartitionLog<D> {
         Ok(found)
     }
 
-    /// Shows all batches from offset `from` on, with the control record of those that have one. Only headers are
-    /// read. Damaged offsets are passed over.
+    /// Shows all batches from offset `from` on, with the control record of those that have one. Damaged ones are noted
+    /// and passed over: a wrong sequence would make a new batch pass for a duplicate.
     pub fn replay(
         &self,
         from: Offset,
@@ -79,14 +81,14 @@ impl<D: Disk> PartitionLog<D> {
         if from >= self.log_end_offset() {
             return Ok(());
         }
-        let mut place = self.place_of(from)?;
+        let (mut place, mut buffer) = (self.place_of(from)?, Vec::new());
         loop {
             let start = self.locate_or_damage(&place, from)?;
             let limit = self.segment_end(place.base_offset());
             let mut headers = Headers::new(&**place.file(), start, place.size()).not_beyond(limit);
             let mut expected = from.max(place.base_offset());
             loop {
-                match headers.next() {
+                match headers.next_intact(&mut buffer) {
                     Ok(Some((position, header))) => {
                         expected = header.next_offset();
                         let control = self.control_of(place.file(), position, &header)?;
@@ -94,10 +96,17 @@ impl<D: Disk> PartitionLog<D> {
                     }
                     Ok(None) => break,
                     Err(Stop::Bad) => {
-                        let Some((position, next)) = self.behind(&place, headers.position(), expected)?
-                        else {
-                            break;
-                        };
+                        if let Some((header, marker)) = corrected_marker(&**place.file(), headers.position())
+                        {
+                            each(&BatchHeader { base_offset: expected, ..header }, Some(marker));
+                        }
+                        let behind = self.behind(&place, headers.position(), expected)?;
+                        self.note_corrupt(OffsetRange {
+                            start: expected,
+                            end: behind.map_or(limit, |(_, next)| next),
+                        });
+                        let Some((position, next)) = behind else { break };
+                        expected = next;
                         headers.go_to(position, next);
                     }
                     Err(Stop::Io(cause)) => return Err(self.read_failed(place.base_offset(), cause)),
@@ -125,6 +134,21 @@ impl<D: Disk> PartitionLog<D> {
             }
         }
     }
+}
+
+/// The transaction marker at `position`, if there is one with at most one flipped bit. Without it, its transaction would share the
+/// outcome of its producer's next one.
+fn corrected_marker(file: &impl DiskFile, position: u32) -> Option<(BatchHeader, ControlRecord)> {
+    let found = file.read_vec_at(MARKER_BYTES, u64::from(position)).ok()?;
+    // The first try flips a bit of the base offset, so it also finds a marker that is damaged outside of its checksum.
+    (0..MARKER_BYTES * 8).find_map(|bit| {
+        let mut bytes = found.clone();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        let batch = Batch::parse(Bytes::from(bytes)).ok().filter(|batch| batch.verify_crc().is_ok())?;
+        let control =
+            ControlRecord::of(&batch, &DecodeLimits { decompressed_bytes_max: CONTROL_BYTES_MAX }).ok()??;
+        Some((batch.header, control))
+    })
 }
 
 /// Reads the control record of the batch at `position`. `None` if it was emptied by compaction or is malformed, and [`Stop::Bad`] if it

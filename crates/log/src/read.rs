@@ -235,15 +235,26 @@ impl<D: Disk> PartitionLog<D> {
                 self.seek(place, &mut headers, |entry| entry.relative <= target)?.unwrap_or(base)
             }
         };
+        let mut passed = None;
         loop {
+            let before = passed.take();
             let bad_at = match headers.next() {
-                Ok(None) => return Ok(None),
-                Ok(Some((position, header))) => {
-                    expected = header.next_offset();
-                    if header.last_offset() >= offset {
-                        return Ok(Some((position, header)));
-                    }
+                Ok(Some((position, header))) if header.last_offset() < offset => {
+                    (expected, passed) = (header.next_offset(), Some((position, header)));
                     continue;
+                }
+                Ok(found) => {
+                    // A damaged length or last offset makes a gap behind its batch, which no check of what is sent would see.
+                    let is_in_gap = found.map_or(segment_end, |(_, header)| header.base_offset) > offset;
+                    let Some((position, header)) = before.filter(|_| is_in_gap) else { return Ok(found) };
+                    if headers
+                        .is_intact(position, &header, &mut Vec::new())
+                        .map_err(|cause| self.read_failed(base, cause))?
+                    {
+                        return Ok(found);
+                    }
+                    expected = header.base_offset;
+                    position
                 }
                 Err(Stop::Bad) => headers.position(),
                 Err(Stop::Io(cause)) => return Err(self.read_failed(base, cause)),

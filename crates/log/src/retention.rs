@@ -138,7 +138,9 @@ impl<D: Disk> PartitionLog<D> {
     /// The time from which a segment's age counts; never in the future.
     fn age_of(&self, base_offset: Offset, now: Timestamp) -> Result<Timestamp, ReadError> {
         let largest = self.segment_max(base_offset)?.timestamp;
-        if (Timestamp(0)..=now).contains(&largest) {
+        let is_plausible = (Timestamp(0)..=now).contains(&largest);
+        // Its newest records may be among the damaged ones, and the followers would delete their intact copies.
+        if is_plausible && !self.has_damage(base_offset, self.segment_end(base_offset)) {
             return Ok(largest);
         }
         let modified = if base_offset == self.active.base_offset {
@@ -147,7 +149,7 @@ impl<D: Disk> PartitionLog<D> {
             self.disk.open(&self.file_path(base_offset, LOG), Open::Read).and_then(|file| file.modified())
         };
         let modified = modified.doing("look up the age of", &self.file_path(base_offset, LOG))?;
-        Ok(modified.min(now))
+        Ok(if is_plausible { modified.max(largest) } else { modified }.min(now))
     }
 
     /// Lets go what [`expired_segments`](Self::expired_segments) names, and moves the log's start.
@@ -176,12 +178,11 @@ impl<D: Disk> PartitionLog<D> {
                 Err(error) => return Err(error.into()),
             }
         }
-        if !expired.segments.is_empty() {
-            self.sync_snapshots()?;
-        }
         let mut deleted = Deleted::default();
         // The start moves first: if a crash comes between, it says no more than what is there.
         if let Some(last) = expired.segments.last() {
+            self.sync_snapshots()?;
+            self.seal_first(self.segment_end(*last))?;
             self.move_start(self.segment_end(*last));
         }
         for base in expired.segments {

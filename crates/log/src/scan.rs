@@ -237,6 +237,19 @@ impl<'a, F: DiskFile> Headers<'a, F> {
         self.position
     }
 
+    /// As [`next`](Self::next), to which a batch with a wrong checksum is bad too.
+    pub(crate) fn next_intact(&mut self, buffer: &mut Vec<u8>) -> Result<Option<(u32, BatchHeader)>, Stop> {
+        let before = (self.position, self.floor, self.is_floor_exact);
+        let Some((position, header)) = self.next()? else { return Ok(None) };
+        let stop = match self.is_intact(position, &header, buffer) {
+            Ok(true) => return Ok(Some((position, header))),
+            Ok(false) => Stop::Bad,
+            Err(cause) => Stop::Io(cause),
+        };
+        (self.position, self.floor, self.is_floor_exact) = before;
+        Err(stop)
+    }
+
     /// The next batch's position and header; `None` at the end. Errors leave the walk where it is.
     pub(crate) fn next(&mut self) -> Result<Option<(u32, BatchHeader)>, Stop> {
         let at = self.position;

@@ -19,11 +19,12 @@ use crate::{
     error::{Doing, ReadError, StorageError},
     index::{self, Entry, Growing, OffsetEntry},
     names::{INDEX, LOG, SNAPSHOT, TIME_INDEX},
+    offset_check::DIGEST_INTERVAL,
     partition::{Closed, PartitionLog, write_corrupt},
     producers::read_control,
     read::Slice,
     scan::{Damage, Headers, Indexed, Stop},
-    seal::{Digest, Seal},
+    seal::{Digest, PrefixDigest, Seal},
     snapshot,
     txn_index::{self, OpenTransactions},
     warm::{INDEX_BYTES_MAX, store_index},
@@ -76,6 +77,7 @@ struct Derived {
     has_gaps: bool,
     open: Option<OpenTransactions>,
     aborted: Digest,
+    digests: Vec<PrefixDigest>,
 }
 
 impl<D: Disk> Scrub<D> {
@@ -99,6 +101,7 @@ impl<D: Disk> Scrub<D> {
             has_gaps: false,
             open: whole.open.clone(),
             aborted: Digest::default(),
+            digests: Vec::new(),
         });
         loop {
             let position = match headers.next() {
@@ -161,6 +164,10 @@ impl Derived {
         self.has_gaps |= header.base_offset != self.indexed.tally.next_offset;
         self.indexed.add(position, header);
         self.size = position + header.size_in_bytes() as u32;
+        // The last one moves on with the end, until that has passed the next interval.
+        self.digests.pop_if(|last| last.position / DIGEST_INTERVAL == self.size / DIGEST_INTERVAL);
+        self.digests
+            .extend(self.indexed.tally.digest.map(|digest| PrefixDigest { position: self.size, digest }));
         let Some(open) = &mut self.open else { return Ok(()) };
         let control = match header.attributes.is_control().then(|| read_control(file, position, header)) {
             Some(Ok(control)) => control,
@@ -231,15 +238,6 @@ impl<D: Disk> PartitionLog<D> {
             start..start.saturating_add(slice.len),
             offsets,
         )
-    }
-
-    /// The closed segment of a slice, if only a [check of all of it](Self::scrub) vouches for its offsets: compaction leaves gaps, in
-    /// which a damaged one is plausible.
-    #[doc(hidden)]
-    pub fn compacted_segment_of(&self, slice: &Slice<D>) -> Option<Offset> {
-        let base = *self.closed.range(..=slice.start_offset).next_back()?.0;
-        let is_compacted = self.config.cleanup_policy.compact && slice.start_offset < self.active.base_offset;
-        (is_compacted && self.seals.of(base).is_some_and(|seal| seal.batches.is_some())).then_some(base)
     }
 
     fn scrub_part(
@@ -336,7 +334,20 @@ impl<D: Disk> PartitionLog<D> {
             return Ok(());
         }
         tracing::info!(log = %self.dir.display(), segment = %base_offset, "a segment that was damaged is intact again");
-        self.corrupt().retain(|range| range.start < start || range.end > end);
+        // One range may stand for several lost segments.
+        let outside = |range: OffsetRange| {
+            [
+                OffsetRange { end: range.end.min(start), ..range },
+                OffsetRange { start: range.start.max(end), ..range },
+            ]
+        };
+        let left = self
+            .corrupt_ranges()
+            .into_iter()
+            .flat_map(outside)
+            .filter(|range| range.start < range.end)
+            .collect();
+        *self.corrupt() = left;
         // If it can't be written now, the next start checks again.
         let _ = write_corrupt(&self.disk, &self.dir, &self.corrupt());
         self.repair_indexes(&scrub)
@@ -374,12 +385,13 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn repair_closed(&mut self, file: &D::File, derived: Derived) -> Result<(), ReadError> {
-        let Derived { mut indexed, size, open, aborted, .. } = derived;
+        let Derived { mut indexed, size, open, aborted, digests, .. } = derived;
+        let digests = if self.config.cleanup_policy.compact { digests } else { Vec::new() };
         indexed.finish();
         let Indexed { tally, index, times } = indexed;
         let base_offset = tally.base_offset;
         self.cache().forget(base_offset);
-        self.closed.insert(base_offset, Closed::new(size, OnceLock::from(tally.max)));
+        self.closed.insert(base_offset, Closed { digests, ..Closed::new(size, OnceLock::from(tally.max)) });
         self.store_if_other(base_offset, INDEX, &index)?;
         self.store_if_other(base_offset, TIME_INDEX, &times)?;
         let mut txn = self.open_txn_index(file, base_offset, size)?;
@@ -395,6 +407,7 @@ impl<D: Disk> PartitionLog<D> {
             size,
             batches: tally.digest,
             aborted: txn.digest(),
+            next_base: None,
         };
         Ok(self.seal(seal)?)
     }

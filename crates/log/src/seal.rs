@@ -1,13 +1,17 @@
 //! Seals: what Kafka's files do not say of themselves, in the names of empty files beside them.
 //!
 //! ```text
-//! semel-seal-<base offset>-<end offset>-<size>-<digest of its batches, or "none">-<digest of its .txnindex>
+//! semel-seal-<base offset>-<end offset>-<size>-<digest of its batches, or "none">-<digest of its .txnindex>[-<next base offset>]
+//! semel-seal-first-<base offset of the first segment>
 //! semel-seal-epochs-<CRC-32C of leader-epoch-checkpoint>
 //! ```
 //!
 //! A name can't be torn, takes no block on a full disk, is durable with the sync of the directory that follows anyway, and costs a
 //! start no read. A segment is sealed when it is closed, and the active one at a clean stop. Its seal goes before it does, so a seal
 //! without its segment is a segment that was lost. A missing seal claims nothing: the next scrub makes it again.
+//!
+//! Each seal also names the next segment, and the first one is named before those ahead of it go. So a segment that is lost together with
+//! its seal is noticed too, and never passes for retention, which followers would repeat.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,6 +28,7 @@ use crate::{
     error::{Doing, StorageError},
     names::SEAL,
     partition::PartitionLog,
+    recover::Known,
 };
 
 /// A running digest of a sequence of numbers. Each step is a bijection, so a change of one of them always shows.
@@ -42,6 +47,13 @@ impl Digest {
     }
 }
 
+/// The digest of a segment's batches before `position`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PrefixDigest {
+    pub position: u32,
+    pub digest: Digest,
+}
+
 /// What a segment held when it was sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seal {
@@ -52,18 +64,23 @@ pub(crate) struct Seal {
     /// `None` until a scrub, if the segment was begun by an earlier process.
     pub batches: Option<Digest>,
     pub aborted: Digest,
+    /// Where the next segment begins. The log fills it in.
+    pub next_base: Option<Offset>,
 }
 
 impl Seal {
     fn path(&self, dir: &Path) -> PathBuf {
-        let Self { base_offset, end_offset, size, batches, aborted } = self;
+        let Self { base_offset, end_offset, size, batches, aborted, next_base } = self;
+        let next_base = next_base.map(|next| format!("-{next}")).unwrap_or_default();
         let batches = batches.map_or_else(|| "none".to_owned(), |digest| format!("{:016x}", digest.0));
-        dir.join(format!("{SEAL}{base_offset}-{end_offset}-{size}-{batches}-{:016x}", aborted.0))
+        dir.join(format!("{SEAL}{base_offset}-{end_offset}-{size}-{batches}-{:016x}{next_base}", aborted.0))
     }
 
     fn parse(name: &str) -> Option<Self> {
         let fields: Vec<&str> = name.strip_prefix(SEAL)?.split('-').collect();
-        let [base_offset, end_offset, size, batches, aborted] = fields[..] else { return None };
+        let [base_offset, end_offset, size, batches, aborted, ref rest @ ..] = fields[..] else {
+            return None;
+        };
         let digest = |text| u64::from_str_radix(text, 16).ok().map(Digest);
         Some(Self {
             base_offset: Offset(base_offset.parse().ok()?),
@@ -71,6 +88,7 @@ impl Seal {
             size: size.parse().ok()?,
             batches: if batches == "none" { None } else { Some(digest(batches)?) },
             aborted: digest(aborted)?,
+            next_base: rest.first().map(|next| next.parse()).transpose().ok()?.map(Offset),
         })
     }
 }
@@ -82,6 +100,8 @@ pub(crate) struct Seals {
     pub is_enabled: bool,
     /// Behind a lock, as a read may build a `.txnindex` again.
     by_base: Mutex<BTreeMap<Offset, Seal>>,
+    /// The segments below were removed on purpose. `None`: there is no such seal, as for a log that starts at 0.
+    first_base: Option<Offset>,
 }
 
 impl Seals {
@@ -113,8 +133,49 @@ impl Seals {
                 remove(disk, &seal.path(dir))?;
             }
         }
+        let mut firsts: BTreeSet<Offset> = names.iter().filter_map(|name| parse_first(name)).collect();
+        let first_base = firsts.pop_last();
+        firsts.into_iter().try_for_each(|earlier| remove(disk, &first_path(dir, earlier)))?;
         let is_enabled = names.iter().any(|name| name.starts_with(SEAL));
-        Ok((Self { is_enabled, by_base: Mutex::new(by_base) }, lost))
+        Ok((Self { is_enabled, by_base: Mutex::new(by_base), first_base }, lost))
+    }
+
+    /// Makes a seal for each run of segments that was lost with its seals, and returns those. `sizes` are those of the other segments.
+    pub(crate) fn seal_gaps<D: Disk>(
+        &self,
+        disk: &D,
+        dir: &Path,
+        sizes: &BTreeMap<Offset, u32>,
+        known: Known,
+    ) -> Result<Vec<Seal>, StorageError> {
+        let Some(recovery_point) = known.recovery_point.filter(|_| self.is_enabled) else {
+            return Ok(Vec::new());
+        };
+        let first_base = self.first_base.unwrap_or(known.log_start_offset);
+        let start = first_base.max(known.log_start_offset);
+        let next_base =
+            |(base, size): (&Offset, &u32)| self.of(*base).filter(|seal| seal.size == *size)?.next_base;
+        let expected = std::iter::once(Some(first_base)).chain(sizes.iter().map(next_base));
+        let gaps: Vec<Seal> = expected
+            .zip(sizes.keys())
+            .filter_map(|(expected, found)| Some((expected?.max(first_base), *found)))
+            // A crash may take any segment that was never synced.
+            .filter(|(expected, found)| start.max(*expected) < recovery_point.min(*found))
+            .filter(|(expected, _)| !sizes.contains_key(expected))
+            .map(|(base_offset, end_offset)| Seal {
+                base_offset,
+                end_offset,
+                size: 0,
+                batches: None,
+                aborted: Digest::default(),
+                next_base: Some(end_offset),
+            })
+            .collect();
+        for seal in &gaps {
+            create(disk, &seal.path(dir))?;
+            self.lock().insert(seal.base_offset, *seal);
+        }
+        Ok(gaps)
     }
 
     pub(crate) fn of(&self, base_offset: Offset) -> Option<Seal> {
@@ -144,11 +205,33 @@ impl<D: Disk> PartitionLog<D> {
     #[doc(hidden)]
     pub fn enable_seals(&mut self) {
         self.seals.is_enabled = true;
+        let first_base = self.segments().next().max(self.seals.first_base).unwrap_or(Offset::ZERO);
+        // The next checkpoint names the start too.
+        let _ = self.seal_first(first_base);
         self.epoch_file.enable_seal(&self.disk, &self.dir);
+    }
+
+    /// To be called before the segment at `base_offset` becomes the first on purpose. Durable when it returns, unless the disk is full.
+    pub(crate) fn seal_first(&mut self, base_offset: Offset) -> Result<(), StorageError> {
+        let old = self.seals.first_base;
+        if !self.seals.is_enabled || old.unwrap_or(Offset::ZERO) == base_offset {
+            return Ok(());
+        }
+        let path = first_path(&self.dir, base_offset);
+        let is_renamed = old.is_some_and(|old| self.disk.rename(&first_path(&self.dir, old), &path).is_ok());
+        let named = if is_renamed { Ok(()) } else { create(&self.disk, &path) };
+        match named.and_then(|()| self.disk.sync_dir(&self.dir).doing("sync", &self.dir)) {
+            // It must not keep retention from freeing space.
+            Err(error) if error.is_disk_full() => return Ok(()),
+            sealed => sealed?,
+        }
+        self.seals.first_base = Some(base_offset);
+        Ok(())
     }
 
     /// Replaces a segment's seal. On a full disk it may be left without one.
     pub(crate) fn seal(&self, seal: Seal) -> Result<(), StorageError> {
+        let seal = Seal { next_base: Some(self.segment_end(seal.base_offset).max(seal.end_offset)), ..seal };
         let old = self.seals.of(seal.base_offset);
         let path = seal.path(&self.dir);
         if !self.seals.is_enabled || old == Some(seal) && self.disk.file_len(&path).is_ok() {
@@ -183,6 +266,7 @@ impl<D: Disk> PartitionLog<D> {
             size: active.size,
             batches: active.tally.digest,
             aborted: active.txn.digest(),
+            next_base: None,
         }
     }
 
@@ -190,6 +274,14 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn unseal(&self, base_offset: Offset) -> Result<(), StorageError> {
         self.seals.remove(&self.disk, &self.dir, base_offset)
     }
+}
+
+fn first_path(dir: &Path, base_offset: Offset) -> PathBuf {
+    dir.join(format!("{SEAL}first-{base_offset}"))
+}
+
+fn parse_first(name: &str) -> Option<Offset> {
+    name.strip_prefix(SEAL)?.strip_prefix("first-")?.parse().ok().map(Offset)
 }
 
 pub(crate) fn create<D: Disk>(disk: &D, path: &Path) -> Result<(), StorageError> {
@@ -210,9 +302,18 @@ mod tests {
     #[test]
     fn names_and_digests_stay_what_they_are() {
         let aborted = Digest::default().with(0);
-        let seal = Seal { base_offset: Offset(7), end_offset: Offset(42), size: 900, batches: None, aborted };
+        let seal = Seal {
+            base_offset: Offset(7),
+            end_offset: Offset(42),
+            size: 900,
+            batches: None,
+            aborted,
+            next_base: None,
+        };
         let name = "semel-seal-7-42-900-none-9e3779b97f4a7c15";
         assert_eq!((seal.path(Path::new("")), Seal::parse(name)), (name.into(), Some(seal)));
+        let seal = Seal { next_base: Some(Offset(50)), ..seal };
+        assert_eq!(Seal::parse(&format!("{name}-50")), Some(seal));
         let seal = Seal { batches: Some(aborted.with(5)), ..seal };
         assert_eq!(Seal::parse(seal.path(Path::new("")).to_str().unwrap()), Some(seal));
         assert_eq!(Seal::parse("semel-seal-epochs-0000002a"), None);

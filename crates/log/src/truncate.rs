@@ -324,6 +324,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         self.closed.clear();
         self.unsynced.clear();
+        self.seal_first(offset)?;
         self.active = Active::create(&self.disk, &self.dir, offset, &self.config, now)?;
         self.log_start_offset = offset;
         self.flushed_end = offset;
@@ -346,6 +347,11 @@ impl<D: Disk> PartitionLog<D> {
     /// Replaces an empty active segment by one that begins at `offset`: the leader's log has a hole that no segment
     /// can span.
     pub(crate) fn restart_active_at(&mut self, offset: Offset, now: Timestamp) -> Result<(), StorageError> {
+        match self.closed.last_key_value() {
+            // Its seal names the segment that goes.
+            Some((before, _)) => self.unseal(*before)?,
+            None => self.seal_first(offset)?,
+        }
         let next = Active::create(&self.disk, &self.dir, offset, &self.config, now)?;
         let old = std::mem::replace(&mut self.active, next);
         self.durable.place = None;

@@ -236,15 +236,17 @@ impl<D: Disk> PartitionLog<D> {
         Ok((complete && max.timestamp <= largest.timestamp).then_some(largest))
     }
 
-    /// Builds both indexes from the log's headers. Damage is noted and passed over; it ends them only if nothing whole
+    /// Builds both indexes from the log's batches. Damage is noted and passed over; it ends them only if nothing whole
     /// is found behind it.
     fn rebuild_indexes(&self, file: &D::File, base_offset: Offset, size: u32) -> Result<Indexed, ReadError> {
         tracing::info!(log = %self.dir.display(), segment = %base_offset, "rebuilding indexes");
         let mut indexed = Indexed::new(base_offset, self.config.index_interval_bytes);
         let limit = self.segment_end(base_offset);
         let mut headers = Headers::new(file, 0, size).not_below(base_offset).not_beyond(limit);
+        let mut buffer = Vec::new();
         loop {
-            match headers.next() {
+            // Retention goes by these timestamps, and the indexes may have disagreed because one is damaged.
+            match headers.next_intact(&mut buffer) {
                 Ok(None) => break,
                 Ok(Some((position, header))) => indexed.add(position, &header),
                 Err(Stop::Io(cause)) => return Err(self.read_failed(base_offset, cause)),

@@ -3,14 +3,14 @@
 //! Records leave for consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
 //! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
 //! A consumer that is stuck at a batch has a budget of its own. What coordinators read is always checked, and so is what a follower
-//! could not check itself. A compacted segment is checked whole before its first read.
+//! could not check itself. So are the offsets in a compacted segment.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{io, time::Duration};
 
 use bytes::Bytes;
 use semel_env::RealDisk;
 use semel_kafka_wire::ErrorCode;
-use semel_log::Scrub;
+use semel_log::{OffsetCheck, Scrub};
 use semel_model::{LeaderEpoch, Offset};
 use semel_record::BatchHeader;
 
@@ -45,13 +45,6 @@ impl RecentAppends {
     }
 }
 
-/// For how long the check of a whole segment holds.
-const WHOLE_CHECK: Duration = Duration::from_secs(3600);
-
-/// The segments that were checked whole, and when.
-#[derive(Debug, Default)]
-pub(super) struct CheckedSegments(BTreeMap<Offset, Duration>);
-
 /// The lowest offset that was fetched lately, and when: a reader that is stuck falls behind all others.
 #[derive(Debug, Default)]
 pub(super) struct LowestFetch(Option<(Offset, Duration)>);
@@ -74,25 +67,20 @@ impl Partition {
         recent.age(store.log.log_end_offset(), now);
     }
 
-    /// The segment of a slice, if it has to be [checked whole](Self::is_segment_intact) first.
-    pub(super) fn segment_due(&self, state: &State, slice: &Slice) -> Option<Offset> {
-        let is_due = |base: &Offset| {
-            state.checked.0.get(base).is_none_or(|at| self.clock.monotonic() >= *at + WHOLE_CHECK)
+    /// Whether a compacted segment has no damaged offsets that are not known yet. Damage is noted.
+    pub(super) fn are_offsets_intact(&self, check: Option<OffsetCheck<RealDisk>>) -> Result<bool, Failure> {
+        let Some(check) = check.filter(|check| !blocking(|| check.passes())) else { return Ok(true) };
+        let scrub = blocking(|| self.tend(|_, log| log.scrub(check.segment))).transpose();
+        let Some(scrub) = scrub.map_err(|cause| self.read_failed(&cause.into()))?.flatten() else {
+            return Ok(true);
         };
-        state.store.log.compacted_segment_of(slice).filter(is_due)
-    }
-
-    /// Whether a segment has no damage that is not known yet. Damage is noted.
-    pub(super) fn is_segment_intact(&self, base_offset: Offset) -> Result<bool, Failure> {
-        let check = blocking(|| self.tend(|_, log| log.scrub(base_offset))).transpose();
-        if let Some(check) = check.map_err(|cause| self.read_failed(&cause.into()))?.flatten()
-            && !self.is_intact(&check, u32::MAX)?
-        {
+        if !self.is_intact(&scrub, u32::MAX)? {
             return Ok(false);
         }
-        let (now, checked) = (self.clock.monotonic(), &mut self.lock_untimed().checked.0);
-        checked.retain(|_, at| now < *at + WHOLE_CHECK);
-        checked.insert(base_offset, now);
+        // This keeps the digests for the next checks. The batches can be sent also if an index cannot be repaired.
+        if let Some(Err(error)) = blocking(|| self.tend(|_, log| log.repair_indexes(&scrub))) {
+            tracing::warn!(partition = self.name(), %error, "cannot repair the indexes of a segment");
+        }
         Ok(true)
     }
 
@@ -136,13 +124,12 @@ impl Partition {
             |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
         let is_due = first || !read.as_ref().is_ok_and(is_plain);
         // Who no longer leads may have cut its log and written other batches there while they were read.
-        let check =
-            self.as_leader(Some(leader_epoch), |_, log| Ok(is_due.then(|| log.scrub_slice(slice))))?;
+        let (check, offsets) = self.as_leader(Some(leader_epoch), |_, log| {
+            let offsets = log.offset_check(slice);
+            Ok(((is_due || offsets.is_some()).then(|| log.scrub_slice(slice)), offsets))
+        })?;
         let Some(check) = check else { return read.map_err(|cause| self.feeding_failed(cause)) };
-        let segment = self.segment_due(&self.lock_untimed(), slice);
-        if !self.is_intact(&check, slice.len)?
-            || !segment.map_or(Ok(true), |base| self.is_segment_intact(base))?
-        {
+        if !self.is_intact(&check, slice.len)? || !self.are_offsets_intact(offsets)? {
             return Err(Failure::new(ErrorCode::KafkaStorageError, "the leader's batches are damaged"));
         }
         let checked: io::Result<Bytes> = match read {

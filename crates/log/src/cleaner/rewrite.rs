@@ -202,6 +202,7 @@ impl<'a, D: Disk> Output<'a, D> {
             size: u32::try_from(self.flushed).unwrap_or(u32::MAX),
             batches: self.indexed.tally.digest,
             aborted: self.aborted.iter().fold(Digest::default(), txn_index::digest_with),
+            next_base: None,
         };
         Ok((seal, self.indexed.tally.max))
     }

@@ -128,8 +128,9 @@ impl<D: Disk> Opening<D> {
         self.settle_ends(&mut log)?;
         self.rebuild_closed(&log)?;
         let noted = self.noted.take().unwrap_or_default();
-        let was_damaged =
-            |base: &Offset| noted.iter().any(|range| (*base..log.segment_end(*base)).contains(&range.start));
+        let was_damaged = |base: &Offset| {
+            noted.iter().any(|range| range.start < log.segment_end(*base) && range.end > *base)
+        };
         for base in log.segments().filter(was_damaged).collect::<Vec<_>>() {
             log.recheck(base)?;
         }

@@ -194,7 +194,14 @@ impl<D: Disk> Opening<D> {
                 sizes.insert(base_offset, size);
             }
         }
-        let (seals, lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
+        let (seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
+        sizes.extend(lost.iter().map(|seal| (seal.base_offset, seal.size)));
+        let truncated = read_truncated(&disk, &dir);
+        // After a clean stop the recovery point is as new as the log.
+        if let Some(truncated) = truncated.filter(|_| !known.clean) {
+            known.recovery_point = known.recovery_point.map(|point| point.min(truncated.end_offset));
+        }
+        lost.extend(seals.seal_gaps(&disk, &dir, &sizes, known)?);
         for seal in &lost {
             // An empty file stands in, or the log would seem to start later, and its followers would delete their copies.
             seal::create(&disk, &names::segment_file(&dir, seal.base_offset, LOG))?;
@@ -206,7 +213,7 @@ impl<D: Disk> Opening<D> {
             && known.recovery_point.is_some_and(|point| point > end_offset)
             && end_offset > *base_offset
             && names.iter().any(|name| names::parse_segment_file(name, TXN_INDEX) == Some(end_offset))
-            && read_truncated(&disk, &dir).is_none()
+            && truncated.is_none()
         {
             seal::create(&disk, &names::segment_file(&dir, end_offset, LOG))?;
             sizes.insert(end_offset, 0);
@@ -214,11 +221,6 @@ impl<D: Disk> Opening<D> {
         let segments: Vec<_> =
             sizes.into_iter().map(|(base_offset, size)| Found { base_offset, size }).collect();
         let corrupt = read_corrupt(&disk, &dir)?;
-        let truncated = read_truncated(&disk, &dir);
-        // After a clean stop the recovery point is as new as the log.
-        if let Some(truncated) = truncated.filter(|_| !known.clean) {
-            known.recovery_point = known.recovery_point.map(|point| point.min(truncated.end_offset));
-        }
         let (epoch_file, stored) = EpochFile::open(&disk, &dir, &names)?;
         let are_epochs_sealed = matches!(stored, StoredEpochs::Sealed(_));
         let epochs = match stored {
@@ -499,7 +501,7 @@ impl<D: Disk> Opening<D> {
         Ok(())
     }
 
-    /// Reads a segment from as far on as its indexes can be trusted; batches that end above `check_from` are checked
+    /// Reads a segment from as far on as its indexes can be trusted, and from `check_from` at the latest. Batches are checked
     /// against their checksums.
     fn scan_segment(
         &mut self,
@@ -531,7 +533,7 @@ impl<D: Disk> Opening<D> {
                 Ok(None) => break (found.size, false),
                 Ok(Some((position, header))) => {
                     let is_last = next_base.is_none() && headers.position() == found.size;
-                    let mut valid = header.last_offset().since(base_offset) <= i64::from(i32::MAX)
+                    let valid = header.last_offset().since(base_offset) <= i64::from(i32::MAX)
                         && !(is_last && self.is_last_displaced(&header, next_offset))
                         && self
                             .is_plausible(&header, before.as_ref(), &headers)
@@ -539,11 +541,13 @@ impl<D: Disk> Opening<D> {
                     if valid && (check_all || header.next_offset() > check_from) {
                         self.recovery.checked_bytes += header.size_in_bytes() as u64;
                         unsure_from.get_or_insert(position);
-                        valid = headers
-                            .is_intact(position, &header, &mut self.buffer)
-                            .map_err(|cause| self.failed(base_offset, cause))?;
                     }
-                    if valid {
+                    // Also below the recovery point: retention goes by the timestamps that are found here.
+                    if valid
+                        && headers
+                            .is_intact(position, &header, &mut self.buffer)
+                            .map_err(|cause| self.failed(base_offset, cause))?
+                    {
                         (next_offset, before) = (header.next_offset(), Some(header));
                         if self.epochs.assign(header.leader_epoch, header.base_offset) {
                             self.epochs_dirty = true;
@@ -587,6 +591,8 @@ impl<D: Disk> Opening<D> {
                 .resume(Damage { position: bad_at, base_offset, next_offset, limit }, entries)
                 .map_err(|cause| self.failed(base_offset, cause))?;
             self.note_corrupt(OffsetRange { start: next_offset, end: behind.unwrap_or(own_end) });
+            // It would lack the damaged batches, and a seal with it would refuse the intact file.
+            indexed.tally.digest = None;
             let Some(behind) = behind else { break (bad_at, true) };
             next_offset = behind;
         };

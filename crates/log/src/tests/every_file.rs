@@ -328,6 +328,142 @@ fn a_segment_that_is_put_back_is_served_again() {
 }
 
 #[test]
+fn segments_that_are_lost_with_their_seals_are_missed_until_they_are_put_back() {
+    for (moment, lost) in [Moment::CleanStop, Moment::PowerCut]
+        .into_iter()
+        .flat_map(|at| [0..1, 0..2, 1..2, 1..3].map(|lost| (at, lost)))
+    {
+        let (disk, log, model) = history(false, moment);
+        let (case, bases) = (&format!("{moment:?} {lost:?}"), log.segments().collect::<Vec<_>>());
+        let known = Known { clean: moment == Moment::CleanStop, ..clean(log.log_end_offset()) };
+        let mut removed = files(&disk);
+        removed.retain(|name, _| {
+            bases[lost.clone()].iter().any(|base| {
+                *name == format!("{:020}.log", base.get()) || name.starts_with(&format!("semel-seal-{base}-"))
+            })
+        });
+        removed.keys().for_each(|name| disk.remove_file(&Path::new(DIR).join(name)).unwrap());
+        for _ in 0..2 {
+            let (mut log, recovery) = open(&disk, small(), known);
+            assert_eq!(
+                recovery.corrupt,
+                [OffsetRange { start: bases[lost.start], end: bases[lost.end] }],
+                "{case}"
+            );
+            scrub(&mut log);
+            model.compare(&mut log, case);
+        }
+        removed.iter().for_each(|(name, bytes)| overwrite(&disk, &Path::new(DIR).join(name), bytes));
+        let (mut log, recovery) = open(&disk, small(), known);
+        assert_eq!(recovery.corrupt, [], "{case}");
+        model.compare(&mut log, case);
+    }
+}
+
+#[test]
+fn damage_does_not_make_a_segment_expire() {
+    let config = Config { retention_ms: Some(Millis(1000)), ..small() };
+    let (old, new) = (batch(5, 1, 20), batch(NOW.get(), 1, 20));
+    // The highest bit of the second batch's max timestamp.
+    let earlier = Fault::Flip { at: old.bytes.len() + 40, mask: 0x08 };
+    for (fault, is_closed) in
+        [earlier, Fault::Truncate].into_iter().flat_map(|one| [(one, false), (one, true)])
+    {
+        let disk = disk(1);
+        let mut log = fresh(&disk, config.clone());
+        append(&mut log, &old).and_then(|_| append(&mut log, &new)).unwrap();
+        if is_closed {
+            log.roll(NOW, &no_producers).unwrap();
+        }
+        log.flush().unwrap();
+        inject(&disk, "00000000000000000000.log", fault, &Files::new());
+        let mut log = open(&disk, config.clone(), unclean(Offset(2))).0;
+        for (now, start) in [(NOW, 0), (NOW.plus(Millis(1001)), 2)] {
+            log.enforce_retention(now, Offset(2), &no_producers).unwrap();
+            assert_eq!(log.log_start_offset(), Offset(start), "{fault:?}, closed: {is_closed}");
+        }
+    }
+}
+
+#[test]
+fn a_damaged_header_is_not_replayed() {
+    let (disk, log, _) = history(false, Moment::Running);
+    // The first batch's base sequence.
+    disk.rot(&path(0, "log"), 56, 1).unwrap();
+    let mut replayed = Vec::new();
+    log.replay(Offset(0), &mut |header, _| replayed.push(header.base_offset)).unwrap();
+    assert_eq!(replayed[0], Offset(2));
+    assert_eq!(log.corrupt_ranges(), [OffsetRange { start: Offset(0), end: Offset(2) }]);
+}
+
+#[test]
+fn a_damaged_length_does_not_hide_the_next_batch() {
+    let disk = disk(1);
+    let mut log = fresh(&disk, Config::default());
+    let one = (0..300).map(|size| batch(NOW.get(), 1, size)).find(|one| one.bytes.len() == 256).unwrap();
+    (0..3).for_each(|_| _ = append(&mut log, &one).unwrap());
+    // The first batch now seems to end where the third begins.
+    disk.rot(&path(0, "log"), 10, 1).unwrap();
+    match log.read(Offset(1), 1000, Offset(3), true) {
+        Ok(slice) => assert_eq!(slice.start_offset, Offset(1)),
+        Err(error) => assert!(matches!(error, ReadError::Corrupt { .. }), "{error}"),
+    }
+}
+
+#[test]
+fn a_marker_with_a_flipped_bit_still_ends_its_transaction() {
+    let markers = |log: &Log| {
+        let mut seen = Vec::new();
+        log.replay(Offset(0), &mut |header, control| {
+            seen.extend(control.map(|one| (header.base_offset, header.producer_id, one)))
+        })
+        .unwrap();
+        seen
+    };
+    for at in 8..78 {
+        let (disk, log, _) = history(false, Moment::Running);
+        let (intact, bytes) = (markers(&log), file(&disk, &path(0, "log")));
+        let mut headers = semel_record::BatchHeaders::new(&bytes).map(Result::unwrap);
+        let (position, _) = headers.find(|(_, header)| header.attributes.is_control()).unwrap();
+        disk.rot(&path(0, "log"), (position + at) as u64, 1).unwrap();
+        assert_eq!(markers(&log), intact, "byte {at}");
+    }
+}
+
+#[test]
+fn an_active_segment_that_was_damaged_in_a_crash_can_be_put_back() {
+    let disk = disk(1);
+    let mut log = fresh(&disk, Config::default());
+    fill(&mut log, 5);
+    log.flush().unwrap();
+    let intact = file(&disk, &path(0, "log"));
+    disk.rot(&path(0, "log"), intact.len() as u64 / 2, 1).unwrap();
+    open(&disk, Config::default(), unclean(Offset(10))).0.close(&[]).unwrap();
+    overwrite(&disk, &path(0, "log"), &intact);
+    let mut log = open(&disk, Config::default(), clean(Offset(10))).0;
+    scrub(&mut log);
+    assert_eq!((log.corrupt_ranges(), read_all(&log, Offset(0), 1000).len()), (vec![], 5));
+}
+
+#[test]
+fn offsets_of_a_compacted_segment_are_checked_at_each_read() {
+    let disk = disk(1);
+    let mut log = fresh(&disk, Config { segment_bytes: 1 << 20, ..config(true) });
+    let one = batch(NOW.get(), 1, 50_000);
+    (0..10).for_each(|_| _ = append(&mut log, &one).unwrap());
+    log.roll(NOW, &no_producers).unwrap();
+    let slices: Vec<_> = (0..10).map(|at| log.read(Offset(at), 1, Offset(10), true).unwrap()).collect();
+    let failing = |log: &Log| {
+        (0..10).filter(|at| !log.offset_check(&slices[*at]).unwrap().passes()).collect::<Vec<_>>()
+    };
+    assert_eq!(failing(&log).len(), 10, "it takes a scrub first");
+    scrub(&mut log);
+    assert!(failing(&log).is_empty());
+    disk.rot(&path(0, "log"), slices[9].position + 7, 4).unwrap();
+    assert_eq!(failing(&log), [7, 8, 9]);
+}
+
+#[test]
 fn compaction_does_not_seal_what_is_damaged() {
     let (disk, mut log, mut model) = history(true, Moment::Running);
     model.write(&mut log, 42..60);
