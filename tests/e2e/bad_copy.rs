@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::batch::{Batch, batches};
 use semel_tests::cluster::Cluster;
+use semel_tests::programs::Programs;
 use semel_tests::typed::Client;
 use semel_tests::wire::{Conn, LIMIT, code};
 use semel_tests::{clock, wait};
@@ -365,5 +366,45 @@ fn a_frozen_leader_that_is_replaced_and_removed_keeps_what_it_alone_has() -> Res
     cluster.broker(0)?.resume()?;
     wait::until("the log to go", LIMIT, || Ok((!cluster.path("b1/t-0").exists()).then_some(())))?;
     assert_eq!(set_aside(&cluster, "b1")?, "abcdefg");
+    Ok(())
+}
+
+#[test]
+fn a_leader_whose_first_segment_is_gone_with_its_seal_does_not_move_the_log_start() -> Result<()> {
+    let mut cluster = Cluster::of(1, 3, &[])?;
+    cluster.semel(30, &["topic", "create", "t", "--assign", "0=1,2,3", "--set", "segment.ms=1"])?.ok()?;
+    cluster.await_in_sync("t", 3)?;
+    let mut written = String::new();
+    let seal = wait::until("the first segment to be sealed", LIMIT, || {
+        produce(&cluster, 0, "a")?;
+        written.push('a');
+        let mut files = fs::read_dir(cluster.path("b1").join("t-0"))?.flatten();
+        Ok(files.find(|file| file.file_name().to_string_lossy().starts_with("semel-seal-0-")))
+    })?;
+    (0..3).rev().try_for_each(|broker| cluster.stop_broker(broker))?;
+    [segment(&cluster), seal.path()].iter().try_for_each(fs::remove_file)?;
+    (0..3).try_for_each(|broker| cluster.start_broker(broker))?;
+    wait::until("every record to be served", LIMIT, || {
+        Ok(values(&cluster).ok().filter(|read| *read == written))
+    })?;
+    Ok(())
+}
+
+#[test]
+fn a_leader_whose_clock_is_a_year_ahead_deletes_only_what_has_expired() -> Result<()> {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    let mut cluster = Cluster::of(1, 1, &[("log.retention.check.interval.ms", "100")])?;
+    cluster.semel(30, &["topic", "create", "t", "--set", "retention.ms=-1"])?.ok()?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    let old = Batch::of(clock::unix_ms() - YEAR_MS, &[(None, Some(b"old".as_slice()))]).encode();
+    assert_eq!(conn.produce("t", 0, &old)?.code, code::NONE);
+    produce(&cluster, 0, "new")?;
+    cluster.stop_broker(0)?;
+    cluster.use_programs(Programs::default().with_clock_at(clock::unix_ms() + YEAR_MS)?);
+    cluster.start_broker(0)?;
+    cluster.semel(30, &["topic", "alter", "t", "--set", "retention.ms=7d", "--yes"])?.ok()?;
+    wait::until("the old segment to go", LIMIT, || Ok((!segment(&cluster).exists()).then_some(())))?;
+    assert_eq!(cluster.semel(30, &["consume", "t", "--exit-at-end"])?.ok()?.trim(), "new");
     Ok(())
 }

@@ -341,6 +341,23 @@ fn a_shard_that_cannot_be_loaded_is_named_until_its_damaged_offsets_are_given_up
 }
 
 #[test]
+fn a_coordinators_topic_that_cannot_be_created() -> Result<()> {
+    let cluster = Cluster::of(1, 1, &[("offsets.topic.replication.factor", "3")])?;
+    let mut client = semel_tests::typed::Client::open(cluster.kafka())?;
+    wait::until("health to name the topic", LIMIT, || {
+        client.ask(
+            3,
+            semel_kafka_wire::messages::FindCoordinatorRequest { key: "g".into(), ..Default::default() },
+        )?;
+        Ok(cluster
+            .semel(30, &["cluster", "health"])?
+            .stdout
+            .contains("__consumer_offsets cannot be created")
+            .then_some(()))
+    })
+}
+
+#[test]
 fn limits_that_turn_new_clients_away() -> Result<()> {
     let cluster = Cluster::of(1, 1, &[("semel.producer.state.max.entries", "1")])?;
     cluster.create_topic("t", 1, 1)?;

@@ -43,7 +43,7 @@ kinds! {
     PARTITIONS_STALLED = "partitions_stalled", Critical,
         "check the disks and the network of the brokers that it waits for; stop one that hangs, so that it leaves the ISR";
     CLIENTS_REFUSED = "clients_refused", Critical,
-        "raise the limit, or find the client that uses up the connections, producers or keys";
+        "raise the limit, or find the client that uses up the connections, producers or keys; for a topic that cannot be created, start more brokers or lower its replication factor";
     PARTITIONS_OFFLINE = "partitions_offline", Critical,
         "bring back a broker that was in the ISR; see what each replica has: semel topic elect-leaders --unclean --dry-run";
     PARTITIONS_RECOVERING = "partitions_recovering", Critical,

@@ -344,6 +344,7 @@ impl HealthCheck {
             refusals: [at_limit, self.partitions.producer_refusal(), self.partitions.key_refusal()]
                 .into_iter()
                 .flatten()
+                .chain(self.membership.refused_topics())
                 .collect(),
             under_min_isr: Some(sample(partitions.iter().filter(is_under_min_isr), |one| one.name())),
             transactions,

@@ -3,14 +3,14 @@
 use std::ops::ControlFlow;
 
 use semel_metadata::config::broker::{BROKER_HEARTBEAT_INTERVAL_MS, BROKER_SESSION_TIMEOUT_MS};
-use semel_model::{ControllerEpoch, MetadataIndex};
+use semel_model::{ControllerEpoch, MetadataIndex, Timestamp};
 use semel_proto::{
     internal::v1::{HeartbeatRequest, HeartbeatResponse},
     v1::ErrorCode,
     version::own_build,
 };
 use semel_service::controllers::{Client, Life, Prover, RECONNECT_PAUSE, live};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status, Streaming};
@@ -127,6 +127,7 @@ impl Life for HeartbeatStream<'_> {
             return;
         }
         self.membership.last_heartbeat.record(answer.fenced);
+        self.membership.metadata.clock.record(answer.time_ms.map(Timestamp), Instant::now());
         self.prover.answered(MetadataIndex(answer.committed_index));
         if answer.fenced != self.fenced {
             info!(fenced = answer.fenced, "the controller changed this broker's state");

@@ -1,10 +1,11 @@
 //! The broker as a member of its cluster.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use semel_metadata::ClusterImage;
+use parking_lot::Mutex;
 use semel_metadata::config::{StaticConfigs, broker::BROKER_SESSION_TIMEOUT_MS};
 use semel_metadata::read_index::READ_INDEX_TIMEOUT;
+use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::BrokerId;
 use semel_service::controllers::{ControllerClient, MetadataWatcher, Proofs};
 use tokio::{sync::watch, time::Instant};
@@ -23,6 +24,9 @@ const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a start waits for the metadata before it registers. Controllers of another cluster send none.
 const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long the refusal of a coordinators' topic counts. Clients that need it ask again sooner.
+const REFUSAL_AGE_MAX: Duration = Duration::from_secs(15);
+
 /// This broker's identity in the cluster, and its view of it.
 pub struct Membership {
     /// The broker's id.
@@ -36,6 +40,8 @@ pub struct Membership {
     /// The broker epoch.
     pub registration: Registration,
     pub(crate) last_heartbeat: LastHeartbeat,
+    /// Why the controller last refused to create each coordinators' topic, and when.
+    refused_topics: Mutex<BTreeMap<CoordinatorKind, (String, Instant)>>,
     pub(crate) read_index: Proofs,
     pub(crate) wants_shutdown: watch::Sender<bool>,
     pub(crate) may_shut_down: watch::Sender<bool>,
@@ -52,6 +58,7 @@ impl Membership {
             controller,
             registration: Registration::none(),
             last_heartbeat: LastHeartbeat::default(),
+            refused_topics: Mutex::default(),
             read_index: Proofs::default(),
             wants_shutdown: watch::Sender::new(false),
             may_shut_down: watch::Sender::new(false),
@@ -95,6 +102,28 @@ impl Membership {
     #[must_use]
     pub fn has_session(&self) -> bool {
         self.last_heartbeat.is_within(Instant::now(), self.settings.duration(BROKER_SESSION_TIMEOUT_MS))
+    }
+
+    /// Notes that a client needs the topic of these coordinators, and the controller does not create it.
+    #[doc(hidden)]
+    pub fn note_refused_topic(&self, kind: CoordinatorKind, reason: String) {
+        self.refused_topics.lock().insert(kind, (reason, Instant::now()));
+    }
+
+    /// The recent [refusals](Self::note_refused_topic) of topics that are still missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused_topics(&self) -> Vec<String> {
+        let (image, mut refused) = (self.metadata.image(), self.refused_topics.lock());
+        refused.retain(|kind, (_, at)| {
+            at.elapsed() < REFUSAL_AGE_MAX && image.topic_by_name(kind.topic()).is_none()
+        });
+        refused
+            .iter()
+            .map(|(kind, (reason, _))| {
+                format!("clients find no coordinator, as {} cannot be created: {reason}", kind.topic())
+            })
+            .collect()
     }
 
     /// Why the broker does not follow the controllers' metadata, if it doesn't.

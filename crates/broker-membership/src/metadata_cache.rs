@@ -11,21 +11,29 @@ use std::{
 
 use arc_swap::ArcSwap;
 use semel_metadata::ClusterImage;
-use semel_model::MetadataIndex;
-use tokio::sync::watch;
+use semel_model::{MetadataIndex, Timestamp};
+use tokio::{sync::watch, time::Instant};
+
+use crate::controller_clock::ControllerClock;
 
 /// The newest image this broker has applied.
 pub struct MetadataCache {
     image: ArcSwap<ClusterImage>,
     applied: watch::Sender<MetadataIndex>,
     has_quotas: AtomicBool,
+    pub(crate) clock: ControllerClock,
 }
 
 impl MetadataCache {
     pub(crate) fn new() -> Self {
         let image = ClusterImage::new();
         let (applied, _) = watch::channel(image.index());
-        Self { image: ArcSwap::from_pointee(image), applied, has_quotas: AtomicBool::new(false) }
+        Self {
+            image: ArcSwap::from_pointee(image),
+            applied,
+            has_quotas: AtomicBool::new(false),
+            clock: ControllerClock::default(),
+        }
     }
 
     /// The image of this moment. It doesn't change while the caller holds it.
@@ -36,6 +44,12 @@ impl MetadataCache {
     /// Whether the image has any quota. Each request asks that several times, and this is cheaper than taking the image.
     pub fn has_quotas(&self) -> bool {
         self.has_quotas.load(Ordering::Acquire)
+    }
+
+    /// The time by which records expire: the broker's `own`, or the controller's if that is much earlier. `None` before the first heartbeat.
+    #[doc(hidden)]
+    pub fn expiry_time(&self, own: Timestamp) -> Option<Timestamp> {
+        self.clock.confirm(own, Instant::now())
     }
 
     /// Publishes an image whose consequences (opened and removed logs, new roles) are already in force here.

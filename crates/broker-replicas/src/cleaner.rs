@@ -114,7 +114,7 @@ fn plan(
     {
         return None;
     }
-    let now = partitions.clock.now();
+    let now = partitions.metadata.expiry_time(partitions.clock.now())?;
     let rolled = partition.tend(|replica, log| {
         log.must_roll_to_compact(now).then(|| log.roll(now, &|| replica.snapshot_producers()))
     })?;

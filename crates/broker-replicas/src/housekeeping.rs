@@ -193,7 +193,9 @@ fn run_directory(partitions: &Partitions, directory: &Arc<Directory>) {
         let interval = settings.duration(LOG_RETENTION_CHECK_INTERVAL_MS);
         let interval = if directory.is_full() { interval.min(spaced(REMOVAL, partitions)) } else { interval };
         let is_due = retention.due(interval, now);
-        if is_due || for_followers.due(spaced(RETENTION_FOR_FOLLOWERS, partitions), now) {
+        if (is_due || for_followers.due(spaced(RETENTION_FOR_FOLLOWERS, partitions), now))
+            && let Some(wall) = partitions.metadata.expiry_time(wall)
+        {
             let late = Millis(settings.value(TRANSACTION_MAX_TIMEOUT_MS).saturating_add(LATE_TRANSACTION));
             // Retention may roll, and write a snapshot of producers from a state that is broken.
             for partition in partitions.all_in(directory).iter().filter(|partition| !partition.is_offline()) {

@@ -61,7 +61,7 @@ pub struct Partitions {
     pub(crate) entropy: Arc<dyn Entropy>,
     /// Of the housekeeping thread.
     pub(crate) attention: Arc<Attention>,
-    metadata: Arc<MetadataCache>,
+    pub(crate) metadata: Arc<MetadataCache>,
     pub(crate) metrics: Arc<PartitionMetrics>,
     pub(crate) keys: KeyIndexes,
     directories: Vec<Arc<Directory>>,

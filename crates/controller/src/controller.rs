@@ -94,6 +94,7 @@ pub enum Stopped {
 
 /// A running controller. Dropping it does not stop it: call [`shutdown`](Self::shutdown).
 pub struct Controller {
+    clock: Arc<dyn Clock>,
     inbox: Inbox<Event>,
     own_id: ControllerId,
     cluster_id: Arc<OnceLock<String>>,
@@ -160,7 +161,7 @@ impl Controller {
             own_id: config.node_id,
             cluster_id: Arc::clone(&cluster_id),
             view: view_sender,
-            clock,
+            clock: Arc::clone(&clock),
             entropy,
             metrics,
             tick: config.tick,
@@ -175,7 +176,7 @@ impl Controller {
             let joining = join(config.join, config.node_id, own_address, view.clone(), inbox.clone());
             tokio::spawn(critical::task("join", joining));
         }
-        Ok(Self { inbox, own_id: config.node_id, cluster_id, view, stopped })
+        Ok(Self { clock, inbox, own_id: config.node_id, cluster_id, view, stopped })
     }
 
     /// The services other nodes call, to be added to a gRPC server.
@@ -196,6 +197,7 @@ impl Controller {
 
     fn rpc(&self) -> ControllerRpc {
         ControllerRpc {
+            clock: Arc::clone(&self.clock),
             inbox: self.inbox.clone(),
             own_id: self.own_id,
             cluster_id: Arc::clone(&self.cluster_id),

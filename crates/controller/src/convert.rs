@@ -188,6 +188,7 @@ pub(crate) fn heartbeat_answer(
     reply: Reply,
     epoch: ControllerEpoch,
     committed: MetadataIndex,
+    now: semel_model::Timestamp,
 ) -> Result<pb::HeartbeatResponse, Status> {
     let Reply::Heartbeat(answer) = reply else { return Err(mismatched(&reply)) };
     Ok(pb::HeartbeatResponse {
@@ -195,6 +196,7 @@ pub(crate) fn heartbeat_answer(
         fenced: answer.fenced,
         may_shutdown: answer.may_shutdown,
         committed_index: committed.0,
+        time_ms: Some(now.get()),
     })
 }
 

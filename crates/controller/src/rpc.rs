@@ -10,6 +10,7 @@ use semel_control::{
     node::{Member, VoterChange},
     ops::unregister_broker::UnregisterBroker,
 };
+use semel_env::Clock;
 use semel_model::{BrokerId, ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::{
     internal::v1::{
@@ -34,6 +35,7 @@ use crate::{
 /// `semel.internal.v1.ControllerService` of one controller.
 #[derive(Clone)]
 pub struct ControllerRpc {
+    pub(crate) clock: Arc<dyn Clock>,
     pub(crate) inbox: Inbox<Event>,
     pub(crate) own_id: ControllerId,
     pub(crate) cluster_id: Arc<OnceLock<String>>,
@@ -128,7 +130,9 @@ impl ControllerService for ControllerRpc {
         request: Rpc<Streaming<pb::HeartbeatRequest>>,
     ) -> Result<Response<Self::HeartbeatStream>, Status> {
         let (sender, receiver) = mpsc::channel(4);
-        let answer = convert::heartbeat_answer;
+        let clock = self.clock.clone();
+        let answer =
+            move |reply, epoch, committed| convert::heartbeat_answer(reply, epoch, committed, clock.now());
         tokio::spawn(signs_of_life(self.clone(), request.into_inner(), sender, convert::heartbeat, answer));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
@@ -309,7 +313,7 @@ async fn signs_of_life<Q, A>(
     mut requests: Streaming<Q>,
     sender: mpsc::Sender<Result<A, Status>>,
     read: fn(Q) -> Result<Beat, Status>,
-    write: fn(Reply, ControllerEpoch, MetadataIndex) -> Result<A, Status>,
+    write: impl Fn(Reply, ControllerEpoch, MetadataIndex) -> Result<A, Status>,
 ) {
     let mut open: Option<OpenStream> = None;
     loop {

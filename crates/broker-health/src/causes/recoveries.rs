@@ -4,7 +4,7 @@ use semel_proto::recovery_v1::{PartitionRecovery, ReplicaRecovery};
 
 use super::Diagnosis;
 use crate::{
-    kind,
+    kind::{self, Kind},
     recoveries::{CONTESTED, NEEDS_OPERATOR, WAITING, describe_recoveries},
     sample::{LISTED_MAX, sample},
 };
@@ -12,6 +12,18 @@ use crate::{
 impl Diagnosis<'_> {
     pub(super) fn recoveries(&mut self) {
         let image = &self.facts.image;
+        let unreported = image.history().restore().into_iter().flat_map(|restore| restore.unreported());
+        // Those that the metadata knows are reported as fenced already.
+        for broker in unreported.filter(|broker| image.broker(*broker).is_none()) {
+            let message = "it was added after the backup of the metadata and has not started since the recovery; partitions that only it has are missing";
+            let remedy = "start it; if it is gone for good: semel cluster unregister ID --force";
+            self.add(
+                Kind { remedy, ..kind::BROKER_FENCED },
+                &format!("broker {broker}"),
+                message.to_owned(),
+                None,
+            );
+        }
         let all: Vec<_> = image.topics().flat_map(|topic| describe_recoveries(image, topic)).collect();
         let in_state = |state| all.iter().filter(|one| one.state == state).collect::<Vec<_>>();
         let waiting = in_state(WAITING);

@@ -77,6 +77,7 @@ impl Coordinators {
             // Another broker was first.
             if error.error_code() != v1::ErrorCode::TopicAlreadyExists {
                 tracing::warn!(topic = kind.topic(), %error, "cannot create internal topic");
+                self.membership.note_refused_topic(kind, error.to_string());
                 return Err(unavailable(kind, &error.to_string()));
             }
         }

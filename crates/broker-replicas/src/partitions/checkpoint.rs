@@ -85,8 +85,9 @@ impl Partitions {
         if self.swept_at.lock().is_some_and(|at| now < at + SWEEP_INTERVAL) {
             return;
         }
+        let Some(wall) = self.metadata.expiry_time(self.clock.now()) else { return };
         *self.swept_at.lock() = Some(now);
-        let oldest = self.clock.now().plus(Millis(-TRUNCATED_RETENTION.0));
+        let oldest = wall.plus(Millis(-TRUNCATED_RETENTION.0));
         for directory in self.directories.iter().filter(|directory| !directory.dir.has_failed()) {
             directory.dir.scrub_manifest();
             if let Err(error) = directory.dir.remove_truncated_before(oldest) {

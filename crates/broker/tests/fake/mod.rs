@@ -216,6 +216,7 @@ impl ControllerService for Fake {
             fake.0.heartbeat.notify_one();
             let fenced = beat.metadata_index < EPOCH || !fake.unfences();
             Ok(pb::HeartbeatResponse {
+                time_ms: None,
                 controller_epoch: 1,
                 fenced,
                 may_shutdown: beat.want_shutdown,
