@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+mod markers;
 mod rehearsals;
 
 use anyhow::{Context as _, Result, ensure};

@@ -1,5 +1,7 @@
 //! `semel topic elect-leaders`, and what an unclean election would lose.
 
+use std::{collections::BTreeSet, time::Duration};
+
 use semel_client::{
     BrokerId, Cluster, LeaderEpoch, Offset, PartitionRecovery, ReplicaRecovery,
     v1::{self, ErrorCode},
@@ -12,7 +14,11 @@ use crate::{
     failure::Failure,
     moves,
     output::{Io, Table, many},
+    trash,
 };
+
+/// Other partitions of a topic, or the coordinators, may still be down after an election.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lets preferred replicas lead, or the most complete ones that live.
 pub(crate) async fn elect(
@@ -50,10 +56,32 @@ pub(crate) async fn elect(
         }
         io.print(&format!("{} got another leader\n", many(elected().count() as i64, "partition")))?;
     }
+    let changed: BTreeSet<&str> =
+        results.iter().filter(|one| unclean && one.error.is_none()).map(|one| one.topic.as_str()).collect();
+    for topic in changed {
+        abort_unmarked(cluster, topic, io).await;
+    }
     let is_needed = |error: &v1::Error| error.error_code() != ErrorCode::ElectionNotNeeded;
     match results.iter().find(|one| one.error.as_ref().is_some_and(is_needed)) {
         Some(one) => Err(moves::refusal(&one.topic, one.partition, one.error.as_ref())),
         None => Ok(()),
+    }
+}
+
+/// An unclean election may cut off a transaction's marker. The election stands whatever comes of this.
+async fn abort_unmarked(cluster: &Cluster, topic: &str, io: &mut Io) {
+    let Ok(Ok(aborted)) =
+        tokio::time::timeout(ABORT_TIMEOUT, trash::abort_orphans(cluster, topic, false)).await
+    else {
+        return io.tell(&format!(
+            "transactions may hang in {topic}: see `semel txn find-hanging --topic {topic} --open-for 0`\n"
+        ));
+    };
+    for one in aborted {
+        io.tell(&format!(
+            "{topic}-{}: the transaction of producer {} from offset {} has lost its marker, and is aborted here\n",
+            one.partition, one.producer.producer_id, one.from
+        ));
     }
 }
 

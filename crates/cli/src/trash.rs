@@ -77,7 +77,7 @@ pub(crate) async fn restore(
         Some(ErrorCode::TopicAlreadyExists) => name_taken(Failure::chain(&error).to_string()),
         _ => error.into(),
     })?;
-    let aborted = abort_orphans(cluster, &name).await.map_err(|cause| Failure::Partly {
+    let aborted = abort_orphans(cluster, &name, true).await.map_err(|cause| Failure::Partly {
         done: format!(
             "topic {name} is restored, but transactions may hang in it: see `semel txn find-hanging --topic {name} --open-for 0`"
         ),
@@ -115,10 +115,16 @@ pub(crate) fn name_taken(what: String) -> Failure {
     Failure::Other { what, next: Some(next.to_owned()) }
 }
 
-/// Aborts the transactions whose markers found no topic: they would hold readers back, and join their producers' next ones.
-async fn abort_orphans(cluster: &Cluster, topic: &str) -> Result<Vec<txn::Open>, Failure> {
+/// Aborts the transactions whose markers are lost: they would hold readers back, and join their producers' next ones.
+/// `even_unlisted`: also those of producers that no coordinator lists to this user.
+pub(crate) async fn abort_orphans(
+    cluster: &Cluster,
+    topic: &str,
+    even_unlisted: bool,
+) -> Result<Vec<txn::Open>, Failure> {
     let mut aborted = Vec::new();
-    for (one, _) in txn::hanging(cluster, Some(topic), i64::MAX).await? {
+    let hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
+    for (one, _) in hanging.into_iter().filter(|(_, id)| even_unlisted || id.is_some()) {
         let partition = PartitionIndex(one.partition);
         if let Err(error) =
             cluster.abort_hanging(topic, partition, one.producer.producer_id, Offset(one.from)).await

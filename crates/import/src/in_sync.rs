@@ -4,12 +4,14 @@ use crate::source::Replica;
 
 /// Those that may lead: they have what any of `replicas` knew to be committed, and among those the latest end.
 pub(crate) fn complete<'a>(replicas: &[&'a Replica]) -> Vec<&'a Replica> {
-    let Some(witness) = replicas.iter().max_by_key(|one| one.high_watermark.min(one.tail.tip.end_offset))
-    else {
-        return Vec::new();
-    };
+    let committed = |one: &Replica| one.high_watermark.min(one.tail.tip.end_offset);
+    let epoch = |one: &Replica| one.tail.epoch_before(committed(one));
+    // A log that an unclean election has given up may be the longest, but others have committed in later epochs.
+    let last_epoch = replicas.iter().map(|one| epoch(one)).max();
+    let current = replicas.iter().filter(|one| epoch(one).get() < 0 || Some(epoch(one)) == last_epoch);
+    let Some(witness) = current.max_by_key(|one| committed(one)) else { return Vec::new() };
     // A later leadership's records may never have been committed, while an earlier one's were after it.
-    let committed = witness.high_watermark.min(witness.tail.tip.end_offset);
+    let committed = committed(witness);
     let has_it = |one: &&&Replica| {
         let epochs = [one, witness].map(|one| one.tail.epoch_before(committed));
         one.tail.tip.end_offset >= committed
@@ -65,6 +67,7 @@ mod tests {
         assert_eq!(complete_of(&[(&[0, 0], 1), (&[0], 1), (&[0, 0], 0)]), [1, 3]);
         assert_eq!(complete_of(&[(&[0, 0, 0], 1), (&[0, 1], 1)]), [2]);
         assert_eq!(complete_of(&[(&[0, 0, 0], 3), (&[0, 1, 1, 1], 1), (&[0, 0, 0], 2)]), [1, 3]);
+        assert_eq!(complete_of(&[(&[0, 0, 0], 3), (&[0, 2], 2)]), [2]);
         assert_eq!(complete_of(&[(&[0], 9), (&[0, 0], 0)]), [2]);
     }
 }

@@ -239,7 +239,8 @@ impl ProducerTable {
         if header.base_sequence != expected {
             return Err(out_of_order(expected));
         }
-        if producer.current_txn_first_offset.is_some() && !transactional {
+        // A transaction of an earlier epoch has lost its marker, and would share the outcome of this one.
+        if producer.current_txn_first_offset.is_some() && !(transactional && ongoing) {
             return Err(Error::InvalidTxnState { producer_id });
         }
         Ok(None)

@@ -172,7 +172,13 @@ impl Replica {
     /// The transactions that are open now may have ended without a marker, as while their topic was deleted. They take no more
     /// batches: a producer's next transaction would commit the records of an aborted one.
     pub fn doubt_open_transactions(&mut self) {
-        self.doubted_before = self.log_end_offset;
+        self.doubt_transactions_before(self.log_end_offset);
+    }
+
+    /// As [`doubt_open_transactions`](Self::doubt_open_transactions), for those that began before `offset`.
+    #[doc(hidden)]
+    pub fn doubt_transactions_before(&mut self, offset: Offset) {
+        self.doubted_before = self.doubted_before.max(offset);
     }
 
     /// Other settings from now on; `Some` if the high watermark moved with them.

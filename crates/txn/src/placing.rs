@@ -44,8 +44,15 @@ pub enum Place {
 /// Who writes `partition`, by this metadata.
 #[must_use]
 pub fn place_of(image: &ClusterImage, partition: &Partition) -> Place {
-    let Some(topic) = image.topic_by_name(partition.topic.as_str()) else { return Place::UnknownTopic };
-    let Some(state) = topic.partition(partition.index) else { return Place::UnknownTopic };
+    // Restored metadata gets added partitions and the coordinators' topics back when their brokers report them.
+    let missing = || match image.history().restore() {
+        Some(restore) if restore.unreported().next().is_some() || !restore.absent.is_empty() => Place::Nobody,
+        _ => Place::UnknownTopic,
+    };
+    let Some(topic) = image.topic_by_name(partition.topic.as_str()) else {
+        return if partition.topic.is_internal() { missing() } else { Place::UnknownTopic };
+    };
+    let Some(state) = topic.partition(partition.index) else { return missing() };
     let identity = TopicPartition { topic: topic.id, partition: partition.index };
     let address = Address { partition: identity, leader_epoch: state.leader_epoch };
     if CoordinatorKind::of_topic(partition.topic.as_str()) == Some(CoordinatorKind::Group) {

@@ -94,12 +94,16 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     };
     let is_proven = proof.is_some_and(|(one, _)| one.is_complete());
     let is_contested = recovery.is_some_and(|recovery| !recovery.objections.is_empty());
+    // A restore forgets unclean elections. A log that one has given up may be the longest, but others have committed in later epochs.
+    let latest_committed =
+        online().filter(|_| is_restored).filter_map(|one| committed_epoch(&one.report.log)).max();
     let best = online().min_by_key(|one| {
         let log = &one.report.log;
         let is_stopping = image.broker(one.broker).is_some_and(|broker| broker.shutting_down);
         // Where the ISR can be believed, it is: an uncommitted tail is not worth a leader from outside it.
         let is_outsider = !one.had_all && (one.is_overruled || is_proven && !is_contested);
-        let rank = (lost_by(log), log.is_damaged, is_outsider, Reverse(order(log.tip())));
+        let is_superseded = Some(log.tip().leader_epoch) < latest_committed && lost_by(log) > 0;
+        let rank = (is_superseded, lost_by(log), log.is_damaged, is_outsider, Reverse(order(log.tip())));
         (!has_proof(log), rank, is_stopping, log.completeness.is_incomplete(), !one.had_all)
     });
     let Some(best) = best else {
@@ -185,6 +189,12 @@ fn before(log: &ReplicaLog, epoch: LeaderEpoch) -> ReplicaLog {
     let epochs = log.epochs.iter().copied().filter(|one| one.leader_epoch < epoch).collect();
     let shorter = ReplicaLog { epochs, ..log.clone() };
     if log.high_watermark <= shorter.log_end_offset() { shorter } else { log.clone() }
+}
+
+/// The leader epoch of the last record that a log knows as committed.
+fn committed_epoch(log: &ReplicaLog) -> Option<LeaderEpoch> {
+    let last = log.epochs.iter().find(|one| one.end_offset >= log.high_watermark)?;
+    (log.high_watermark > log.epochs_start).then_some(last.leader_epoch)
 }
 
 fn order(tip: EpochEnd) -> (LeaderEpoch, Offset) {

@@ -178,3 +178,9 @@ fn restored_metadata_believes_no_isr() {
     assert_eq!(outcome(&image(3, [empty.clone(), moved.clone(), None], restored)).1, NeedsOperator);
     assert_eq!(outcome(&image(3, [empty, moved.clone(), moved], restored)), (2, Lossy, 0));
 }
+
+#[test]
+fn a_restore_does_not_reverse_an_unclean_election() {
+    let logs = [log(Complete, 23, &[(0, 23)]), log(Complete, 6, &[(0, 3), (2, 6)]), log(Complete, 0, &[])];
+    assert_eq!(outcome(&image(3, logs, |recovery| recovery.restored = true)), (2, NeedsOperator, 20));
+}
