@@ -51,6 +51,18 @@ fn a_cluster_that_was_killed_and_postgresql_tables() -> Result<()> {
 }
 
 #[test]
+fn a_killed_node_of_the_second_release() -> Result<()> {
+    open(&released("../831b725"), ARCHIVES[1])
+}
+
+#[test]
+fn long_other_archives_of_the_second_release_and_postgresql_tables() -> Result<()> {
+    [0, 2, 3]
+        .into_iter()
+        .try_for_each(|at| open(&released("../831b725"), ARCHIVES[at]).context(ARCHIVES[at].0))
+}
+
+#[test]
 fn a_killed_node_of_format_version_2() -> Result<()> {
     open(&released("../format-2"), ARCHIVES[1])
 }
