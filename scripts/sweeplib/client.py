@@ -249,6 +249,7 @@ class Client:
                 continue
             if not (error := message.error()):
                 served[partition].append((message.offset(), Record(message.key(), message.value(), message.timestamp()[1])))
+                deadline = time.monotonic() + self.timeout
                 continue
             waiting.remove(partition)
             if error.code() == self.kafka.KafkaError._PARTITION_EOF:

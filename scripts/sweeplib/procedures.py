@@ -6,7 +6,21 @@ from collections.abc import Callable
 from . import disks
 from .cases import Run, Scene
 from .cluster import Node, SweepError, require, stop
-from .history import COMPACTED, DELETED, EVENTS, KEYED, LEADS, MOVED, SINGLES, SMALL_SEGMENTS, STOPPED_LAST, TABLE, TRIMMED, create, reassign
+from .history import (
+    COMPACTED,
+    DELETED,
+    EVENTS,
+    KEYED,
+    LEADS,
+    MOVED,
+    SINGLES,
+    SMALL_SEGMENTS,
+    STOPPED_LAST,
+    TABLE,
+    TRIMMED,
+    create,
+    reassign,
+)
 from .kinds import RUNNING
 from .trial import Trial
 

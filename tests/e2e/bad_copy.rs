@@ -405,6 +405,8 @@ fn a_leader_whose_clock_is_a_year_ahead_deletes_only_what_has_expired() -> Resul
     cluster.start_broker(0)?;
     cluster.semel(30, &["topic", "alter", "t", "--set", "retention.ms=7d", "--yes"])?.ok()?;
     wait::until("the old segment to go", LIMIT, || Ok((!segment(&cluster).exists()).then_some(())))?;
-    assert_eq!(cluster.semel(30, &["consume", "t", "--exit-at-end"])?.ok()?.trim(), "new");
+    let left: serde_json::Value =
+        serde_json::from_str(&cluster.semel(30, &["consume", "t", "--exit-at-end"])?.ok()?)?;
+    assert_eq!(left["value"], "new");
     Ok(())
 }

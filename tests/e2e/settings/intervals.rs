@@ -13,7 +13,6 @@ use super::transactions::{append_idempotent, await_id_expiry, producer_count};
 #[derive(Clone, Copy, Debug)]
 enum Job {
     Retention,
-    Checkpoint,
     ProducerExpiry,
     TransactionalIdExpiry,
     GroupExpiry,
@@ -23,11 +22,6 @@ enum Job {
 fn await_run(node: &Node, job: Job) -> Result<()> {
     match job {
         Job::Retention => node.topic(&[])?.await_retention(),
-        Job::Checkpoint => {
-            let mut topic = node.topic(&[])?;
-            topic.append_aged(&[0])?;
-            becomes(Some(1), || Ok(topic.checkpointed("replication-offset-checkpoint")))
-        }
         Job::ProducerExpiry => {
             let mut topic = node.topic(&[])?;
             append_idempotent(&mut topic)?;
@@ -60,12 +54,19 @@ fn periodic_jobs_run_at_their_intervals() -> Result<()> {
             &format!("replica.high.watermark.checkpoint.interval.ms={interval_ms}"),
             "producer.id.expiration.ms=1",
         ])?;
-        let jobs = [Job::Retention, Job::ProducerExpiry, Job::GroupExpiry, Job::Checkpoint];
+        let jobs = [Job::Retention, Job::ProducerExpiry, Job::GroupExpiry];
         at_once(&jobs, |job| runs_twice(&node, job, interval_ms))?;
+        let mut topic = node.topic(&[])?;
+        let mut await_checkpoint = || {
+            topic.append_aged(&[0])?;
+            becomes(Some(topic.log_end_offset()?), || Ok(topic.checkpointed("replication-offset-checkpoint")))
+        };
+        // The first may have been under way, and the second early: a new topic calls for one.
+        takes_at_least(interval_ms, || (0..4).try_for_each(|_| await_checkpoint()))?;
         // A loaded machine may delay one checkpoint, but not all.
         becomes(true, || {
             let began = clock::now();
-            await_run(&node, Job::Checkpoint)?;
+            await_checkpoint()?;
             Ok(began.elapsed() < Duration::from_secs(3))
         })
     })
