@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use clap::{Args, ValueEnum};
 use semel_input::escaped;
-use semel_log::PartitionName;
+use semel_log::{PartitionName, short_segments};
 use semel_model::{Offset, ProducerId};
 use semel_record::{Batch, ControlRecord, DecodeLimits, Outcome, Record};
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ pub fn run(
     note: &mut dyn FnMut(String),
 ) -> Result<()> {
     let (segments, is_json) = (segments(&arguments.path)?, json || arguments.json);
-    let partition = segments.first().and_then(|first| partition_of(first));
+    let partition = segments.keys().next().and_then(|first| partition_of(first));
     let markers = Markers::of(&segments);
     let (mut left_out, mut damaged, mut end) = (BTreeMap::<Transaction, i64>::new(), 0, None);
     if !is_json {
@@ -133,17 +133,28 @@ pub fn run(
     Ok(())
 }
 
-/// In order: their names are their base offsets, all of one length.
-fn segments(path: &Path) -> Result<Vec<PathBuf>> {
+/// Each with whether it is missing or ends early. In order: their names are their base offsets, all of one length.
+type Segments = BTreeMap<PathBuf, bool>;
+
+fn segments(path: &Path) -> Result<Segments> {
     let path = &fs::canonicalize(path).with_context(|| format!("cannot read {}", path.display()))?;
     if !path.is_dir() {
-        return Ok(vec![path.clone()]);
+        return Ok([(path.clone(), false)].into());
     }
-    let entries = fs::read_dir(path)
-        .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>());
-    let mut segments = entries.with_context(|| format!("cannot list {}", path.display()))?;
-    segments.retain(|one| one.extension().is_some_and(|extension| extension == "log"));
-    segments.sort();
+    let sized = |entry: fs::DirEntry| {
+        (
+            entry.file_name().to_string_lossy().into_owned(),
+            fs::metadata(entry.path()).map_or(0, |file| file.len()),
+        )
+    };
+    let files = fs::read_dir(path)
+        .and_then(|entries| entries.map(|entry| entry.map(sized)).collect::<io::Result<BTreeMap<_, _>>>());
+    let files = files.with_context(|| format!("cannot list {}", path.display()))?;
+    let mut segments: Segments = files.keys().map(|name| (path.join(name), false)).collect();
+    segments.retain(|one, _| one.extension().is_some_and(|extension| extension == "log"));
+    segments.extend(
+        short_segments(&files).iter().map(|base| (path.join(format!("{:020}.log", base.get())), true)),
+    );
     ensure!(
         !segments.is_empty(),
         "{} has no segments (*.log); name the directory of one partition",
@@ -164,17 +175,18 @@ fn partition_of(segment: &Path) -> Option<PartitionName> {
 }
 
 /// Each intact batch, or what was passed over in its place.
-fn pieces(segments: &[PathBuf]) -> impl Iterator<Item = (&Path, Result<Batch, String>)> {
-    segments.iter().flat_map(|path| {
+fn pieces(segments: &Segments) -> impl Iterator<Item = (&Path, Result<Batch, String>)> {
+    segments.iter().flat_map(|(path, is_short)| {
         let opened = Pieces::open(path);
         let unreadable = opened.as_ref().err().map(|error| Err(format!("the whole file: {error}")));
+        let end = (*is_short && opened.is_ok()).then(|| Err("its end, which is missing".to_owned()));
         let pieces = opened.into_iter().flatten().map(|piece| match piece {
             Piece::Batch(batch) => Ok(batch),
             Piece::Damage(bytes) => {
                 Err(format!("{} damaged bytes at position {}", bytes.end - bytes.start, bytes.start))
             }
         });
-        unreadable.into_iter().chain(pieces).map(|piece| (path.as_path(), piece))
+        unreadable.into_iter().chain(pieces).chain(end).map(|piece| (path.as_path(), piece))
     })
 }
 
@@ -186,7 +198,7 @@ struct Markers {
 }
 
 impl Markers {
-    fn of(segments: &[PathBuf]) -> Self {
+    fn of(segments: &Segments) -> Self {
         let mut markers = Self::default();
         for (place, (_, piece)) in pieces(segments).enumerate() {
             let Ok(batch) = piece else {
@@ -326,6 +338,26 @@ mod tests {
         assert_eq!((printed.as_str(), is_intact), ("0 1c 4", true));
         assert_eq!(notes[0], "records of aborted transactions left out: 1; to print them: --include aborted");
         assert_eq!(read(&log, &ALL), ("0 1c 3a 4 6u".to_owned(), Vec::new(), true));
+    }
+
+    #[test]
+    fn a_missing_or_emptied_segment_may_have_held_the_marker() {
+        let log = batches("tAtC");
+        let first = format!("semel-seal-0-1-{}-none-0-1", log[0].len());
+        for empty_files in [
+            &[first.as_str()][..],
+            &["semel-seal-1-2-78-none-0"],
+            &["semel-seal-1-2-0-none-0", "00000000000000000001.log"],
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            fs::write(folder.path().join("00000000000000000000.log"), &log[0]).unwrap();
+            fs::write(folder.path().join("00000000000000000002.log"), log[2..].concat()).unwrap();
+            empty_files.iter().for_each(|name| fs::write(folder.path().join(name), "").unwrap());
+            let (arguments, mut out) =
+                (Arguments { path: folder.path().into(), json: true, include: Vec::new() }, Vec::new());
+            assert!(run(&arguments, false, &mut out, &mut drop).is_err());
+            assert_eq!(serde_json::from_slice::<Value>(&out).unwrap()["offset"], 2);
+        }
     }
 
     #[test]

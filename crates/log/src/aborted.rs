@@ -14,6 +14,7 @@ use crate::{
     index::{self, OffsetEntry},
     names::{INDEX, SNAPSHOT},
     partition::PartitionLog,
+    producers::corrected_marker,
     scan::{Damage, Headers, Stop},
     seal::{self, Seal},
     snapshot,
@@ -65,6 +66,34 @@ impl<D: Disk> PartitionLog<D> {
         self.active.txn_unsynced = true;
         self.dir_changes += 1;
         Ok(())
+    }
+
+    /// The first offsets that end after `from` and cannot be served to a read_committed reader: from the start of a transaction to the lost
+    /// segment in which it may have been aborted.
+    #[doc(hidden)]
+    pub fn undecided_range(&self, from: Offset) -> Result<Option<OffsetRange>, ReadError> {
+        if self.corrupt().is_empty() {
+            return Ok(None);
+        }
+        let mut found: Option<OffsetRange> = None;
+        for (&base, _) in self.closed.range(from..).filter(|(base, closed)| **base > from && closed.size == 0)
+        {
+            let end = self.segment_end(base);
+            // An index that has outlived its segment still tells.
+            if !self.has_damage(base, end) || self.warm(base)?.txn.entries(0).next().is_some() {
+                continue;
+            }
+            let ((before, _), (after, is_certain)) =
+                (self.open_transactions_at(base)?, self.open_transactions_at(end)?);
+            let may_have_ended =
+                |first: &Offset| !is_certain || after.first_offsets().all(|open| open != *first);
+            if let Some(start) = before.first_offsets().filter(may_have_ended).min()
+                && found.is_none_or(|range| start < range.start)
+            {
+                found = Some(OffsetRange { start, end: base });
+            }
+        }
+        Ok(found)
     }
 
     /// As [`rebuild_txn_index`](Self::rebuild_txn_index), for an index that is known to be damaged.
@@ -145,7 +174,10 @@ impl<D: Disk> PartitionLog<D> {
 
     /// The transactions that were open where a segment begins, and whether that is certain: from the snapshot there, or
     /// from the latest one before it and the batches since.
-    fn open_transactions_at(&self, base_offset: Offset) -> Result<(OpenTransactions, bool), ReadError> {
+    pub(crate) fn open_transactions_at(
+        &self,
+        base_offset: Offset,
+    ) -> Result<(OpenTransactions, bool), ReadError> {
         let first_base = self.segments().next().unwrap_or(base_offset);
         let usable = self.snapshots.range(..=base_offset).rev().find_map(|&at| {
             let entries = snapshot::read(&self.disk, &self.file_path(at, SNAPSHOT))?;
@@ -185,7 +217,7 @@ impl<D: Disk> PartitionLog<D> {
             let position = match headers.next() {
                 Ok(None) => return Ok(()),
                 Ok(Some((position, header))) => {
-                    if check == Check::Headers
+                    if check == Check::Headers && !header.attributes.is_control()
                         || headers.is_intact(position, &header, &mut buffer).map_err(failed)?
                     {
                         next_offset = header.next_offset();
@@ -197,6 +229,9 @@ impl<D: Disk> PartitionLog<D> {
                 Err(Stop::Io(cause)) => return Err(failed(cause)),
                 Err(Stop::Bad) => headers.position(),
             };
+            if let Some((header, marker)) = corrected_marker(file, position) {
+                each(&BatchHeader { base_offset: next_offset, ..header }, Some(marker));
+            }
             let damage = Damage { position, base_offset, next_offset, limit };
             let behind = headers.resume(damage, &self.stored_entries(base_offset)).map_err(failed)?;
             self.note_corrupt(OffsetRange { start: next_offset, end: behind.unwrap_or(limit) });

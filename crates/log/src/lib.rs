@@ -113,6 +113,7 @@ pub use recover::{Known, Recovery};
 pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
 pub use retention::{Deleted, Expired, RetentionError};
 pub use scrub::Scrub;
+pub use seal::short_segments;
 pub use truncate::TruncateError;
 pub use txn_index::AbortedTransaction;
 

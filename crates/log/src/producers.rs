@@ -138,7 +138,7 @@ impl<D: Disk> PartitionLog<D> {
 
 /// The transaction marker at `position`, if there is one with at most one flipped bit. Without it, its transaction would share the
 /// outcome of its producer's next one.
-fn corrected_marker(file: &impl DiskFile, position: u32) -> Option<(BatchHeader, ControlRecord)> {
+pub(crate) fn corrected_marker(file: &impl DiskFile, position: u32) -> Option<(BatchHeader, ControlRecord)> {
     let found = file.read_vec_at(MARKER_BYTES, u64::from(position)).ok()?;
     // The first try flips a bit of the base offset, so it also finds a marker that is damaged outside of its checksum.
     (0..MARKER_BYTES * 8).find_map(|bit| {

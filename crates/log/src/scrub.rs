@@ -324,6 +324,10 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn recheck(&mut self, base_offset: Offset) -> Result<(), ReadError> {
         let Some(mut scrub) = self.scrub(base_offset)? else { return Ok(()) };
         scrub.known.clear();
+        // Its index of aborted transactions may have been built and sealed without its batches.
+        if let Some(whole) = scrub.whole.as_mut().filter(|whole| !whole.was_active) {
+            whole.open = Some(self.open_transactions_at(base_offset)?.0);
+        }
         scrub.run(&mut || true).map_err(|cause| self.read_failed(base_offset, cause))?;
         let OffsetRange { start, end } = scrub.offsets;
         let is_sealed = scrub.whole.as_ref().is_some_and(|whole| !whole.was_active && whole.digest.is_some());

@@ -14,7 +14,7 @@
 //! its seal is noticed too, and never passes for retention, which followers would repeat.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     io,
     path::{Path, PathBuf},
     sync::{Mutex, MutexGuard, PoisonError},
@@ -26,7 +26,7 @@ use semel_record::BatchHeader;
 
 use crate::{
     error::{Doing, StorageError},
-    names::SEAL,
+    names::{LOG, SEAL, parse_segment_file},
     partition::PartitionLog,
     recover::Known,
 };
@@ -120,6 +120,7 @@ impl Seals {
             (seal.base_offset, sizes.get(&seal.base_offset) != Some(&seal.size), -seal.end_offset.get())
         });
         let (mut by_base, mut lost) = (BTreeMap::<Offset, Seal>::new(), Vec::new());
+        let mut outdated = Vec::new();
         for seal in found {
             let is_there = sizes.contains_key(&seal.base_offset);
             let is_lost = !is_there
@@ -130,8 +131,21 @@ impl Seals {
                 by_base.insert(seal.base_offset, seal);
                 lost.extend(is_lost.then_some(seal));
             } else {
-                remove(disk, &seal.path(dir))?;
+                outdated.push(seal);
             }
+        }
+        for seal in outdated {
+            // An older copy of the directory was put over a compacted log: what was its active segment lacks all that followed.
+            if seal.size > 0
+                && by_base.contains_key(&seal.base_offset)
+                && sizes.range(seal.end_offset..).next().is_some()
+                && let Some((&base_offset, size)) = sizes.range(..seal.end_offset).next_back()
+                && let Entry::Vacant(unsealed) = by_base.entry(base_offset)
+            {
+                let longer = Seal { base_offset, size: size + 1, batches: None, ..seal };
+                create(disk, &unsealed.insert(longer).path(dir))?;
+            }
+            remove(disk, &seal.path(dir))?;
         }
         let mut firsts: BTreeSet<Offset> = names.iter().filter_map(|name| parse_first(name)).collect();
         let first_base = firsts.pop_last();
@@ -147,8 +161,9 @@ impl Seals {
         dir: &Path,
         sizes: &BTreeMap<Offset, u32>,
         known: Known,
+        is_start_exact: bool,
     ) -> Result<Vec<Seal>, StorageError> {
-        let Some(recovery_point) = known.recovery_point.filter(|_| self.is_enabled) else {
+        let Some(recovery_point) = known.recovery_point.filter(|_| self.is_enabled || is_start_exact) else {
             return Ok(Vec::new());
         };
         let first_base = self.first_base.unwrap_or(known.log_start_offset);
@@ -274,6 +289,27 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn unseal(&self, base_offset: Offset) -> Result<(), StorageError> {
         self.seals.remove(&self.disk, &self.dir, base_offset)
     }
+}
+
+/// The base offsets of the segments that are missing or end early, by the seals among a directory's files and their sizes.
+#[doc(hidden)]
+#[must_use]
+pub fn short_segments(files: &BTreeMap<String, u64>) -> BTreeSet<Offset> {
+    let sizes: BTreeMap<_, _> =
+        files.iter().filter_map(|(name, size)| Some((parse_segment_file(name, LOG)?, *size))).collect();
+    let mut short = BTreeSet::new();
+    for seal in files.keys().filter_map(|name| Seal::parse(name)) {
+        let least = u64::from(seal.size).max((seal.end_offset > seal.base_offset).into());
+        if sizes.get(&seal.base_offset).is_none_or(|size| *size < least) {
+            short.insert(seal.base_offset);
+        } else if sizes.get(&seal.base_offset) == Some(&seal.size.into()) {
+            short.extend(
+                seal.next_base
+                    .filter(|next| sizes.range(next..).next().is_some_and(|(found, _)| found > next)),
+            );
+        }
+    }
+    short
 }
 
 fn first_path(dir: &Path, base_offset: Offset) -> PathBuf {

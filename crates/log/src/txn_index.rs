@@ -246,6 +246,11 @@ impl OpenTransactions {
         )
     }
 
+    /// Where each of them begins.
+    pub(crate) fn first_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.0.values().copied()
+    }
+
     /// Takes in the next batch; the transaction that it aborts, if any.
     pub(crate) fn add(
         &mut self,

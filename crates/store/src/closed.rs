@@ -231,8 +231,17 @@ impl ClosedLog {
         // Recovery may cut a log that has failed, and the journal may still speak of it.
         dir.journal().forget(opening.name).map_err(ReadError::from)?;
         let at = dir.create_partition(opening.name, opening.id.topic)?;
-        let (mut log, recovery) =
-            PartitionLog::open(dir.disk().clone(), at.path, opening.log, self.known, now)?;
+        // Only a manifest names the epoch of a tip.
+        let is_start_exact =
+            self.known.clean && self.history.tip.is_some_and(|tip| tip.leader_epoch != LeaderEpoch::NONE);
+        let (mut log, recovery) = PartitionLog::open_with(
+            dir.disk().clone(),
+            at.path,
+            opening.log,
+            self.known,
+            is_start_exact,
+            now,
+        )?;
         log.attach(dir.journal(), opening.id);
         log.set_cleaned_to(self.cleaned_to);
         log.set_awaits_checkpoint(!Regression::RollNotSynced.is_planted());

@@ -101,11 +101,10 @@ impl<D: Disk> Store<D> {
         if spec.offset == bound {
             return Ok(self.read_result(None, bound, Vec::new()));
         }
-        let slice =
-            self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one).map_err(|error| {
-                let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
-                if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
-            })?;
+        let slice = self.slice(spec, bound).map_err(|error| {
+            let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
+            if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
+        })?;
         self.enforce(check_after_read(&slice, spec.offset, bound))?;
         let slice = (!slice.is_empty()).then_some(slice);
         let aborted = match &slice {
@@ -116,6 +115,19 @@ impl<D: Disk> Store<D> {
             _ => Vec::new(),
         };
         Ok(self.read_result(slice, bound, aborted))
+    }
+
+    fn slice(&self, spec: &ReadSpec, mut bound: Offset) -> Result<Slice<D>, ReadError> {
+        if spec.isolation == Isolation::ReadCommitted
+            && spec.offset >= self.log.log_start_offset()
+            && let Some(undecided) = self.log.undecided_range(spec.offset)?
+        {
+            if undecided.start <= spec.offset {
+                return Err(ReadError::Corrupt { from: undecided.start, to: undecided.end });
+            }
+            bound = bound.min(undecided.start);
+        }
+        self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one)
     }
 
     /// A damaged index of aborted transactions is built again on the way.

@@ -127,7 +127,21 @@ impl<D: Disk> PartitionLog<D> {
         known: Known,
         now: Timestamp,
     ) -> Result<(Self, Recovery), ReadError> {
-        let mut opening = Opening::new(disk, dir, config, known, now)?;
+        Self::open_with(disk, dir, config, known, false, now)
+    }
+
+    /// As [`open`](Self::open). `is_start_exact`: the log is known to have started at `known.log_start_offset`, which Kafka's checkpoint does
+    /// not tell. Then its first segments are missed even if every seal is gone.
+    #[doc(hidden)]
+    pub fn open_with(
+        disk: D,
+        dir: PathBuf,
+        config: Config,
+        known: Known,
+        is_start_exact: bool,
+        now: Timestamp,
+    ) -> Result<(Self, Recovery), ReadError> {
+        let mut opening = Opening::new(disk, dir, config, known, is_start_exact, now)?;
         opening.scan()?;
         if opening.are_epochs_stale {
             opening.find_epochs()?;
@@ -171,6 +185,7 @@ impl<D: Disk> Opening<D> {
         dir: PathBuf,
         config: Config,
         mut known: Known,
+        is_start_exact: bool,
         now: Timestamp,
     ) -> Result<Self, ReadError> {
         let finished_compaction = cleaner::finish_swap(&disk, &dir)?;
@@ -201,7 +216,7 @@ impl<D: Disk> Opening<D> {
         if let Some(truncated) = truncated.filter(|_| !known.clean) {
             known.recovery_point = known.recovery_point.map(|point| point.min(truncated.end_offset));
         }
-        lost.extend(seals.seal_gaps(&disk, &dir, &sizes, known)?);
+        lost.extend(seals.seal_gaps(&disk, &dir, &sizes, known, is_start_exact)?);
         for seal in &lost {
             // An empty file stands in, or the log would seem to start later, and its followers would delete their copies.
             seal::create(&disk, &names::segment_file(&dir, seal.base_offset, LOG))?;

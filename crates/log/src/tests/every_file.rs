@@ -537,3 +537,75 @@ fn a_log_without_seals_writes_none_and_gets_them_from_a_scrub() {
     assert_eq!(seals(), log.segment_count(), "one for each closed segment, and one for the epochs");
     model.compare(&mut log, "sealed late");
 }
+
+#[test]
+fn transactions_that_ended_in_a_segment_that_is_lost_with_its_index_are_undecided() {
+    let mut hidden = 0;
+    for lost in 1..3 {
+        let (disk, log, model) = history(false, Moment::CleanStop);
+        let bases: Vec<_> = log.segments().collect();
+        let intact = file(&disk, &path(bases[lost].get(), "log"));
+        for name in
+            files(&disk).keys().filter(|name| name.starts_with(&format!("{:020}.", bases[lost].get())))
+        {
+            disk.remove_file(&Path::new(DIR).join(name)).unwrap();
+        }
+        let log = open(&disk, small(), clean(log.log_end_offset())).0;
+        let undecided = log.undecided_range(Offset(0)).unwrap();
+        let in_lost = |one: &&AbortedTransaction| (bases[lost]..bases[lost + 1]).contains(&one.last_offset);
+        for aborted in model.aborted.iter().filter(in_lost).filter(|one| one.first_offset < bases[lost]) {
+            assert!(
+                undecided
+                    .is_some_and(|range| range.start <= aborted.first_offset && range.end == bases[lost])
+            );
+            hidden += 1;
+        }
+        assert_eq!(log.undecided_range(bases[lost + 1]).unwrap(), None);
+        overwrite(&disk, &path(bases[lost].get(), "log"), &intact);
+        let (mut log, recovery) = open(&disk, small(), clean(log.log_end_offset()));
+        assert_eq!(recovery.corrupt, []);
+        model.compare(&mut log, "put back without its index");
+    }
+    assert!(hidden > 0);
+}
+
+#[test]
+fn a_first_segment_that_is_lost_with_every_seal_does_not_move_the_start() {
+    let (disk, log, _) = history(false, Moment::CleanStop);
+    for name in files(&disk).keys().filter(|name| name.starts_with("semel-seal")) {
+        disk.remove_file(&Path::new(DIR).join(name)).unwrap();
+    }
+    disk.remove_file(&path(0, "log")).unwrap();
+    let (opened, recovery) =
+        Log::open_with(disk, DIR.into(), small(), clean(log.log_end_offset()), true, NOW).unwrap();
+    assert_eq!(opened.log_start_offset(), Offset(0));
+    assert_eq!(recovery.corrupt, [OffsetRange { start: Offset(0), end: log.segments().nth(1).unwrap() }]);
+}
+
+#[test]
+fn an_older_directory_that_is_copied_over_a_compacted_log_is_damage() {
+    for in_active in 0..2 {
+        let (disk, config) = (disk(1), Config { segment_bytes: 1 << 20, ..config(true) });
+        let (mut log, mut model) = (fresh(&disk, config.clone()), Model::default());
+        model.write(&mut log, 0..6);
+        log.roll(NOW, &|| model.producers()).unwrap();
+        model.write(&mut log, 6..6 + in_active);
+        let (older, older_end) = (files(&disk), log.log_end_offset());
+        model.write(&mut log, 6 + in_active..24);
+        log.roll(NOW, &|| model.producers()).unwrap();
+        log.flush().unwrap();
+        let plan = log.plan_cleaning(compaction(&log, model.producers())).unwrap().unwrap();
+        log.install_cleaned(plan.run(&mut || true).unwrap()).unwrap();
+        assert_eq!(log.segments().count(), 2);
+        log.close(&model.producers()).unwrap();
+        older.iter().for_each(|(name, bytes)| overwrite(&disk, &Path::new(DIR).join(name), bytes));
+        for _ in 0..2 {
+            let opened = open(&disk, config.clone(), clean(log.log_end_offset())).0;
+            assert!(
+                opened.has_damage(older_end, older_end.next()),
+                "{in_active}: {:?}",
+                opened.corrupt_ranges()
+            );
+        }
+    }
+}
