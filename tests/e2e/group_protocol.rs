@@ -158,7 +158,7 @@ fn offsets_of_a_replaced_member_are_refused() -> Result<()> {
     node.stop()
 }
 
-fn commit_in(
+pub(crate) fn commit_in(
     client: &mut Client,
     producer: Producer,
     group: &'static str,
@@ -268,7 +268,7 @@ fn commit(
 }
 
 /// The error of the answer or the partition, and the offset.
-fn fetch_offset(
+pub(crate) fn fetch_offset(
     client: &mut Client,
     version: i16,
     group: &str,

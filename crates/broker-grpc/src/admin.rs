@@ -372,6 +372,14 @@ impl AdminService for AdminApi {
         let request = request.into_inner();
         let partition = (&*request.topic, request.partition);
         let (producer_id, open_from) = (ProducerId(request.producer_id), Offset(request.open_from_offset));
+        if request.topic == semel_metadata::CoordinatorKind::Group.topic() {
+            self.gate
+                .get()?
+                .records
+                .abort_hanging_offsets(&context, request.partition, producer_id, open_from)
+                .await?;
+            return Ok(Response::new(v1::AbortHangingResponse {}));
+        }
         let (written, _in_flight) =
             self.gate.write(|ops| ops.records.abort_hanging(&context, partition, producer_id, open_from))?;
         written.replicated().await?;

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, future::join_all, stream::BoxStream};
 use semel_broker_ops::{Ending, Failure, Operations, RequestContext, TopicRef};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{
-    CoordinatorEpoch, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
+    CoordinatorEpoch, EpochEnd, LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
     TopicPartition,
 };
 use semel_partition::{Lease, TransactionVersion};
@@ -117,7 +117,11 @@ impl ShardLogApi {
                 let mut leader_epochs = topic.leader_epochs.into_iter().map(LeaderEpoch);
                 for index in topic.partitions {
                     let id = TopicPartition { topic: id, partition: PartitionIndex(index) };
-                    let ending = Ending { leader_epoch: leader_epochs.next(), ..ending };
+                    let last_abort = topic.last_aborts.get(&index).map(|abort| EpochEnd {
+                        leader_epoch: LeaderEpoch(abort.leader_epoch),
+                        end_offset: Offset(abort.end_offset),
+                    });
+                    let ending = Ending { leader_epoch: leader_epochs.next(), last_abort, ..ending };
                     // All are appended before the first is waited for: one sync serves them.
                     let written = self.gate.write(|ops| {
                         ops.records.write_marker(&context, TopicRef::Id(id.topic), index, &ending)
@@ -128,11 +132,11 @@ impl ShardLogApi {
                             Ok((written, _in_flight)) => written.replicated().await,
                             Err(failure) => Err(failure),
                         };
-                        let error_code = match outcome {
-                            Ok(_) => 0,
+                        let (error_code, end_offset) = match outcome {
+                            Ok(end_offset) => (0, end_offset.get()),
                             Err(failure) => {
                                 tracing::debug!(?id, ?ending, %failure, "marker not written");
-                                i32::from(failure.code.code())
+                                (i32::from(failure.code.code()), 0)
                             }
                         };
                         pb::write_markers_response::Result {
@@ -140,6 +144,7 @@ impl ShardLogApi {
                             topic_id,
                             partition: index,
                             error_code,
+                            end_offset,
                         }
                     });
                 }
@@ -171,5 +176,6 @@ fn ending(marker: &pb::write_markers_request::Marker) -> Result<Ending, Failure>
         },
         started: (marker.transaction_start > 0).then_some(Timestamp(marker.transaction_start)),
         leader_epoch: None,
+        last_abort: None,
     })
 }

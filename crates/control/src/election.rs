@@ -54,6 +54,8 @@ enum Risk {
     None,
     /// The last writes before a crash, if the new leader's disk has damaged them.
     Unverified,
+    /// Committed records that no replica knows of: see [`Verdict::Lossy`].
+    Lossy,
     /// Committed records.
     Unclean,
 }
@@ -165,7 +167,7 @@ fn settled(
     if is_led && inventory::is_restored(image, id) {
         inventory::keep_holders(image, id, &mut next, &isr);
     }
-    let is_lossy = risk == Risk::Unclean;
+    let is_lossy = matches!(risk, Risk::Lossy | Risk::Unclean);
     let eligible = |next: &Partition, isr: &[BrokerId]| -> Vec<BrokerId> {
         let counted = next.replicas.len() - next.adding_replicas.len();
         let stands_still = isr.len() < rules.needed(counted);
@@ -251,7 +253,7 @@ fn by_reports(
     let risk = match assessment.verdict {
         Verdict::Safe => Risk::None,
         Verdict::Unverified => Risk::Unverified,
-        Verdict::Lossy => Risk::Unclean,
+        Verdict::Lossy => Risk::Lossy,
         Verdict::Waiting | Verdict::NeedsOperator if !may_force() => return None,
         Verdict::Waiting if !assessment.may_lose_more && assessment.lost_offsets == 0 => Risk::Unverified,
         Verdict::Waiting | Verdict::NeedsOperator => Risk::Unclean,
@@ -374,6 +376,11 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
         // One whose log was not compared objects again.
         recovery.objections.retain(|broker, _| !assessment.awaited.contains(broker));
     }
+    if risk == Risk::Unclean {
+        // A leader that stays has all that was written in its own epoch.
+        let staying = image.partition(id).filter(|current| current.leader == next.leader);
+        recovery.forced_epoch = Some(staying.unwrap_or(next).leader_epoch);
+    }
     changes.push(Record::PartitionState(next.to_state(id)));
     if !changes.image().has_recoveries() {
         return;
@@ -381,7 +388,7 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
     match risk {
         Risk::None => {}
         Risk::Unverified => recovery.unverified_epoch = Some(next.leader_epoch),
-        Risk::Unclean => {
+        Risk::Lossy | Risk::Unclean => {
             recovery.unclean_epoch = Some(next.leader_epoch);
             recovery.objections.clear();
         }

@@ -105,7 +105,9 @@ impl<S: LogStore> Recovery<S> {
             records.push(Record::TopicTrashed { id, deleted_at, until: Timestamp(i64::MAX) });
         }
         if self.is_copy && self.image.has_recoveries() {
-            records.extend(partitions(&self.image).flat_map(|(id, state)| unlocated(id, state.clone())));
+            records.extend(
+                partitions(&self.image).flat_map(|(id, state)| unlocated(&self.image, id, state.clone())),
+            );
         }
         if self.image.metadata_version() >= version::RECOVERY {
             let leadership = Leadership { epoch: ControllerEpoch(epoch), id: index.0, since: last.next() };
@@ -160,8 +162,9 @@ fn partitions(image: &ClusterImage) -> impl Iterator<Item = (TopicPartition, &Pa
 }
 
 /// The records of a partition that is not led before its logs are found and compared.
-pub(crate) fn unlocated(id: TopicPartition, state: Partition) -> [Record; 2] {
-    let recovery = PartitionRecovery { restored: true, ..PartitionRecovery::default() };
+pub(crate) fn unlocated(image: &ClusterImage, id: TopicPartition, state: Partition) -> [Record; 2] {
+    let forced_epoch = image.recovery(id).and_then(|recovery| recovery.forced_epoch);
+    let recovery = PartitionRecovery { restored: true, forced_epoch, ..PartitionRecovery::default() };
     [
         Record::PartitionState(Partition { leader: None, ..state }.to_state(id)),
         Record::PartitionRecovery { partition: id, recovery },

@@ -5,9 +5,10 @@ use semel_coordinator_runtime::CallError;
 use semel_group::{Reply, Request, offsets::transaction::EndTransaction};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
-use semel_model::{CoordinatorEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{CoordinatorEpoch, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicPartition};
 use semel_proto::internal::v1::{
-    WriteMarkersRequest, WriteMarkersResponse, write_markers_request::Marker,
+    WriteMarkersRequest, WriteMarkersResponse,
+    write_markers_request::{LastAbort, Marker},
     write_markers_response::Result as One,
 };
 
@@ -24,19 +25,25 @@ pub(crate) async fn write<S: Shards>(front: &Front<S>, request: WriteMarkersRequ
     let mut each = Vec::new();
     for marker in &request.markers {
         for topic in &marker.topics {
-            each.extend(topic.partitions.iter().map(|partition| (marker, &topic.topic_id, *partition)));
+            each.extend(topic.partitions.iter().map(|partition| (marker, topic, *partition)));
         }
     }
     let mut results = Vec::with_capacity(each.len());
     for some in each.chunks(SIDE_BY_SIDE) {
-        let some = some.iter().map(|&(marker, topic_id, partition)| async move {
+        let some = some.iter().map(|&(marker, topic, partition)| async move {
+            let (topic_id, last_abort) = (&topic.topic_id, topic.last_aborts.get(&partition));
             let is_here = offsets.is_some_and(|id| id[..] == topic_id[..]);
-            let code = if is_here { end(front, marker, partition).await } else { ErrorCode::UnknownTopicId };
+            let code = if is_here {
+                end(front, marker, partition, last_abort).await
+            } else {
+                ErrorCode::UnknownTopicId
+            };
             One {
                 producer_id: marker.producer_id,
                 topic_id: topic_id.clone(),
                 partition,
                 error_code: code.code().into(),
+                end_offset: 0,
             }
         });
         results.extend(join_all(some).await);
@@ -44,11 +51,25 @@ pub(crate) async fn write<S: Shards>(front: &Front<S>, request: WriteMarkersRequ
     WriteMarkersResponse { results }
 }
 
-async fn end<S: Shards>(front: &Front<S>, marker: &Marker, partition: i32) -> ErrorCode {
+async fn end<S: Shards>(
+    front: &Front<S>,
+    marker: &Marker,
+    partition: i32,
+    last_abort: Option<&LastAbort>,
+) -> ErrorCode {
     let Ok(producer_epoch) = i16::try_from(marker.producer_epoch) else {
         return ErrorCode::InvalidProducerEpoch;
     };
+    // Two clocks are compared, so only where the marker can be lost.
+    let last_abort = last_abort.and_then(|abort| {
+        let image = front.shards().image();
+        let topic = image.topic_by_name(CoordinatorKind::Group.topic())?.id;
+        let forced =
+            image.recovery(TopicPartition { topic, partition: PartitionIndex(partition) })?.forced_epoch?;
+        (abort.leader_epoch < forced.get()).then_some(Timestamp(abort.time_ms))
+    });
     let request = EndTransaction {
+        last_abort,
         producer_id: ProducerId(marker.producer_id),
         producer_epoch: ProducerEpoch(producer_epoch),
         coordinator_epoch: CoordinatorEpoch(marker.coordinator_epoch),

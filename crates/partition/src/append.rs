@@ -1,6 +1,6 @@
 //! Check, then append, then apply.
 
-use semel_model::{LeaderEpoch, Offset, ProducerId, Sequence, Timestamp};
+use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_record::{BatchHeader, EndTransactionMarker, Outcome};
 
 use crate::{Error, Replica, replica::Role};
@@ -173,7 +173,8 @@ impl Replica {
             {
                 context.verification = TransactionVerification::NotNeeded;
             }
-            let mut doubted = self.transactions.open().take_while(|(first, _)| *first < self.doubted_before);
+            let before = self.doubted_before.max(self.markers_lost_at);
+            let mut doubted = self.transactions.open().take_while(|(first, _)| *first < before);
             if doubted.any(|(_, producer_id)| producer_id == header.producer_id) {
                 return Err(Error::InvalidTxnState { producer_id: header.producer_id });
             }
@@ -209,6 +210,19 @@ impl Replica {
         } else {
             MarkerVerdict::AlreadyEnded
         })
+    }
+
+    /// Whether a marker of `epoch` ends a transaction of a later epoch than the producer has written with here.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_later_epoch(
+        &self,
+        producer_id: ProducerId,
+        epoch: ProducerEpoch,
+        version: TransactionVersion,
+    ) -> bool {
+        let raised = i16::from(version == TransactionVersion::V2);
+        self.producers.epoch_of(producer_id).is_some_and(|known| epoch.0 > known.0.saturating_add(raised))
     }
 
     /// A marker stands in the log, that of `header` or an earlier copy: the transaction that began at `started` is over here.

@@ -2,7 +2,7 @@
 
 use semel_env::{Disk, DiskFile as _};
 use semel_log::ReadError;
-use semel_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{EpochEnd, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use semel_partition::{
     Error, Lease, LeaseVerdict, MarkerContext, MarkerVerdict, TransactionVersion, Verifications,
     idempotency::Rejection, is_retry,
@@ -108,6 +108,9 @@ pub struct Ending {
     pub started: Option<Timestamp>,
     /// The leadership of the partition that the marker was sent to, if that is told.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Behind the last abort marker of this producer epoch here, if its coordinator says so.
+    #[doc(hidden)]
+    pub last_abort: Option<EpochEnd>,
 }
 
 impl<D: Disk> Store<D> {
@@ -202,17 +205,19 @@ impl<D: Disk> Store<D> {
         now: Timestamp,
         put: Put<'_, D, E>,
     ) -> Result<(), E> {
-        let batch = end_txn_marker(ending.marker, ending.producer_id, ending.producer_epoch, now);
+        let outcome = if self.has_lost_marker(ending) { Outcome::Abort } else { ending.marker.outcome };
+        let marker = EndTransactionMarker { outcome, ..ending.marker };
+        let batch = end_txn_marker(marker, ending.producer_id, ending.producer_epoch, now);
         let context = MarkerContext {
             version: ending.version,
             started: ending.started,
             current_leader_epoch: ending.leader_epoch,
         };
-        let verdict = self.replica.check_marker(&batch.header, &ending.marker, &context);
+        let verdict = self.replica.check_marker(&batch.header, &marker, &context);
         match verdict.map_err(Refusal::Partition)? {
             MarkerVerdict::AlreadyEnded => {}
             MarkerVerdict::Append { base_offset, leader_epoch } => {
-                let marker = Some(&ending.marker);
+                let marker = Some(&marker);
                 put(self, ToWrite { batch: &batch, marker, keys: None, base_offset, leader_epoch, now })?;
             }
         }
@@ -221,6 +226,20 @@ impl<D: Disk> Store<D> {
             self.replica.transaction_ended(&batch.header, started);
         }
         Ok(())
+    }
+
+    /// Whether what the producer has open here is an earlier transaction than the one that `ending` is for, and may have been aborted.
+    fn has_lost_marker(&self, ending: &Ending) -> bool {
+        // An operator's marker tells no start, and is written as it is.
+        let open = self.replica.open_transaction_of(ending.producer_id).filter(|_| ending.started.is_some());
+        let Some(first_offset) = open else { return false };
+        let was_aborted = |abort: EpochEnd| {
+            first_offset < abort.end_offset
+                && (self.log.epoch_at(first_offset)..self.replica.leader_epoch())
+                    .contains(&abort.leader_epoch)
+        };
+        ending.last_abort.is_some_and(was_aborted)
+            || self.replica.is_of_later_epoch(ending.producer_id, ending.producer_epoch, ending.version)
     }
 
     /// The header of the batch that holds `offset`, which must be in the log.

@@ -29,12 +29,7 @@ impl<D: Disk> Store<D> {
         if state.leader.is_none() {
             return Some(self.replica_log());
         }
-        // An election that gives up records may give up markers too.
-        if state.leader == Some(me) && self.replica.completeness.is_incomplete() {
-            self.replica.doubt_open_transactions();
-        } else if let Some(epoch) = image.recovery(id).and_then(|recovery| recovery.unclean_epoch) {
-            self.doubt_transactions_before(epoch, image);
-        }
+        self.note_lost_markers(id, image);
         // A restart or a failure takes it out of the ISR of a partition that has a leader, so it has caught up or been elected since.
         let is_known = image.has_registration(me, broker_epoch) && !is_untold && !image.is_offline(id, me);
         if is_known && state.isr.contains(&me) && self.replica.leader_epoch() == state.leader_epoch {
@@ -52,12 +47,21 @@ impl<D: Disk> Store<D> {
             || last_epoch != LeaderEpoch::NONE && leader_epoch > self.replica.leader_epoch().next()
     }
 
-    /// Not for the election after a restore, which is recorded as unclean although every replica was compared.
-    fn doubt_transactions_before(&mut self, unclean_epoch: LeaderEpoch, image: &ClusterImage) {
-        let since = self.log.leader_epochs().iter().find(|entry| entry.leader_epoch >= unclean_epoch);
-        let before = self.tip_at(since.map_or(self.log.log_end_offset(), |entry| entry.start_offset));
-        if image.history().restore().is_none_or(|restore| before.leader_epoch.get() >= restore.first_epoch) {
-            self.replica.doubt_transactions_before(before.end_offset);
+    /// An election that gives up records may give up markers too. A replica must know that before it leads.
+    #[doc(hidden)]
+    pub fn note_lost_markers(&mut self, id: TopicPartition, image: &ClusterImage) {
+        let Some(recovery) = image.recovery(id) else { return };
+        let start_of = |epoch: LeaderEpoch| {
+            let since = self.log.leader_epochs().iter().find(|entry| entry.leader_epoch >= epoch);
+            since.map_or(self.log.log_end_offset(), |entry| entry.start_offset)
+        };
+        if let Some(epoch) = recovery.forced_epoch {
+            self.replica.may_lack_markers_at(start_of(epoch));
+        }
+        if let Some(epoch) = recovery.unclean_epoch
+            && self.replica.completeness == Completeness::Unsynced
+        {
+            self.replica.doubt_transactions_before(start_of(epoch));
         }
     }
 

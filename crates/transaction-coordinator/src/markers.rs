@@ -7,16 +7,16 @@ use futures::future::{BoxFuture, join, join_all};
 use semel_coordinator_runtime::{Nodes, Perform, Tenure};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::ClusterImage;
-use semel_model::{LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
+use semel_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_proto::{
     internal::v1::{
         WriteMarkersRequest, WriteMarkersResponse,
-        write_markers_request::{Marker as WireMarker, TopicPartitions},
+        write_markers_request::{LastAbort as WireAbort, Marker as WireMarker, TopicPartitions},
     },
     v1::{Error, ErrorCode as WireCode},
 };
 use semel_txn::{
-    Marker, MarkerResults, Request, TransactionRole,
+    LastAbort, Marker, MarkerResults, Request, TransactionRole,
     placing::{Address, Place, WRITE_TIMEOUT, Writer, is_settled, place_of},
 };
 use tokio::time::Instant;
@@ -69,13 +69,17 @@ async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Reque
                 }
                 Err(cause) => {
                     tracing::debug!(?writer, %cause, "markers were not written; they will be tried again");
-                    Vec::new()
+                    MarkerResults::default()
                 }
             }
         }
     });
     let (written, unknown_topic) = join(join_all(written), gone(&tenure, results.unknown_topic)).await;
-    results = MarkerResults { written: written.into_iter().flatten().collect(), unknown_topic };
+    results.unknown_topic = unknown_topic;
+    for of_writer in written {
+        results.written.extend(of_writer.written);
+        results.aborts.extend(of_writer.aborts);
+    }
     if results == MarkerResults::default() { Vec::new() } else { vec![Request::MarkerResults(results)] }
 }
 
@@ -119,6 +123,16 @@ fn request_of(markers: &Sending, coordinator_epoch: i32) -> WriteMarkersRequest 
         if let Some(topic) = transaction.topics.last_mut() {
             topic.partitions.push(identity.partition.0);
             topic.leader_epochs.push(leader_epoch.0);
+            if let Some(abort) =
+                marker.last_abort.filter(|abort| marker.commit && abort.topic_id == identity.topic)
+            {
+                let abort = WireAbort {
+                    leader_epoch: abort.leader_epoch.0,
+                    end_offset: abort.end_offset.0,
+                    time_ms: abort.time.0,
+                };
+                topic.last_aborts.insert(identity.partition.0, abort);
+            }
         }
     }
     WriteMarkersRequest { markers: wire }
@@ -139,19 +153,26 @@ async fn send(
 }
 
 /// Those that stand in their partitions.
-fn standing(mut markers: Sending, response: &WriteMarkersResponse) -> Vec<Marker> {
-    let mut standing = Vec::new();
+fn standing(mut markers: Sending, response: &WriteMarkersResponse) -> MarkerResults {
+    let mut standing = MarkerResults::default();
     for result in &response.results {
         let Ok(topic) = <[u8; 16]>::try_from(&result.topic_id[..]) else { continue };
         let partition = PartitionIndex(result.partition);
         let identity = TopicPartition { topic: TopicId::from_bytes(topic), partition };
-        let Some((marker, _)) = markers.remove(&(result.producer_id, identity)) else { continue };
+        let Some((marker, leader_epoch)) = markers.remove(&(result.producer_id, identity)) else { continue };
         let code = i16::try_from(result.error_code).ok().and_then(ErrorCode::from_code);
         if code == Some(ErrorCode::InvalidProducerEpoch) {
             tracing::warn!(partition = %marker.partition, producer = %marker.producer, "transaction marker skipped: the partition has a newer producer epoch");
         }
+        if code == Some(ErrorCode::None) && !marker.commit {
+            let (topic_id, end_offset) = (identity.topic, Offset(result.end_offset));
+            standing.aborts.push((
+                marker.clone(),
+                LastAbort { topic_id, leader_epoch, end_offset, time: Timestamp::NONE },
+            ));
+        }
         if code.is_some_and(is_settled) {
-            standing.push(marker);
+            standing.written.push(marker);
         } else {
             let error = code.map_or("unknown", ErrorCode::name);
             tracing::debug!(partition = %marker.partition, error, "marker was not written; it will be tried again");
@@ -162,7 +183,7 @@ fn standing(mut markers: Sending, response: &WriteMarkersResponse) -> Vec<Marker
 
 #[cfg(test)]
 mod tests {
-    use semel_model::{ProducerEpoch, ProducerId, Timestamp, TopicName};
+    use semel_model::{ProducerEpoch, ProducerId, TopicName};
     use semel_proto::internal::v1::write_markers_response::Result as MarkerResult;
     use semel_txn::{Partition, Producer, TransactionVersion};
 
@@ -181,6 +202,7 @@ mod tests {
             start: Timestamp(9),
             commit: true,
             version: TransactionVersion::V2,
+            last_abort: None,
         };
         let topic = TopicId::from_bytes([1; 16]);
         let markers: Sending = [(7, 0), (7, 1), (8, 0), (8, 1), (9, 1)]
@@ -200,6 +222,7 @@ mod tests {
             topic_id: topic.to_bytes().to_vec().into(),
             partition,
             error_code: code.code().into(),
+            end_offset: 0,
         };
         let response = WriteMarkersResponse {
             results: vec![
@@ -211,6 +234,6 @@ mod tests {
                 result(9, 0, ErrorCode::None),
             ],
         };
-        assert_eq!(standing(markers, &response), [marker(7, 0), marker(8, 0), marker(8, 1)]);
+        assert_eq!(standing(markers, &response).written, [marker(7, 0), marker(8, 0), marker(8, 1)]);
     }
 }

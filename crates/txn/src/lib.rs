@@ -55,4 +55,6 @@ pub use ops::{
 };
 pub use record::Record;
 pub use role::TransactionRole;
-pub use transaction::{Partition, Producer, State, Transaction, TransactionVersion, TransactionalId};
+pub use transaction::{
+    LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId,
+};

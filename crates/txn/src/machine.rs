@@ -22,7 +22,7 @@ use crate::{
         markers::{Marker, MarkerResults},
     },
     record::Record,
-    transaction::{NO_TIMEOUT, Partition, Producer, State, Transaction, TransactionalId},
+    transaction::{LastAbort, NO_TIMEOUT, Partition, Producer, State, Transaction, TransactionalId},
 };
 
 /// Requests about one transactional id that wait for its last transaction to end, at the most.
@@ -39,6 +39,7 @@ pub struct Transactions {
     // The same as markers to write.
     markers: OrdSet<Marker>,
     // Lost with the lease.
+    pub(crate) placed_aborts: OrdMap<TransactionalId, Arc<Vec<(Partition, LastAbort)>>>,
     pub(crate) waiting: OrdMap<TransactionalId, Arc<Vec<Wait>>>,
     pub(crate) unproven: OrdMap<TransactionalId, Arc<Unproven>>,
     pub(crate) timed_out: OrdMap<TransactionalId, Timestamp>,
@@ -229,6 +230,9 @@ impl StateMachine for Transactions {
                     }
                 }
             }
+            Record::AbortsPlaced(id, aborts) => {
+                Arc::make_mut(self.placed_aborts.entry(id.clone()).or_default()).extend_from_slice(aborts);
+            }
             Record::Waits(wait) => {
                 Arc::make_mut(self.waiting.entry(wait.id.clone()).or_default()).push(wait.clone());
             }
@@ -262,6 +266,7 @@ impl Transactions {
             by_id: OrdMap::new(),
             owed: OrdMap::new(),
             markers: OrdSet::new(),
+            placed_aborts: OrdMap::new(),
             waiting: OrdMap::new(),
             unproven: OrdMap::new(),
             timed_out: OrdMap::new(),
@@ -277,6 +282,7 @@ impl Transactions {
 
     /// Nothing is owed of an id's transaction any more. To be called before the transaction is changed.
     fn owe_nothing(&mut self, id: &TransactionalId) {
+        self.placed_aborts.remove(id);
         if let (Some(owed), Some(transaction)) = (self.owed.remove(id), self.by_id.get(id)) {
             for partition in &*owed {
                 self.markers.remove(&Marker::of(id, transaction, partition));

@@ -7,18 +7,19 @@ use semel_kafka_wire::{
     KString, decode_body, encode_body,
     messages::{
         Message, TransactionLogKey, TransactionLogValue,
-        transaction_log::{TransactionLogPartitions, TransactionLogRequest},
+        transaction_log::{TransactionLogAbort, TransactionLogPartitions, TransactionLogRequest},
     },
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, Millis, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName,
+    BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
+    TopicId, TopicName,
 };
 use semel_rsm::{Entry, Malformed, Stored};
 
 use crate::{
     guard::{Connection, Sent, Unproven},
     machine::{Transactions, Wait},
-    transaction::{Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
+    transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
 
 /// A change.
@@ -43,6 +44,9 @@ pub enum Record {
         /// Where.
         partitions: Vec<Partition>,
     },
+    /// Where some abort markers of a decided transaction stand. Not written before all of them do.
+    #[doc(hidden)]
+    AbortsPlaced(TransactionalId, Vec<(Partition, LastAbort)>),
     /// A request is parked until the transaction has ended everywhere. Not written.
     Waits(Wait),
     /// Its caller has gone. Not written.
@@ -74,6 +78,7 @@ impl Stored for Transactions {
             },
             Record::Removed { id } => Entry::Plain { key: key_of(id), value: None },
             Record::Marked { .. }
+            | Record::AbortsPlaced(..)
             | Record::Waits(_)
             | Record::Gone(_)
             | Record::Configured(_)
@@ -156,7 +161,16 @@ fn to_value(transaction: &Transaction) -> TransactionLogValue {
         connection: sent.connection.number.cast_signed(),
         request: sent.request.cast_signed(),
     });
+    let last_aborts = transaction.last_aborts.iter().map(|(partition, abort)| TransactionLogAbort {
+        topic: KString::from(partition.topic.as_str()),
+        partition: partition.index.0,
+        topic_id: abort.topic_id.0,
+        leader_epoch: abort.leader_epoch.0,
+        end_offset: abort.end_offset.0,
+        timestamp_ms: abort.time.0,
+    });
     TransactionLogValue {
+        last_aborts: last_aborts.collect(),
         producer_id: transaction.producer.id.0,
         previous_producer_id: transaction.previous_producer_id.0,
         next_producer_id: transaction.next_producer_id.0,
@@ -189,7 +203,18 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, Malformed> {
                 .map(|index| Partition { topic: topic.clone(), index: PartitionIndex(index) }),
         );
     }
+    let last_aborts = value.last_aborts.iter().map(|one| {
+        let topic = TopicName::new(&one.topic).map_err(|cause| malformed("value", cause))?;
+        let abort = LastAbort {
+            topic_id: TopicId(one.topic_id),
+            leader_epoch: LeaderEpoch(one.leader_epoch),
+            end_offset: Offset(one.end_offset),
+            time: Timestamp(one.timestamp_ms),
+        };
+        Ok((Partition { topic, index: PartitionIndex(one.partition) }, abort))
+    });
     Ok(Transaction {
+        last_aborts: last_aborts.collect::<Result<_, Malformed>>()?,
         producer: Producer { id: ProducerId(value.producer_id), epoch: ProducerEpoch(value.producer_epoch) },
         last_epoch: ProducerEpoch(value.last_producer_epoch),
         previous_producer_id: ProducerId(value.previous_producer_id),

@@ -1,8 +1,15 @@
 //! The state of one transactional id.
 
-use std::{borrow::Borrow, collections::BTreeSet, fmt, sync::Arc};
+use std::{
+    borrow::Borrow,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
-use semel_model::{Millis, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName};
+use semel_model::{
+    LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
+};
 
 use crate::guard::Sent;
 
@@ -227,6 +234,24 @@ pub struct Transaction {
     pub version: TransactionVersion,
     /// The last request of an older client that changed this, from the first end of a transaction in this epoch on.
     pub last_request: Option<Sent>,
+    /// Where this epoch's last abort markers stand.
+    #[doc(hidden)]
+    pub last_aborts: BTreeMap<Partition, LastAbort>,
+}
+
+/// Where an abort marker stands. A partition can lose it, as in an unclean election. If all transactions have one epoch, only this tells the
+/// aborted one from the next, whose commit would otherwise count for both.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LastAbort {
+    /// The topic that had the partition's name.
+    pub topic_id: TopicId,
+    /// In which the marker was confirmed.
+    pub leader_epoch: LeaderEpoch,
+    /// Behind the marker; 0 if its writer does not tell.
+    pub end_offset: Offset,
+    /// When it was confirmed. The state machine sets it.
+    pub time: Timestamp,
 }
 
 /// [`Transaction::timeout`] of one that has none (KIP-939): Kafka's largest.
@@ -248,6 +273,7 @@ impl Transaction {
             start: Timestamp::NONE,
             version: TransactionVersion::V0,
             last_request: None,
+            last_aborts: BTreeMap::new(),
         }
     }
 

@@ -11,6 +11,7 @@ use semel_tests::wait;
 use semel_tests::wire::LIMIT;
 
 use super::{recover, restore};
+use crate::group_protocol::{commit_in, fetch_offset};
 
 fn semel(cluster: &Cluster, words: &str) -> Result<String> {
     Ok(cluster.semel(60, &words.split(' ').collect::<Vec<_>>())?.stdout)
@@ -25,6 +26,8 @@ fn start() -> Result<(Cluster, Producer)> {
     let settings = [
         ("transaction.state.log.num.partitions", "1"),
         ("transaction.state.log.replication.factor", "1"),
+        ("offsets.topic.num.partitions", "1"),
+        ("offsets.topic.replication.factor", "1"),
         ("semel.unclean.recovery.timeout.ms", "0"),
     ];
     let mut cluster = Cluster::of(1, 1, &settings)?;
@@ -73,8 +76,8 @@ fn a_commit_waits_for_a_partition_that_restored_metadata_has_yet_to_find() -> Re
     await_output(&cluster, "consume t --from beginning -e --isolation committed", "in a transaction")
 }
 
-/// Partition t-0 has no leader, and its only running replica, on broker 3, has a transaction without its abort marker.
-fn without_abort_marker() -> Result<(Cluster, Producer)> {
+/// Both replicas of t-0 have an open transaction, and the follower, broker 3, has stopped.
+fn with_open_transaction() -> Result<(Cluster, Producer)> {
     let (mut cluster, producer) = start()?;
     (0..2).try_for_each(|_| cluster.add_broker().map(drop))?;
     semel(&cluster, "topic create t --assign 0=2,3")?;
@@ -82,6 +85,12 @@ fn without_abort_marker() -> Result<(Cluster, Producer)> {
     insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
     insist(&cluster, 1, ErrorCode::None, |client| Ok(client.produce_in(9, "x", producer, "t", 0, 0)?.0))?;
     cluster.stop_broker(2)?;
+    Ok((cluster, producer))
+}
+
+/// Partition t-0 has no leader, and its only running replica, on broker 3, has a transaction without its abort marker.
+fn without_abort_marker() -> Result<(Cluster, Producer)> {
+    let (mut cluster, producer) = with_open_transaction()?;
     insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, false)?.0))?;
     await_output(&cluster, "txn list", "Complete")?;
     cluster.stop_broker(1)?;
@@ -106,13 +115,91 @@ fn the_next_transaction_does_not_join_one_that_has_lost_its_marker() -> Result<(
     insist(&cluster, 2, ErrorCode::InvalidTxnState, |client| {
         Ok(client.produce_in(9, "x", producer, "t", 0, 1)?.0)
     })?;
-    // The election is forgotten, and only the producer's epoch tells.
     cluster.start_broker(1)?;
     cluster.await_in_sync("t", 2)?;
     [2, 1].into_iter().try_for_each(|broker| cluster.stop_broker(broker))?;
     cluster.start_broker(1)?;
-    let next = Client::open(cluster.kafka())?.init_transactions("x")?;
+    insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
     insist(&cluster, 1, ErrorCode::InvalidTxnState, |client| {
-        Ok(client.produce_in(12, "x", next, "t", 0, 0)?.0)
-    })
+        Ok(client.produce_in(9, "x", producer, "t", 0, 1)?.0)
+    })?;
+    // As a producer does whose records the old leader has acknowledged.
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, true)?.0))?;
+    assert_eq!(committed(&cluster, 1)?, 0);
+    Ok(())
+}
+
+/// How many records a `read_committed` consumer gets, once t-0 has no open transaction.
+fn committed(cluster: &Cluster, leader: usize) -> Result<usize> {
+    assert_eq!(Client::open(cluster.kafka_of(leader))?.await_stable("t", 0)?, 2);
+    let words = ["consume", "t", "--from", "beginning", "-e", "--isolation", "committed"];
+    Ok(cluster.semel(60, &words)?.ok()?.lines().count())
+}
+
+#[test]
+fn after_an_unclean_election_a_commit_counts_unless_it_is_of_a_later_epoch() -> Result<()> {
+    for (version, is_later) in [(3, false), (5, false), (5, true)] {
+        let (mut cluster, mut producer) = with_open_transaction()?;
+        if is_later {
+            producer = Client::open(cluster.kafka())?.init_transactions("x")?;
+            insist(&cluster, 1, ErrorCode::None, |client| {
+                Ok(client.produce_in(12, "x", producer, "t", 0, 0)?.0)
+            })?;
+        }
+        cluster.stop_broker(1)?;
+        cluster.start_broker(2)?;
+        await_output(&cluster, "cluster health", "election_needed")?;
+        cluster.semel(60, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
+        insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(version, "x", producer, true)?.0))?;
+        await_output(&cluster, "txn list", "Complete")?;
+        assert_eq!(committed(&cluster, 2)?, usize::from(!is_later));
+    }
+    Ok(())
+}
+
+/// Each producer has a group and a topic of its own name. After the abort, x begins its next transaction and y stays idle.
+#[test]
+fn aborted_offsets_stay_aborted_after_an_unclean_election() -> Result<()> {
+    const OFFSETS: &str = "__consumer_offsets";
+    let (mut cluster, x) = start()?;
+    cluster.add(Kind::Group)?;
+    let mut client = Client::open(cluster.kafka())?;
+    let producers = [("x", x), ("y", client.init_transactions("y")?)];
+    client.find_group("x")?;
+    for (id, producer) in producers {
+        cluster.create_topic(id, 1, 1)?;
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition(id, producer, OFFSETS, 0))?;
+        insist(&cluster, 0, ErrorCode::None, |client| commit_in(client, producer, id, -1, "", None))?;
+    }
+    (0..2).try_for_each(|_| cluster.add_broker().map(drop))?;
+    cluster.semel(60, &["topic", "reassign", OFFSETS, "-p", "0", "--replicas", "2,3"])?.ok()?;
+    wait::until("the move", LIMIT, || {
+        Ok((!semel(&cluster, "topic reassignments")?.contains(OFFSETS)).then_some(()))
+    })?;
+    cluster.semel(60, &["topic", "alter", OFFSETS, "--set", "min.insync.replicas=1", "--yes"])?.ok()?;
+    cluster.stop_broker(2)?;
+    for (id, producer) in producers {
+        insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, id, producer, false)?.0))?;
+        await_output(&cluster, &format!("txn describe {id}"), "Complete")?;
+    }
+    insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", x, OFFSETS, 0))?;
+    cluster.stop_broker(1)?;
+    cluster.start_broker(2)?;
+    await_output(&cluster, "cluster health", "election_needed")?;
+    cluster
+        .semel(60, &["topic", "alter", OFFSETS, "--set", "unclean.leader.election.enable=true", "--yes"])?
+        .ok()?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", x, true)?.0))?;
+    await_output(&cluster, "txn describe x", "Complete")?;
+    let hanging: serde_json::Value =
+        serde_json::from_str(&semel(&cluster, "txn find-hanging --open-for 0")?)?;
+    let [id, offset] = ["producer_id", "open_from_offset"].map(|name| hanging[0][name].to_string());
+    cluster
+        .semel(60, &["txn", "abort", "-t", OFFSETS, "-p", "0", "--producer", &id, "--offset", &offset])?
+        .ok()?;
+    for (id, _) in producers {
+        let topic_id = client.topic_id(id)?;
+        assert_eq!(fetch_offset(&mut client, 7, id, id, topic_id, true)?, (ErrorCode::None, -1));
+    }
+    Ok(())
 }

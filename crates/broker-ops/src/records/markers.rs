@@ -84,6 +84,22 @@ impl Records {
         Ok(Unreplicated(written))
     }
 
+    /// As [`abort_hanging`](Self::abort_hanging), in a partition of groups' offsets.
+    #[doc(hidden)]
+    pub async fn abort_hanging_offsets(
+        &self,
+        context: &RequestContext,
+        index: i32,
+        producer_id: ProducerId,
+        open_from: Offset,
+    ) -> Result<(), Failure> {
+        self.access.require_on_cluster(context, Operation::Alter)?;
+        let partition = self.hosted(TopicRef::Name(CoordinatorKind::Group.topic()), index)?;
+        self.end_in_group(context, index, &partition.hanging_abort(producer_id, open_from)?).await?;
+        context.audit("abort_transaction", format_args!("producer {producer_id} in {}", partition.name()));
+        Ok(())
+    }
+
     /// Appends batches of a shard's owner at `expected_offset`. Without one they begin its lease, and where that begins is returned too.
     ///
     /// Errors: INVALID_PRODUCER_EPOCH if the lease is not the current one; OFFSET_OUT_OF_RANGE; CORRUPT_MESSAGE.
@@ -145,7 +161,7 @@ impl Records {
                 topics: vec![write_markers_request::TopicPartitions {
                     topic_id: topic.id.to_bytes().to_vec().into(),
                     partitions: vec![index],
-                    leader_epochs: Vec::new(),
+                    ..Default::default()
                 }],
             }],
         };

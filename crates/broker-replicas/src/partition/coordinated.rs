@@ -105,36 +105,31 @@ impl Partition {
     ) -> Result<Written, Failure> {
         let settings = self.settings.load();
         let mut state = self.lock();
-        let open =
-            state.store.replica.active_producers().find(|row| {
-                row.producer_id == producer_id && row.current_txn_first_offset == Some(open_from)
-            });
-        let Some(open) = open else {
-            return Err(Failure::new(
-                ErrorCode::InvalidTxnState,
-                format!("producer {producer_id} has no transaction open from offset {open_from}"),
-            ));
-        };
-        let ending = Ending {
-            producer_id,
-            producer_epoch: open.producer_epoch,
-            marker: EndTransactionMarker {
-                outcome: Outcome::Abort,
-                coordinator_epoch: open.coordinator_epoch.max(CoordinatorEpoch(0)),
-            },
-            version: TransactionVersion::V1,
-            started: None,
-            leader_epoch: None,
-        };
+        let ending = abort_of(&state.store, producer_id, open_from)?;
         self.put_marker(&mut state, &ending, now)?;
         let written = self.until_replicated(&state, state.store.replica.log_end_offset());
         self.unlock(state, &settings);
         Ok(written)
     }
 
+    /// The marker that [`abort_hanging`](Self::abort_hanging) would write, for a partition that only its coordinator writes.
+    #[doc(hidden)]
+    pub fn hanging_abort(&self, producer_id: ProducerId, open_from: Offset) -> Result<Ending, Failure> {
+        abort_of(&self.lock().store, producer_id, open_from)
+    }
+
     fn put_marker(&self, state: &mut State, ending: &Ending, now: Timestamp) -> Result<(), Failure> {
         let State { store, verifications, .. } = state;
-        store.end_transaction(verifications, ending, now, &mut |store, to| self.write(store, to))
+        store.end_transaction(verifications, ending, now, &mut |store, to| {
+            self.write(store, to)?;
+            if to.marker != Some(&ending.marker) {
+                tracing::error!(
+                    partition = self.name(), producer_id = %ending.producer_id, offset = %to.base_offset,
+                    "a commit is written as an abort: the open transaction is an earlier one that has lost its marker"
+                );
+            }
+            Ok(())
+        })
     }
 
     fn until_replicated(&self, state: &State, end_offset: Offset) -> Written {
@@ -142,4 +137,29 @@ impl Partition {
         let ack = (!replicated).then(|| self.waiters.until_high_watermark(end_offset));
         Written { end_offset, ack }
     }
+}
+
+fn abort_of(store: &DiskStore, producer_id: ProducerId, open_from: Offset) -> Result<Ending, Failure> {
+    let open = store
+        .replica
+        .active_producers()
+        .find(|row| row.producer_id == producer_id && row.current_txn_first_offset == Some(open_from));
+    let Some(open) = open else {
+        return Err(Failure::new(
+            ErrorCode::InvalidTxnState,
+            format!("producer {producer_id} has no transaction open from offset {open_from}"),
+        ));
+    };
+    Ok(Ending {
+        producer_id,
+        producer_epoch: open.producer_epoch,
+        marker: EndTransactionMarker {
+            outcome: Outcome::Abort,
+            coordinator_epoch: open.coordinator_epoch.max(CoordinatorEpoch(0)),
+        },
+        version: TransactionVersion::V1,
+        started: None,
+        leader_epoch: None,
+        last_abort: None,
+    })
 }

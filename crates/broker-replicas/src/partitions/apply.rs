@@ -148,6 +148,7 @@ impl Partitions {
                 tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
             }
         }
+        partition.with_store(|store| store.note_lost_markers(id, image));
         partition.take_role(state, self.clock.now());
         if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
             tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");

@@ -197,7 +197,7 @@ fn add_partition(changes: &mut Changes<'_>, id: TopicPartition, broker: BrokerId
         removing_replicas: [].into(),
         elr: [].into(),
     };
-    unlocated(id, state).into_iter().for_each(|record| changes.push(record));
+    unlocated(changes.image(), id, state).into_iter().for_each(|record| changes.push(record));
 }
 
 pub(crate) fn is_restored(image: &ClusterImage, id: TopicPartition) -> bool {

@@ -46,7 +46,8 @@ fn an_unclean_election_takes_the_longest_log_and_is_recorded_until_all_are_in_sy
     assert_eq!((elect_uncleanly(&mut bench), bench.state("t")), ("ok".to_owned(), "3 2 [3]".to_owned()));
     assert_eq!(bench.image().recovery(id).unwrap().unclean_epoch, Some(LeaderEpoch(2)));
     bench.isr("t", &[1, 2, 3]);
-    assert_eq!(bench.image().recovery(id), None);
+    let recovery = bench.image().recovery(id).unwrap();
+    assert_eq!((recovery.unclean_epoch, recovery.forced_epoch), (None, Some(LeaderEpoch(2))));
 }
 
 #[test]

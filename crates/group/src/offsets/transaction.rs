@@ -71,6 +71,9 @@ pub struct EndTransaction {
     /// When the transaction began, by its coordinator's clock: greater with each one of a producer. Tells a late repetition
     /// where all transactions have one epoch. `Timestamp(0)`: not known.
     pub transaction_start: Timestamp,
+    /// When this epoch last aborted a transaction here, if an unclean election has followed and may have cut that marker off.
+    #[doc(hidden)]
+    pub last_abort: Option<Timestamp>,
 }
 
 /// How a transaction ended, as the log's marker says it.
@@ -111,7 +114,9 @@ impl Group {
         let (producer_id, producer_epoch) = (request.producer_id, request.producer_epoch);
         if !self.offsets.is_open(producer_id, producer_epoch)? {
             let verification = self.offsets.verification(producer_id, producer_epoch);
-            if verification.is_none() || verification != request.verification {
+            // One of an earlier epoch has lost its marker, and would share the outcome of this one.
+            let has_earlier = self.offsets.open.contains_key(&producer_id);
+            if has_earlier || verification.is_none() || verification != request.verification {
                 return Err(Error::InvalidTxnState);
             }
         }
@@ -174,6 +179,16 @@ impl Group {
         {
             return Err(Error::InvalidProducerEpoch);
         }
+        let has_lost_marker = |open: &OpenTransaction| {
+            let was_aborted =
+                |time| open.offsets.values().any(|placed| placed.offset.commit_timestamp <= time);
+            request.last_abort.is_some_and(was_aborted)
+                || producer_epoch.0
+                    > open.producer_epoch.0.saturating_add(i16::from(transaction_version >= 2))
+        };
+        // An operator's marker tells no start, and is written as it is.
+        let open = self.offsets.open.get(&producer_id).filter(|_| transaction_start > Timestamp(0));
+        let committed = committed && !open.is_some_and(has_lost_marker);
         // Written also if nothing is open here: an owner that has lost this shard without knowing it has not seen the
         // transaction. Only the log can tell it so, and "done" would leave the offsets undecided for ever.
         let ended = Ended { producer_id, producer_epoch, coordinator_epoch, committed, transaction_start };

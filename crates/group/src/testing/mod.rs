@@ -276,6 +276,7 @@ impl World {
             ["txn", producer, epoch, who, rest @ ..] => self.txn_commit(producer, epoch, who, rest),
             [how @ ("commit-txn" | "abort-txn"), producer, epoch, rest @ ..] => {
                 let request = EndTransaction {
+                    last_abort: None,
                     producer_id: ProducerId(producer.parse().unwrap()),
                     producer_epoch: ProducerEpoch(value(epoch, "e=").unwrap().parse().unwrap()),
                     coordinator_epoch: CoordinatorEpoch(named(rest, "c=").map_or(0, |c| c.parse().unwrap())),

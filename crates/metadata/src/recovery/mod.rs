@@ -24,7 +24,7 @@ use crate::{ClusterImage, Partition, version};
 pub const EPOCHS_MAX: usize = 16;
 
 /// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again, while one is
-/// damaged, and while it is lowered to one.
+/// damaged, while it is lowered to one, and after a forced election.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRecovery {
     /// While it has no leader: each broker's latest report. See [`ClusterImage::log_reports`].
@@ -35,6 +35,9 @@ pub struct PartitionRecovery {
     pub unclean_epoch: Option<LeaderEpoch>,
     /// The leader epoch of the last election on the word of a single [unverified](Completeness::Unverified) replica.
     pub unverified_epoch: Option<LeaderEpoch>,
+    /// The first leader epoch after the last loss of committed records that an operator or `unclean.leader.election.enable` has accepted.
+    /// It stays: a transaction from before it may have lost its marker, and be open for any time.
+    pub forced_epoch: Option<LeaderEpoch>,
     /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.
     pub restored: bool,
     /// The replicas that have reported damaged batches. One leads, or is all that a reassignment leaves, only if none in sync is intact.

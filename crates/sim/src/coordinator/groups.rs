@@ -143,6 +143,7 @@ impl Serve for GroupRole {
 
     fn mark(hosting: &mut Hosting<Self>, from: From, id: TopicPartition, ending: &Ending, world: &mut World) {
         let request = EndTransaction {
+            last_abort: None,
             producer_id: ending.producer_id,
             producer_epoch: ending.producer_epoch,
             coordinator_epoch: ending.marker.coordinator_epoch,

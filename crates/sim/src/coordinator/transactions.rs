@@ -124,6 +124,7 @@ impl Serve for TransactionRole {
                 },
                 started: (marker.start > Timestamp(0)).then_some(marker.start),
                 leader_epoch: Some(address.leader_epoch),
+                last_abort: None,
             };
             let (stream, call) = (hosting.stream(to, world), world.number());
             hosting.own.marks.insert(call, (number, marker, stream));

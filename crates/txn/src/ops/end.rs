@@ -143,7 +143,12 @@ impl Transaction {
     }
 
     fn raised(&self) -> Self {
-        Self { producer: self.producer.next(), last_epoch: self.producer.epoch, ..self.clone() }
+        Self {
+            producer: self.producer.next(),
+            last_epoch: self.producer.epoch,
+            last_aborts: Default::default(),
+            ..self.clone()
+        }
     }
 }
 

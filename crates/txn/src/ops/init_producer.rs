@@ -69,6 +69,7 @@ impl Transactions {
                 if repeated && known.producer.epoch <= Producer::LAST_EPOCH {
                     // The epoch was raised already, and the answer was lost.
                 } else {
+                    transaction.last_aborts.clear();
                     transaction.last_epoch = request.current.map_or(ProducerEpoch::NONE, |given| given.epoch);
                     transaction.producer = if spent {
                         transaction.previous_producer_id = known.producer.id;

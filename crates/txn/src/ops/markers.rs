@@ -8,7 +8,7 @@ use semel_rsm::{Ctx, Outcome};
 use crate::{
     machine::{Reply, Transactions},
     record::Record,
-    transaction::{Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
+    transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
 
 /// How long a topic that nobody knows counts as one that is not known *yet*: metadata reaches coordinators and brokers at
@@ -30,6 +30,9 @@ pub struct Marker {
     pub commit: bool,
     /// By which protocol.
     pub version: TransactionVersion,
+    /// The last abort of its epoch in that partition.
+    #[doc(hidden)]
+    pub last_abort: Option<LastAbort>,
 }
 
 impl Marker {
@@ -41,6 +44,7 @@ impl Marker {
             start: transaction.start,
             commit: transaction.state == State::PrepareCommit,
             version: transaction.version,
+            last_abort: transaction.last_aborts.get(partition).copied(),
         }
     }
 }
@@ -52,6 +56,9 @@ pub struct MarkerResults {
     pub written: Vec<Marker>,
     /// Their topics are not in the cluster's metadata.
     pub unknown_topic: Vec<Marker>,
+    /// Where those of `written` stand that abort.
+    #[doc(hidden)]
+    pub aborts: Vec<(Marker, LastAbort)>,
 }
 
 impl Transactions {
@@ -69,18 +76,31 @@ impl Transactions {
                 settled.entry(marker.id).or_default().push(marker.partition);
             }
         }
+        let mut aborts: BTreeMap<TransactionalId, Vec<_>> = BTreeMap::new();
+        for (marker, abort) in results.aborts {
+            if marker.version == TransactionVersion::V0 && self.is_owed(&marker) {
+                aborts
+                    .entry(marker.id)
+                    .or_default()
+                    .push((marker.partition, LastAbort { time: ctx.now, ..abort }));
+            }
+        }
         let mut outcome = Outcome::write(Vec::new(), Reply::Done);
         for (id, partitions) in settled {
             let (Some(known), Some(owed)) = (self.by_id.get(&id), self.owed.get(&id)) else { continue };
+            let aborts = aborts.remove(&id);
             if owed.iter().any(|partition| !partitions.contains(partition)) {
+                outcome.records.extend(aborts.map(|aborts| Record::AbortsPlaced(id.clone(), aborts)));
                 outcome.records.push(Record::Marked { id, partitions });
                 continue;
             }
             for wait in self.waiting.get(&id).into_iter().flat_map(|waiting| waiting.iter()) {
                 outcome = outcome.waking(wait.clone(), Reply::AskAgain);
             }
-            let transaction = Arc::new(known.completed(ctx.now));
-            outcome.records.push(Record::Put { id, transaction });
+            let mut transaction = known.completed(ctx.now);
+            let earlier = self.placed_aborts.get(&id).into_iter().flat_map(|earlier| earlier.iter().cloned());
+            transaction.last_aborts.extend(earlier.chain(aborts.into_iter().flatten()));
+            outcome.records.push(Record::Put { id, transaction: Arc::new(transaction) });
         }
         outcome
     }
