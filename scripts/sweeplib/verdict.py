@@ -71,9 +71,12 @@ class Verdict:
         self.client.timeout = FIRST_TIMEOUT_S
         deadline, pause, has_passed = time.monotonic() + TIMEOUT_S, 0.05, False
         findings: Findings = {}
+        attempts = 0
         while (causes := self.causes()) or not has_passed:
             if not causes:
-                if findings and time.monotonic() > deadline:
+                # On a busy machine one attempt can take all the time, and its read can overtake its own markers.
+                attempts = attempts + 1 if findings else 0
+                if attempts >= 3 and time.monotonic() > deadline:
                     for subject, finding in blamed(findings).items():
                         self.fail(subject, f"healthy, but {finding.text}")
                     deadline = time.monotonic() + TIMEOUT_S
