@@ -247,7 +247,12 @@ fn by_reports(
         let is_about_to_report = |broker: &BrokerId| image.is_online(id, *broker);
         let has_timed_out =
             image.log_reports(id).any(|(broker, one)| broker == candidate && one.has_timed_out);
-        (rules.unclean || election == Election::Unclean)
+        // Brokers that start together register seconds apart, and the one with an empty disk is the first.
+        let has_lost = image
+            .log_reports(id)
+            .any(|(broker, one)| broker == candidate && one.log.completeness.is_incomplete());
+        let is_early = has_lost && !has_timed_out && !assessment.awaited.is_empty();
+        (rules.unclean && !is_early || election == Election::Unclean)
             && (has_timed_out || !assessment.awaited.iter().any(is_about_to_report))
     };
     let risk = match assessment.verdict {
@@ -380,6 +385,7 @@ fn record(changes: &mut Changes<'_>, id: TopicPartition, next: &Partition, risk:
         // A leader that stays has all that was written in its own epoch.
         let staying = image.partition(id).filter(|current| current.leader == next.leader);
         recovery.forced_epoch = Some(staying.unwrap_or(next).leader_epoch);
+        recovery.forced_at = Some(changes.now());
     }
     changes.push(Record::PartitionState(next.to_state(id)));
     if !changes.image().has_recoveries() {

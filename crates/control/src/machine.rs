@@ -272,6 +272,10 @@ impl<'a> Changes<'a> {
         Self { draft: Draft::on(state), ctx }
     }
 
+    pub(crate) const fn now(&self) -> semel_model::Timestamp {
+        self.ctx.now
+    }
+
     pub(crate) fn push(&mut self, record: Record) {
         let entry = Entry {
             index: MetadataIndex(self.ctx.position),

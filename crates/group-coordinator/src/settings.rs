@@ -30,6 +30,7 @@ pub(crate) fn config_of(settings: &Effective) -> Result<Config, String> {
         max_size: max_size(settings, GROUP_MAX_SIZE),
         initial_rebalance_delay: settings.millis(GROUP_INITIAL_REBALANCE_DELAY_MS),
         offset_metadata_max: settings.size(OFFSET_METADATA_MAX_BYTES),
+        unclean_election: None,
         offsets_retention: Millis(i64::from(settings.value(OFFSETS_RETENTION_MINUTES)) * MINUTE),
         offsets_retention_check_interval: settings.millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
         consumer: consumer::Config {

@@ -40,6 +40,9 @@ pub struct Config {
     pub streams: StreamsConfig,
     /// `group.share.*`.
     pub share: Membership,
+    /// When the topic of offsets last had an unclean election. The role fills it in from the metadata.
+    #[doc(hidden)]
+    pub unclean_election: Option<Timestamp>,
 }
 
 /// What the kinds of groups have in common whose members are told by the coordinator how often to come: `group.KIND.*`.
@@ -105,6 +108,7 @@ impl Default for Config {
             max_session_timeout: Millis::from_secs(30 * 60),
             max_size: usize::MAX,
             initial_rebalance_delay: Millis::from_secs(3),
+            unclean_election: None,
             offset_metadata_max: 4096,
             offsets_retention: Millis::from_secs(7 * 24 * 60 * 60),
             offsets_retention_check_interval: Millis::from_secs(10 * 60),

@@ -41,7 +41,10 @@ impl GroupRole {
 
     /// The settings in this cluster, if they follow it.
     fn config_in(&self, image: &ClusterImage) -> Option<Arc<Config>> {
-        self.derived.as_ref()?.as_far_as_possible(image).map(Arc::new)
+        let config = self.derived.as_ref()?.as_far_as_possible(image)?;
+        let shards = image.topic_by_name(Self::KIND.topic()).into_iter().flat_map(|topic| topic.iter());
+        let unclean_election = shards.filter_map(|(id, _)| image.recovery(id)?.forced_at).max();
+        Some(Arc::new(Config { unclean_election, ..config }))
     }
 }
 

@@ -5,7 +5,8 @@ use semel_metadata::{
     recovery::{EPOCHS_MAX, LogReport, Objection, PartitionRecovery, ReplicaLog},
 };
 use semel_model::{
-    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, PartitionIndex, TopicPartition,
+    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, PartitionIndex, Timestamp,
+    TopicPartition,
 };
 
 use crate::{
@@ -22,6 +23,7 @@ pub(crate) fn to_record(id: TopicPartition, recovery: &PartitionRecovery) -> pb:
         unclean_epoch: recovery.unclean_epoch.map(LeaderEpoch::get),
         unverified_epoch: recovery.unverified_epoch.map(LeaderEpoch::get),
         forced_epoch: recovery.forced_epoch.map(LeaderEpoch::get),
+        forced_at_ms: recovery.forced_at.map(Timestamp::get),
         restored: recovery.restored,
         damaged: recovery.damaged.iter().map(|broker| broker.0).collect(),
         scrubbed: recovery.scrubbed.map(BrokerId::get),
@@ -46,6 +48,7 @@ pub(crate) fn from_record(record: pb::PartitionRecovery) -> Result<Record, Malfo
             unclean_epoch: record.unclean_epoch.map(LeaderEpoch),
             unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
             forced_epoch: record.forced_epoch.map(LeaderEpoch),
+            forced_at: record.forced_at_ms.map(Timestamp),
             restored: record.restored,
             damaged: record.damaged.into_iter().map(BrokerId).collect(),
             scrubbed: record.scrubbed.map(BrokerId),

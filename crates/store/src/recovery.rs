@@ -58,9 +58,8 @@ impl<D: Disk> Store<D> {
         if let Some(epoch) = recovery.forced_epoch {
             self.replica.may_lack_markers_at(start_of(epoch));
         }
-        if let Some(epoch) = recovery.unclean_epoch
-            && self.replica.completeness == Completeness::Unsynced
-        {
+        let unsynced = recovery.unclean_epoch.filter(|_| self.replica.completeness == Completeness::Unsynced);
+        if let Some(epoch) = unsynced.max(recovery.unverified_epoch) {
             self.replica.doubt_transactions_before(start_of(epoch));
         }
     }

@@ -1,6 +1,10 @@
 //! Settings of the transaction coordinator, under Kafka's names.
 
-use semel_model::Millis;
+use std::collections::BTreeMap;
+
+use semel_model::{Millis, Timestamp};
+
+use crate::transaction::Partition;
 
 /// Settings of every shard.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -18,6 +22,9 @@ pub struct Config {
     pub two_phase_commit: bool,
     /// Whether late requests of older clients are told from those of the open transaction ([`crate::guard`]). Default yes.
     pub guard: bool,
+    /// When each partition last had an unclean election. The role fills it in from the metadata.
+    #[doc(hidden)]
+    pub unclean_elections: BTreeMap<Partition, Timestamp>,
 }
 
 impl Default for Config {
@@ -28,6 +35,7 @@ impl Default for Config {
             expiration_interval: Millis::from_secs(60 * 60),
             two_phase_commit: false,
             guard: true,
+            unclean_elections: BTreeMap::new(),
         }
     }
 }

@@ -350,7 +350,12 @@ impl Transactions {
         let mut records = Vec::new();
         let mut timers = vec![TimerOp::Set(Timer::Expiry, self.config.sweep_interval())];
         for (id, transaction) in &self.by_id {
-            if transaction.state == State::Ongoing {
+            if self.spans_unclean_election(transaction) {
+                records.push(Record::Put {
+                    id: id.clone(),
+                    transaction: Arc::new(transaction.aborted(ctx.now)),
+                });
+            } else if transaction.state == State::Ongoing {
                 timers.extend(timeout_of(ctx, id, transaction));
             } else if transaction.state.is_prepared() && transaction.partitions.is_empty() {
                 records.push(Record::Put {

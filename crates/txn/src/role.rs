@@ -12,6 +12,7 @@ use crate::{
     machine::{Reply, Request, Timer, Transactions, Wait},
     ops::markers::Marker,
     placing::lane,
+    transaction::Partition,
 };
 
 /// Transactions, to be hosted.
@@ -35,7 +36,12 @@ impl TransactionRole {
 
     /// The settings in this cluster, if they follow it.
     fn config_in(&self, image: &ClusterImage) -> Option<Arc<Config>> {
-        self.derived.as_ref()?.as_far_as_possible(image).map(Arc::new)
+        let config = self.derived.as_ref()?.as_far_as_possible(image)?;
+        let elections = image.recoveries().filter_map(|(id, recovery)| {
+            let time = recovery.forced_at?;
+            Some((Partition { topic: image.topic(id.topic)?.name.clone(), index: id.partition }, time))
+        });
+        Some(Arc::new(Config { unclean_elections: elections.collect(), ..config }))
     }
 }
 
@@ -58,7 +64,11 @@ impl Role for TransactionRole {
 
     fn metadata(&self, image: &ClusterImage, changes: &[Change]) -> Option<Request> {
         // A topic that is gone shows when its markers are due.
-        changes.contains(&Change::ClusterConfigs).then(|| self.config_in(image))?.map(Request::Configured)
+        let matters = |change: &Change| match change {
+            Change::Partition(id) => image.recovery(*id).is_some_and(|recovery| recovery.forced_at.is_some()),
+            other => *other == Change::ClusterConfigs,
+        };
+        changes.iter().any(matters).then(|| self.config_in(image))?.map(Request::Configured)
     }
 
     fn abandoned(&self, wait: Wait) -> Option<Request> {

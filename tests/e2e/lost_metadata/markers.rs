@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use semel_kafka_wire::{ErrorCode, messages as m};
-use semel_tests::batch::Producer;
+use semel_tests::batch::{Batch, Producer};
 use semel_tests::cluster::{Cluster, Kind, Node};
 use semel_tests::typed::Client;
-use semel_tests::wait;
 use semel_tests::wire::LIMIT;
+use semel_tests::{clock, wait};
 
 use super::{recover, restore};
 use crate::group_protocol::{commit_in, fetch_offset};
@@ -137,7 +137,7 @@ fn committed(cluster: &Cluster, leader: usize) -> Result<usize> {
 }
 
 #[test]
-fn after_an_unclean_election_a_commit_counts_unless_it_is_of_a_later_epoch() -> Result<()> {
+fn a_commit_that_waits_for_an_unclean_election_counts_unless_it_is_of_a_later_epoch() -> Result<()> {
     for (version, is_later) in [(3, false), (5, false), (5, true)] {
         let (mut cluster, mut producer) = with_open_transaction()?;
         if is_later {
@@ -149,47 +149,41 @@ fn after_an_unclean_election_a_commit_counts_unless_it_is_of_a_later_epoch() -> 
         cluster.stop_broker(1)?;
         cluster.start_broker(2)?;
         await_output(&cluster, "cluster health", "election_needed")?;
-        cluster.semel(60, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
         insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(version, "x", producer, true)?.0))?;
+        cluster.semel(60, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
         await_output(&cluster, "txn list", "Complete")?;
         assert_eq!(committed(&cluster, 2)?, usize::from(!is_later));
     }
     Ok(())
 }
 
-/// Each producer has a group and a topic of its own name. After the abort, x begins its next transaction and y stays idle.
+/// Each producer has a group and a topic of its own name. After the abort, x commits before the election, y stays idle, and z goes on later.
 #[test]
 fn aborted_offsets_stay_aborted_after_an_unclean_election() -> Result<()> {
     const OFFSETS: &str = "__consumer_offsets";
     let (mut cluster, x) = start()?;
     cluster.add(Kind::Group)?;
     let mut client = Client::open(cluster.kafka())?;
-    let producers = [("x", x), ("y", client.init_transactions("y")?)];
+    let producers = [("x", x), ("y", client.init_transactions("y")?), ("z", client.init_transactions("z")?)];
     client.find_group("x")?;
     for (id, producer) in producers {
         cluster.create_topic(id, 1, 1)?;
         insist(&cluster, 0, ErrorCode::None, |client| client.add_partition(id, producer, OFFSETS, 0))?;
         insist(&cluster, 0, ErrorCode::None, |client| commit_in(client, producer, id, -1, "", None))?;
     }
-    (0..2).try_for_each(|_| cluster.add_broker().map(drop))?;
-    cluster.semel(60, &["topic", "reassign", OFFSETS, "-p", "0", "--replicas", "2,3"])?.ok()?;
-    wait::until("the move", LIMIT, || {
-        Ok((!semel(&cluster, "topic reassignments")?.contains(OFFSETS)).then_some(()))
-    })?;
-    cluster.semel(60, &["topic", "alter", OFFSETS, "--set", "min.insync.replicas=1", "--yes"])?.ok()?;
-    cluster.stop_broker(2)?;
+    leave_to_broker_2(&mut cluster, OFFSETS)?;
     for (id, producer) in producers {
         insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, id, producer, false)?.0))?;
         await_output(&cluster, &format!("txn describe {id}"), "Complete")?;
     }
     insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", x, OFFSETS, 0))?;
     cluster.stop_broker(1)?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", x, true)?.0))?;
     cluster.start_broker(2)?;
     await_output(&cluster, "cluster health", "election_needed")?;
     cluster
         .semel(60, &["topic", "alter", OFFSETS, "--set", "unclean.leader.election.enable=true", "--yes"])?
         .ok()?;
-    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", x, true)?.0))?;
     await_output(&cluster, "txn describe x", "Complete")?;
     let hanging: serde_json::Value =
         serde_json::from_str(&semel(&cluster, "txn find-hanging --open-for 0")?)?;
@@ -197,9 +191,59 @@ fn aborted_offsets_stay_aborted_after_an_unclean_election() -> Result<()> {
     cluster
         .semel(60, &["txn", "abort", "-t", OFFSETS, "-p", "0", "--producer", &id, "--offset", &offset])?
         .ok()?;
+    let [_, _, (_, z)] = producers;
+    insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("z", z, OFFSETS, 0))?;
+    insist(&cluster, 0, ErrorCode::InvalidTxnState, |client| commit_in(client, z, "z", -1, "", None))?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "z", z, false)?.0))?;
+    await_output(&cluster, "txn describe z", "Complete")?;
     for (id, _) in producers {
         let topic_id = client.topic_id(id)?;
         assert_eq!(fetch_offset(&mut client, 7, id, id, topic_id, true)?, (ErrorCode::None, -1));
     }
     Ok(())
+}
+
+#[test]
+fn an_unclean_election_of_its_partition_or_its_coordinators_log_aborts_an_open_transaction() -> Result<()> {
+    for topic in ["t", "__transaction_state"] {
+        let (mut cluster, producer) = start()?;
+        cluster.create_topic("t", 1, 1)?;
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
+        leave_to_broker_2(&mut cluster, topic)?;
+        // The coordinator reads its log again only if that has lost something.
+        Client::open(cluster.kafka())?.init_transactions("y")?;
+        cluster.stop_broker(1)?;
+        cluster.start_broker(2)?;
+        await_output(&cluster, "cluster health", "election_needed")?;
+        cluster.semel(60, &["topic", "elect-leaders", topic, "--unclean"])?.ok()?;
+        await_output(&cluster, "txn describe x", "Complete")?;
+        insist(&cluster, 0, ErrorCode::ProducerFenced, |client| Ok(client.end(3, "x", producer, true)?.0))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_automatic_unclean_election_does_not_take_an_empty_disk_that_is_back_first() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[("semel.unclean.recovery.timeout.ms", "600000")])?;
+    semel(&cluster, "topic create t --assign 0=1,2 --set unclean.leader.election.enable=true")?;
+    cluster.await_in_sync("t", 2)?;
+    let batch = Batch::of(clock::unix_ms(), &[(None, Some(b"kept"))]);
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.produce_batch(9, None, "t", 0, &batch)?.0))?;
+    (0..2).try_for_each(|broker| cluster.stop_broker(broker))?;
+    fs::remove_dir_all(cluster.path("b1/t-0"))?;
+    cluster.start_broker(0)?;
+    await_output(&cluster, "cluster health", "election_needed")?;
+    cluster.start_broker(1)?;
+    await_output(&cluster, "consume t --from beginning -e", "kept")
+}
+
+/// Moves partition 0 to two new brokers, and stops the follower.
+fn leave_to_broker_2(cluster: &mut Cluster, topic: &str) -> Result<()> {
+    (0..2).try_for_each(|_| cluster.add_broker().map(drop))?;
+    cluster.semel(60, &["topic", "reassign", topic, "-p", "0", "--replicas", "2,3"])?.ok()?;
+    wait::until("the move", LIMIT, || {
+        Ok((!semel(cluster, "topic reassignments")?.contains(topic)).then_some(()))
+    })?;
+    cluster.semel(60, &["topic", "alter", topic, "--set", "min.insync.replicas=1", "--yes"])?.ok()?;
+    cluster.stop_broker(2)
 }

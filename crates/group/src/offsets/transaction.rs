@@ -120,6 +120,12 @@ impl Group {
                 return Err(Error::InvalidTxnState);
             }
         }
+        // So may one that was open at an unclean election.
+        if let Some(time) = self.config.unclean_election.filter(|time| *time <= ctx.now)
+            && self.offsets.open.get(&producer_id).is_some_and(|open| open.began_by(time))
+        {
+            return Err(Error::InvalidTxnState);
+        }
         self.check_txn_committer(&request)?;
         let mut records = Vec::new();
         if let Some(sent) = request.sent {
@@ -180,9 +186,7 @@ impl Group {
             return Err(Error::InvalidProducerEpoch);
         }
         let has_lost_marker = |open: &OpenTransaction| {
-            let was_aborted =
-                |time| open.offsets.values().any(|placed| placed.offset.commit_timestamp <= time);
-            request.last_abort.is_some_and(was_aborted)
+            request.last_abort.is_some_and(|time| open.began_by(time))
                 || producer_epoch.0
                     > open.producer_epoch.0.saturating_add(i16::from(transaction_version >= 2))
         };
@@ -193,6 +197,12 @@ impl Group {
         // transaction. Only the log can tell it so, and "done" would leave the offsets undecided for ever.
         let ended = Ended { producer_id, producer_epoch, coordinator_epoch, committed, transaction_start };
         Ok(Outcome::write(vec![Record::TxnEnded(ended)], Reply::Done))
+    }
+}
+
+impl OpenTransaction {
+    fn began_by(&self, time: Timestamp) -> bool {
+        self.offsets.values().any(|placed| placed.offset.commit_timestamp <= time)
     }
 }
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use semel_model::{
-    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, TopicId, TopicPartition,
+    BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition,
 };
 
 pub use self::assess::{Assessment, Verdict, assess, assess_state};
@@ -38,6 +38,8 @@ pub struct PartitionRecovery {
     /// The first leader epoch after the last loss of committed records that an operator or `unclean.leader.election.enable` has accepted.
     /// It stays: a transaction from before it may have lost its marker, and be open for any time.
     pub forced_epoch: Option<LeaderEpoch>,
+    /// When that loss was accepted, by the controller's clock.
+    pub forced_at: Option<Timestamp>,
     /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.
     pub restored: bool,
     /// The replicas that have reported damaged batches. One leads, or is all that a reassignment leaves, only if none in sync is intact.

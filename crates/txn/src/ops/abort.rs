@@ -1,8 +1,9 @@
-//! The coordinator ends a transaction by itself: for an operator, or because it was open for too long.
+//! The coordinator ends a transaction by itself: for an operator, after an unclean election, or because it was open for too long.
 
 use semel_model::Timestamp;
 use std::sync::Arc;
 
+use semel_metadata::CoordinatorKind;
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
     machine::{Reply, Transactions},
     ops::end::no_timeout,
     record::Record,
-    transaction::{State, TransactionalId},
+    transaction::{NO_TIMEOUT, State, Transaction, TransactionalId},
 };
 
 /// Aborts what a transactional id has open; its producer is fenced.
@@ -32,6 +33,18 @@ impl Transactions {
         }
         let record = Record::Put { id: id.clone(), transaction: Arc::new(known.aborted(ctx.now)) };
         Ok(Outcome::write(vec![record], Reply::Aborted(true)).timing(no_timeout(id, known.start)))
+    }
+
+    /// Whether an open transaction must not commit: it may have lost records, or this log may have lost its abort. The outcome of a two-phase
+    /// commit is not the coordinator's to decide.
+    pub(crate) fn spans_unclean_election(&self, transaction: &Transaction) -> bool {
+        let mut since = self.config.unclean_elections.iter().filter(|(_, time)| transaction.start <= **time);
+        transaction.state == State::Ongoing
+            && transaction.timeout != NO_TIMEOUT
+            && since.any(|(partition, _)| {
+                transaction.partitions.contains(partition)
+                    || partition.topic.as_str() == CoordinatorKind::Transaction.topic()
+            })
     }
 
     /// Aborts a transaction whose time is over. The timer may be of an earlier one, with another `start`.
