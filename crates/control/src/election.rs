@@ -224,12 +224,22 @@ fn settled(
     let is_same_leadership =
         leader == current.leader && (keeps_replicas || Regression::LeaderEpochKept.is_planted());
     next.leader_epoch = if is_same_leadership { current.leader_epoch } else { current.leader_epoch.next() };
+    if risk != Risk::None && !next.replicas.iter().all(lives) {
+        next.leader_epoch.0 = next.leader_epoch.0.saturating_add(epoch_gap(image));
+    }
     next.partition_epoch = current.partition_epoch;
     if next == *current {
         return None;
     }
     next.partition_epoch = current.partition_epoch.next();
     Some((next, risk))
+}
+
+/// The leader epochs that an election skips if it does without a replica. Any controller but the first may have been started on a backup, and
+/// only that replica would know: it may have other records in the next epochs, and logs are compared by their epochs alone.
+fn epoch_gap(image: &ClusterImage) -> i32 {
+    let leadership = image.history().last_leadership().filter(|leadership| leadership.epoch.0 > 1);
+    leadership.map_or(0, |leadership| 1000 + (leadership.id % 9000) as i32)
 }
 
 /// The replica that the reports allow to lead a partition without a leader.
