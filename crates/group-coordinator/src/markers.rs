@@ -64,9 +64,9 @@ async fn end<S: Shards>(
     let last_abort = last_abort.and_then(|abort| {
         let image = front.shards().image();
         let topic = image.topic_by_name(CoordinatorKind::Group.topic())?.id;
-        let forced =
-            image.recovery(TopicPartition { topic, partition: PartitionIndex(partition) })?.forced_epoch?;
-        (abort.leader_epoch < forced.get()).then_some(Timestamp(abort.time_ms))
+        let recovery = image.recovery(TopicPartition { topic, partition: PartitionIndex(partition) })?;
+        let elected = recovery.forced_epoch.max(recovery.unverified_epoch)?;
+        (abort.leader_epoch < elected.get()).then_some(Timestamp(abort.time_ms))
     });
     let request = EndTransaction {
         last_abort,

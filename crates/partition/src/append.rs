@@ -175,7 +175,10 @@ impl Replica {
             }
             let before = self.doubted_before.max(self.markers_lost_at);
             let mut doubted = self.transactions.open().take_while(|(first, _)| *first < before);
-            if doubted.any(|(_, producer_id)| producer_id == header.producer_id) {
+            // A later epoch is refused only after its verification, which has its coordinator send the abort marker here.
+            if doubted.any(|(_, producer_id)| producer_id == header.producer_id)
+                && self.producers.epoch_of(header.producer_id) == Some(header.producer_epoch)
+            {
                 return Err(Error::InvalidTxnState { producer_id: header.producer_id });
             }
             if let Some(known) = self.producers.check_data(header, &context)? {

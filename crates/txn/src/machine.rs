@@ -4,7 +4,7 @@ use semel_model::Timestamp;
 use std::{collections::BTreeSet, sync::Arc};
 
 use imbl::{OrdMap, OrdSet};
-use semel_model::ProducerId;
+use semel_model::{PartitionIndex, ProducerId};
 use semel_rsm::{Ctx, Outcome, StateMachine, TimerOp};
 
 use crate::{
@@ -32,6 +32,8 @@ const WAITING_MAX: usize = 32;
 #[derive(Clone, Debug)]
 pub struct Transactions {
     pub(crate) config: Arc<Config>,
+    /// Its partition of `__transaction_state`, if its host has said so.
+    pub(crate) shard: Option<PartitionIndex>,
     // What the log has.
     pub(crate) by_id: OrdMap<TransactionalId, Arc<Transaction>>,
     // Follows from it: partitions of decided transactions without a marker that is known to stand.
@@ -187,7 +189,12 @@ impl StateMachine for Transactions {
             Request::Fired(Timer::Timeout(id, start)) => Ok(self.time_out(ctx, &id, start)),
             Request::Fired(Timer::Expiry) => Ok(self.expire(ctx)),
             Request::Activated => Ok(self.activated(ctx)),
-            Request::Configured(config) => {
+            Request::Configured(mut config) => {
+                // A controller whose clock is ahead must not keep new producers out.
+                Arc::make_mut(&mut config)
+                    .unclean_elections
+                    .values_mut()
+                    .for_each(|time| *time = ctx.now.min(*time));
                 let mut outcome = Self { config: config.clone(), ..self.clone() }.activated(ctx);
                 outcome.records.insert(0, Record::Configured(config));
                 Ok(outcome)
@@ -263,6 +270,7 @@ impl Transactions {
     pub fn new(config: Arc<Config>) -> Self {
         Self {
             config,
+            shard: None,
             by_id: OrdMap::new(),
             owed: OrdMap::new(),
             markers: OrdSet::new(),
@@ -316,7 +324,8 @@ impl Transactions {
         }
         let unknown =
             || Error::InvalidProducerIdMapping { transactional_id: id.clone(), producer_id: producer.id.0 };
-        let transaction = self.by_id.get(id).ok_or_else(unknown)?;
+        let transaction =
+            self.by_id.get(id).filter(|known| !self.may_be_outdated(known)).ok_or_else(unknown)?;
         let current = transaction.client();
         if current.id != producer.id {
             return Err(unknown());

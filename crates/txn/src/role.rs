@@ -50,8 +50,10 @@ impl Role for TransactionRole {
 
     const KIND: CoordinatorKind = CoordinatorKind::Transaction;
 
-    fn empty(&self, _shard: PartitionIndex) -> Transactions {
-        Transactions::new(self.config.clone())
+    fn empty(&self, shard: PartitionIndex) -> Transactions {
+        let mut empty = Transactions::new(self.config.clone());
+        empty.shard = Some(shard);
+        empty
     }
 
     fn activated(&self, image: &ClusterImage) -> Request {

@@ -205,19 +205,25 @@ fn aborted_offsets_stay_aborted_after_an_unclean_election() -> Result<()> {
 
 #[test]
 fn an_unclean_election_of_its_partition_or_its_coordinators_log_aborts_an_open_transaction() -> Result<()> {
-    for topic in ["t", "__transaction_state"] {
+    for (topic, refusal) in
+        [("t", ErrorCode::ProducerFenced), ("__transaction_state", ErrorCode::InvalidProducerIdMapping)]
+    {
         let (mut cluster, producer) = start()?;
         cluster.create_topic("t", 1, 1)?;
         insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
+        let late = Client::open(cluster.kafka())?.init_transactions("y")?;
         leave_to_broker_2(&mut cluster, topic)?;
-        // The coordinator reads its log again only if that has lost something.
-        Client::open(cluster.kafka())?.init_transactions("y")?;
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("y", late, "t", 0))?;
         cluster.stop_broker(1)?;
         cluster.start_broker(2)?;
         await_output(&cluster, "cluster health", "election_needed")?;
         cluster.semel(60, &["topic", "elect-leaders", topic, "--unclean"])?.ok()?;
         await_output(&cluster, "txn describe x", "Complete")?;
-        insist(&cluster, 0, ErrorCode::ProducerFenced, |client| Ok(client.end(3, "x", producer, true)?.0))?;
+        insist(&cluster, 0, refusal, |client| Ok(client.end(3, "x", producer, true)?.0))?;
+        insist(&cluster, 0, refusal, |client| client.add_partition("y", late, "t", 0))?;
+        let next = Client::open(cluster.kafka())?.init_transactions("y")?;
+        assert_eq!(next.id == late.id, topic == "t");
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("y", next, "t", 0))?;
     }
     Ok(())
 }
@@ -246,4 +252,24 @@ fn leave_to_broker_2(cluster: &mut Cluster, topic: &str) -> Result<()> {
     })?;
     cluster.semel(60, &["topic", "alter", topic, "--set", "min.insync.replicas=1", "--yes"])?.ok()?;
     cluster.stop_broker(2)
+}
+
+#[test]
+fn a_producer_of_the_newer_protocol_ends_its_unmarked_transaction_by_an_abort() -> Result<()> {
+    let (mut cluster, _) = without_abort_marker()?;
+    cluster.stop_node(Node::Controller(0))?;
+    cluster.start_node(Node::Controller(0))?;
+    cluster
+        .semel(60, &["topic", "alter", "t", "--set", "unclean.leader.election.enable=true", "--yes"])?
+        .ok()?;
+    let next = Client::open(cluster.kafka())?.init_transactions("x")?;
+    insist(&cluster, 2, ErrorCode::InvalidTxnState, |client| {
+        Ok(client.produce_in(12, "x", next, "t", 0, 0)?.0)
+    })?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(5, "x", next, false)?.0))?;
+    assert_eq!(committed(&cluster, 2)?, 0);
+    // The controller might have been started on a backup.
+    let topic: serde_json::Value = serde_json::from_str(&semel(&cluster, "topic describe t")?)?;
+    ensure!(topic[0]["partitions"][0]["leader_epoch"].as_i64() > Some(1000), "{topic}");
+    Ok(())
 }

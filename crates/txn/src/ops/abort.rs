@@ -41,9 +41,20 @@ impl Transactions {
         let mut since = self.config.unclean_elections.iter().filter(|(_, time)| transaction.start <= **time);
         transaction.state == State::Ongoing
             && transaction.timeout != NO_TIMEOUT
-            && since.any(|(partition, _)| {
-                transaction.partitions.contains(partition)
-                    || partition.topic.as_str() == CoordinatorKind::Transaction.topic()
+            && (self.may_be_outdated(transaction)
+                || since.any(|(partition, _)| transaction.partitions.contains(partition)))
+    }
+
+    /// Whether an unclean election of this log may have cut off what a producer did next. Its id then counts as expired: with a new producer id
+    /// it neither commits a part of a transaction, nor uses an epoch twice.
+    pub(crate) fn may_be_outdated(&self, transaction: &Transaction) -> bool {
+        let since =
+            if transaction.start == Timestamp::NONE { transaction.last_update } else { transaction.start };
+        transaction.timeout != NO_TIMEOUT
+            && self.config.unclean_elections.iter().any(|(partition, time)| {
+                since <= *time
+                    && Some(partition.index) == self.shard
+                    && partition.topic.as_str() == CoordinatorKind::Transaction.topic()
             })
     }
 

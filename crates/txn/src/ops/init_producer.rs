@@ -38,7 +38,9 @@ impl Transactions {
     pub(crate) fn init_producer(&self, ctx: &Ctx, request: InitProducer) -> Result<Outcome<Self>, Error> {
         let timeout = self.allowed_timeout(&request)?;
         let id = &request.id;
-        let Some(known) = self.by_id.get(id) else {
+        let Some(known) =
+            self.by_id.get(id).filter(|known| known.state.is_open() || !self.may_be_outdated(known))
+        else {
             let producer = Producer::new(request.new_producer_id.ok_or(Error::ProducerIdNeeded)?);
             let mut transaction = Transaction::new(producer, timeout, ctx.now);
             // The id had expired; should the answer be lost, the client asks again as who it was.
