@@ -216,6 +216,8 @@ pub struct Shard<R: Role, T> {
     told: ClusterImage,
     /// The metadata at a change that came to nothing is told again at this time.
     tell_again: Option<Duration>,
+    /// Effects wait until the activation has committed, which may call some of them off.
+    is_activating: bool,
     sweep_at: Duration,
     /// When it ends whatever the log says. Only while draining.
     drained_by: Duration,
@@ -252,6 +254,7 @@ impl<R: Role, T> Shard<R, T> {
             own: VecDeque::new(),
             told: ClusterImage::new(),
             tell_again: None,
+            is_activating: false,
             sweep_at: Duration::ZERO,
             drained_by: Duration::ZERO,
             unproven: Unproven { answers: VecDeque::new(), asked: 0, since: Duration::ZERO },
@@ -529,6 +532,7 @@ impl<R: Role, T> Shard<R, T> {
         self.timers = Timers::new();
         self.errands = Errands::new();
         self.sweep_at = at.monotonic + SWEEP;
+        self.is_activating = true;
         self.own.push_back((self.role.activated(&self.told), Caller::Activation));
         self.go_on(at);
     }
@@ -645,7 +649,8 @@ impl<R: Role, T> Shard<R, T> {
                 Caller::Errand(call) => {
                     self.errands.settled(call, at.monotonic, &self.driver.effects());
                 }
-                Caller::Timer(_) | Caller::Activation | Caller::Metadata | Caller::Abandoned => {}
+                Caller::Activation => self.is_activating = false,
+                Caller::Timer(_) | Caller::Metadata | Caller::Abandoned => {}
             }
         }
     }
@@ -712,7 +717,7 @@ impl<R: Role, T> Shard<R, T> {
     // ---- effects
 
     fn perform(&mut self, at: Moment) {
-        let Stage::Active(hold) = &self.stage else { return };
+        let (Stage::Active(hold), false) = (&self.stage, self.is_activating) else { return };
         let lease_epoch = hold.lease.lease_epoch;
         let (role, image) = (&self.role, &self.told);
         let due = self

@@ -238,3 +238,32 @@ fn a_coordinator_may_die_at_any_step_and_nobody_can_tell() {
         }
     }
 }
+
+#[test]
+fn a_commit_from_before_an_unclean_election_of_the_log_is_repeated_only_if_its_epoch_tells_it() {
+    use semel_rsm::StateMachine as _;
+
+    let own = Partition { topic: TopicName::new("__transaction_state").unwrap(), index: PartitionIndex(0) };
+    let config =
+        Arc::new(crate::Config { unclean_elections: [(own, Timestamp(5))].into(), ..Default::default() });
+    for (shard, version, markers) in
+        [(0, TransactionVersion::V0, 0), (0, TransactionVersion::V2, 1), (1, TransactionVersion::V0, 1)]
+    {
+        let mut state = Shard::open().driver.committed_state().clone();
+        state.shard = Some(PartitionIndex(shard));
+        let end = EndTransaction {
+            id: "t".into(),
+            producer: PRODUCER,
+            commit: true,
+            version,
+            new_producer_id: None,
+            sent: None,
+        };
+        for (now, request) in [(1, Request::End(end)), (9, Request::Configured(config.clone()))] {
+            let outcome =
+                state.handle(&Ctx { now: Timestamp(now), position: 0, entropy: 0 }, request).unwrap();
+            outcome.records.iter().for_each(|record| state.apply(record));
+        }
+        assert_eq!((state.effects().len(), state.invariants()), (markers, Ok(())));
+    }
+}

@@ -27,6 +27,8 @@ use crate::{
 
 /// Requests about one transactional id that wait for its last transaction to end, at the most.
 const WAITING_MAX: usize = 32;
+/// Transactions that an activation aborts in its one batch, at the most. The others time out at once.
+const ABORTS_MAX: usize = 100;
 
 /// All transactional ids of one shard. A clone costs a few reference counts.
 #[derive(Clone, Debug)]
@@ -357,15 +359,23 @@ impl Transactions {
     /// partitions.
     fn activated(&self, ctx: &Ctx) -> Outcome<Self> {
         let mut records = Vec::new();
-        let mut timers = vec![TimerOp::Set(Timer::Expiry, self.config.sweep_interval())];
+        let mut timers = vec![TimerOp::Set(Timer::Expiry, self.next_sweep())];
         for (id, transaction) in &self.by_id {
-            if self.spans_unclean_election(transaction) {
+            let is_doomed = self.spans_unclean_election(transaction);
+            if is_doomed && records.len() >= ABORTS_MAX {
+                timers.push(TimerOp::Set(
+                    Timer::Timeout(id.clone(), transaction.start),
+                    semel_model::Millis(0),
+                ));
+            } else if is_doomed {
                 records.push(Record::Put {
                     id: id.clone(),
                     transaction: Arc::new(transaction.aborted(ctx.now)),
                 });
             } else if transaction.state == State::Ongoing {
                 timers.extend(timeout_of(ctx, id, transaction));
+            } else if self.may_commit_another(transaction) {
+                records.push(Record::Removed { id: id.clone() });
             } else if transaction.state.is_prepared() && transaction.partitions.is_empty() {
                 records.push(Record::Put {
                     id: id.clone(),
@@ -375,6 +385,12 @@ impl Transactions {
         }
         let mut outcome = Outcome::write(records, Reply::Done);
         outcome.timers = timers;
+        let is_removed = |id| self.by_id.get(id).is_some_and(|known| self.may_commit_another(known));
+        for wait in
+            self.waiting.iter().filter(|(id, _)| is_removed(*id)).flat_map(|(_, waiting)| waiting.iter())
+        {
+            outcome = outcome.waking(wait.clone(), Reply::AskAgain);
+        }
         outcome
     }
 

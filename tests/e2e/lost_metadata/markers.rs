@@ -218,7 +218,11 @@ fn an_unclean_election_of_its_partition_or_its_coordinators_log_aborts_an_open_t
         cluster.start_broker(2)?;
         await_output(&cluster, "cluster health", "election_needed")?;
         cluster.semel(60, &["topic", "elect-leaders", topic, "--unclean"])?.ok()?;
-        await_output(&cluster, "txn describe x", "Complete")?;
+        if topic == "t" {
+            await_output(&cluster, "txn describe x", "Complete")?;
+        } else {
+            await_output(&cluster, "txn list", "[]")?;
+        }
         insist(&cluster, 0, refusal, |client| Ok(client.end(3, "x", producer, true)?.0))?;
         insist(&cluster, 0, refusal, |client| client.add_partition("y", late, "t", 0))?;
         let next = Client::open(cluster.kafka())?.init_transactions("y")?;

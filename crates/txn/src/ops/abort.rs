@@ -11,7 +11,7 @@ use crate::{
     machine::{Reply, Transactions},
     ops::end::no_timeout,
     record::Record,
-    transaction::{NO_TIMEOUT, State, Transaction, TransactionalId},
+    transaction::{NO_TIMEOUT, State, Transaction, TransactionVersion, TransactionalId},
 };
 
 /// Aborts what a transactional id has open; its producer is fenced.
@@ -56,6 +56,12 @@ impl Transactions {
                     && Some(partition.index) == self.shard
                     && partition.topic.as_str() == CoordinatorKind::Transaction.topic()
             })
+    }
+
+    /// Whether a commit's markers may have been written long ago, and would now commit a later transaction of the same epoch.
+    pub(crate) fn may_commit_another(&self, transaction: &Transaction) -> bool {
+        (transaction.state, transaction.version) == (State::PrepareCommit, TransactionVersion::V0)
+            && self.may_be_outdated(transaction)
     }
 
     /// Aborts a transaction whose time is over. The timer may be of an earlier one, with another `start`.

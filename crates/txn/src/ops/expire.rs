@@ -12,18 +12,29 @@ use crate::{
 const BATCH_MAX: usize = 1000;
 
 impl Transactions {
+    /// Outdated ids go soon: only the metadata knows of the election, and a restore would forget it.
+    pub(crate) fn next_sweep(&self) -> Millis {
+        if self.by_id.values().any(|known| self.may_be_outdated(known)) {
+            Millis(500)
+        } else {
+            self.config.sweep_interval()
+        }
+    }
+
     /// Removes expired ids, and looks again later.
     pub(crate) fn expire(&self, ctx: &Ctx) -> Outcome<Self> {
         let expired: Vec<_> = self
             .by_id
             .iter()
             .filter(|(_, known)| {
-                !known.state.is_open() && ctx.now.since(known.last_update) >= self.config.expiration
+                !known.state.is_open()
+                    && (ctx.now.since(known.last_update) >= self.config.expiration
+                        || self.may_be_outdated(known))
             })
             .take(BATCH_MAX)
             .map(|(id, _)| Record::Removed { id: id.clone() })
             .collect();
-        let next = if expired.len() == BATCH_MAX { Millis(0) } else { self.config.sweep_interval() };
+        let next = if expired.len() == BATCH_MAX { Millis(0) } else { self.next_sweep() };
         Outcome::write(expired, Reply::Done).timing(TimerOp::Set(Timer::Expiry, next))
     }
 }
