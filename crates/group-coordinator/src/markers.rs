@@ -62,6 +62,9 @@ async fn end<S: Shards>(
     };
     // Two clocks are compared, so only where the marker can be lost.
     let last_abort = last_abort.and_then(|abort| {
+        if marker.transaction_start == 0 {
+            return Some(Timestamp(abort.time_ms));
+        }
         let image = front.shards().image();
         let topic = image.topic_by_name(CoordinatorKind::Group.topic())?.id;
         let recovery = image.recovery(TopicPartition { topic, partition: PartitionIndex(partition) })?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use semel_broker_replicas::{Coordinated, Ending, Failure, Partition, Written};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
-use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use semel_partition::{Lease, TransactionVersion};
 use semel_proto::internal::v1::{WriteMarkersRequest, write_markers_request};
 use semel_record::{Batches, Outcome};
@@ -49,7 +49,7 @@ impl Records {
             return Err(Failure::new(ErrorCode::InvalidProducerEpoch, "no producer has a negative epoch"));
         }
         match CoordinatorKind::of_topic(topic) {
-            Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending).await,
+            Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending, None).await,
             // No user's transaction is in there.
             Some(CoordinatorKind::Transaction) => Err(Failure::new(
                 ErrorCode::InvalidTopicException,
@@ -95,7 +95,9 @@ impl Records {
     ) -> Result<(), Failure> {
         self.access.require_on_cluster(context, Operation::Alter)?;
         let partition = self.hosted(TopicRef::Name(CoordinatorKind::Group.topic()), index)?;
-        self.end_in_group(context, index, &partition.hanging_abort(producer_id, open_from)?).await?;
+        let found_at = Some(self.clock.now());
+        self.end_in_group(context, index, &partition.hanging_abort(producer_id, open_from)?, found_at)
+            .await?;
         context.audit("abort_transaction", format_args!("producer {producer_id} in {}", partition.name()));
         Ok(())
     }
@@ -146,7 +148,10 @@ impl Records {
         context: &RequestContext,
         index: i32,
         ending: &Ending,
+        found_at: Option<Timestamp>,
     ) -> Result<(), Failure> {
+        let found = found_at
+            .map(|time| write_markers_request::LastAbort { time_ms: time.get(), ..Default::default() });
         let kind = CoordinatorKind::Group;
         let image = self.membership.metadata.image();
         let topic = image.topic_by_name(kind.topic()).ok_or_else(|| Failure::unknown_topic(kind.topic()))?;
@@ -161,6 +166,7 @@ impl Records {
                 topics: vec![write_markers_request::TopicPartitions {
                     topic_id: topic.id.to_bytes().to_vec().into(),
                     partitions: vec![index],
+                    last_aborts: found.map(|found| (index, found)).into_iter().collect(),
                     ..Default::default()
                 }],
             }],

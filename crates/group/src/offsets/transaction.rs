@@ -190,7 +190,12 @@ impl Group {
                 || producer_epoch.0
                     > open.producer_epoch.0.saturating_add(i16::from(transaction_version >= 2))
         };
-        // An operator's marker tells no start, and is written as it is.
+        // An operator's marker tells no start. It is written as it is, unless the transaction that it was meant for has ended.
+        if let (Timestamp(0), Some(found_at)) = (transaction_start, request.last_abort)
+            && self.offsets.open.get(&producer_id).is_some_and(|open| !open.began_by(found_at))
+        {
+            return Err(Error::InvalidTxnState);
+        }
         let open = self.offsets.open.get(&producer_id).filter(|_| transaction_start > Timestamp(0));
         let committed = committed && !open.is_some_and(has_lost_marker);
         // Written also if nothing is open here: an owner that has lost this shard without knowing it has not seen the

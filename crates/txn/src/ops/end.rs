@@ -38,6 +38,12 @@ impl Transactions {
     /// Errors: [`Error::InvalidProducerIdMapping`], [`Error::ProducerFenced`], [`Error::InvalidTxnState`],
     /// [`Error::ProducerIdNeeded`], [`Error::ConcurrentTransactions`].
     pub(crate) fn end(&self, ctx: &Ctx, request: EndTransaction) -> Result<Outcome<Self>, Error> {
+        if request.commit
+            && self.by_id.get(&request.id).is_some_and(|known| self.spans_unclean_election(known))
+        {
+            // Its timer is about to abort it.
+            return Err(Error::ConcurrentTransactions(request.id));
+        }
         match request.version {
             TransactionVersion::V0 => self.end_older(ctx, &request),
             TransactionVersion::V2 => self.end_newer(ctx, &request),
