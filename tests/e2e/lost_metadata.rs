@@ -60,6 +60,20 @@ fn restore(cluster: &mut Cluster, log: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Kills every node, and starts all again with metadata that is made from these log directories.
+fn rebuild(cluster: &mut Cluster, dirs: &[&str]) -> Result<()> {
+    let nodes = cluster.nodes();
+    // One that is down already stays so.
+    nodes.iter().for_each(|node| _ = cluster.kill_node(*node));
+    fs::remove_dir_all(cluster.path("c1"))?;
+    let mut import = Command::new(binary("semel")?);
+    import.arg("import").args(dirs.iter().map(|name| cluster.path(name)));
+    import.args(["--in-place", "--to"]).arg(cluster.path("rebuilt"));
+    tools::run(import, None, LIMIT)?.ok()?;
+    fs::rename(cluster.path("rebuilt/controller"), cluster.path("c1"))?;
+    cluster.start_nodes(&nodes)
+}
+
 fn recover(cluster: &Cluster, id: usize, more: &[&str]) -> Result<tools::Output> {
     let mut command = Command::new(binary("semel-controller")?);
     command.args(["--recover", "--node-id", &id.to_string(), "--data"]).arg(cluster.path(&format!("c{id}")));

@@ -33,7 +33,7 @@ use semel_broker_membership::{LiveSettings, Membership, MetadataCache, Registrat
 use semel_env::{Clock, Entropy, RealDisk};
 use semel_kafka_wire::ErrorCode;
 use semel_log::{LogDir, LogDirError, Opened, PartitionName};
-use semel_metadata::{ClusterImage, Topic, retention::Retentions};
+use semel_metadata::{ClusterImage, Topic, recovery::ForcedElections, retention::Retentions};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use self::{hosted::Hosted, keys::KeyIndexes};
@@ -99,6 +99,7 @@ pub struct Partitions {
     /// When the directories' own files were last looked through, on the monotonic clock.
     swept_at: Mutex<Option<Duration>>,
     retentions: Mutex<Retentions>,
+    elections: Mutex<ForcedElections>,
     batch_bytes_max: AtomicUsize,
     /// Whether a topic here has had `semel.durability=interval` since the start.
     pub(crate) syncs_by_time: AtomicBool,
@@ -147,9 +148,12 @@ impl Partitions {
         let attention = Arc::new(Attention::default());
         let mut found = BTreeMap::new();
         let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
+        let mut elections = ForcedElections::default();
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
             dir.note_syncs();
-            retentions.merge(&dir.retention().unwrap_or_default());
+            let remembered = dir.retention().unwrap_or_default();
+            retentions.merge(&remembered);
+            elections.merge(&remembered);
             let health = Arc::new(DiskMonitor::default());
             let flusher =
                 Flusher::start(number, dir.journal().clone(), health.clone(), parts.metrics.clone())?;
@@ -194,6 +198,7 @@ impl Partitions {
             damaged: AtomicUsize::new(0),
             swept_at: Mutex::default(),
             retentions: Mutex::new(retentions),
+            elections: Mutex::new(elections),
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),
         })

@@ -1,5 +1,5 @@
 //! After a recovery of the metadata, tells the controllers which logs this broker holds besides those assigned to it, and
-//! which topic settings it knows better.
+//! which topic settings and unclean elections it knows better.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_proto::{
     internal::v1::{
         ReportInventoryRequest,
-        report_inventory_request::{Log, Setting},
+        report_inventory_request::{Election, Log, Setting},
     },
     metadata::topic_id_bytes,
 };
@@ -51,12 +51,21 @@ async fn send(
         );
         settings.push(Setting { topic_id: topic_id_bytes(topic), name: name.to_owned(), value });
     }
+    let elections = (partitions.forced_elections().iter())
+        .map(|(id, (epoch, time))| Election {
+            topic_id: topic_id_bytes(id.topic),
+            partition: id.partition.get(),
+            forced_epoch: epoch.get(),
+            forced_at_ms: time.get(),
+        })
+        .collect();
     let logs = tokio::task::spawn_blocking(move || partitions.unassigned_logs(&image)).await??;
     let request = ReportInventoryRequest {
         broker_id: membership.id.get(),
         broker_epoch: membership.registration.epoch().get(),
         restore_index,
         settings,
+        elections,
         logs: logs
             .iter()
             .map(|(id, kind)| Log {

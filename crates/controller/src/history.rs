@@ -7,8 +7,9 @@ use semel_control::{
 use semel_metadata::{
     CoordinatorKind,
     history::{Lineage, Seen, lineage},
+    recovery::ForcedElections,
 };
-use semel_model::{BrokerEpoch, BrokerId, MetadataIndex};
+use semel_model::{BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, Timestamp};
 use semel_proto::internal::v1::{
     self as pb, check_history_response::Lineage as Verdict, history_service_server::HistoryService,
 };
@@ -64,7 +65,13 @@ impl HistoryService for ControllerRpc {
         let lacking = request.logs.iter().filter_map(|log| {
             Some((CoordinatorKind::of_topic(&log.topic_name)?, partition_id(&log.topic_id, 0).ok()?.topic))
         });
+        let mut elections = ForcedElections::default();
+        for one in &request.elections {
+            let id = partition_id(&one.topic_id, one.partition).map_err(malformed)?;
+            elections.insert(id, (LeaderEpoch(one.forced_epoch), Timestamp(one.forced_at_ms)));
+        }
         let inventory = ReportInventory {
+            elections,
             coordinator_topics: lacking.collect(),
             settings: settings.collect::<Result<_, Status>>()?,
             broker: BrokerId(request.broker_id),

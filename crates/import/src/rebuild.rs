@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use semel_metadata::{ConfigResource, CoordinatorKind, Record};
+use semel_env::RealDisk;
+use semel_metadata::{ConfigResource, CoordinatorKind, Record, recovery::ForcedElections};
 use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::{
@@ -44,6 +45,9 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             }
         }
     }
+    let mut elections = ForcedElections::default();
+    source.dirs.iter().filter_map(|dir| dir.retention(&RealDisk)).for_each(|text| elections.merge(&text));
+    elections.missing_in(&plan.image()).iter().for_each(|record| plan.push(record));
     plan.notes.push(
         "logs do not tell settings, users or quotas: set them again, first of all cleanup.policy and min.insync.replicas".to_owned(),
     );

@@ -12,7 +12,7 @@
 //! <log dir>/semel-checkpoint-0  semel-checkpoint-1   what the files above are rebuilt from   manifest
 //! <log dir>/semel-synced                             what was synced since those          synced
 //! <log dir>/semel-ends                               what the logs had that are set aside   log_dir::ends
-//! <log dir>/semel-retention                          the settings by which logs lose records   metadata_checkpoint
+//! <log dir>/semel-retention                          retention settings, unclean elections     metadata_checkpoint
 //! <log dir>/<topic>-<partition>.<id>.<time>-truncated/   what an unclean election cut off   cut_off
 //! <log dir>/semel-journal-0  semel-journal-1         only while in use, or after a crash   Journal
 //! <log dir>/<topic>-<partition>.awaited              only while that log is to move here   relocate

@@ -14,8 +14,8 @@ use crate::{
     error::{Doing, StorageError},
 };
 
-/// The topic settings by which records are removed.
-const RETENTION: &str = "semel-retention";
+/// The topic settings by which records are removed, and the unclean elections.
+pub(crate) const RETENTION: &str = "semel-retention";
 
 impl<D: Disk> LogDir<D> {
     /// Writes [`RETENTION`] in one step, unless it has this text.

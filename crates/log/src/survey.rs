@@ -93,6 +93,13 @@ impl Survey {
         Ok(survey)
     }
 
+    /// As [`LogDir::retention`](crate::LogDir::retention).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retention<D: Disk>(&self, disk: &D) -> Option<String> {
+        checkpoint::read_checked(disk, &self.path.join(crate::metadata_checkpoint::RETENTION))
+    }
+
     /// Whether a file of one of its partitions must be built again, and so need not be copied: after a crash Kafka's indexes may
     /// lack entries and have room for more, and it leaves Semel's seals stale.
     #[must_use]

@@ -293,9 +293,13 @@ impl ClusterImage {
             || state.replicas.iter().any(|broker| !restore.has_broker(*broker));
         let waits_for_all = may_have_moved || !self.log_reports(id).any(|(_, report)| report.has_timed_out);
         unreported.retain(|broker| restore.has_broker(*broker));
-        let others =
-            restore.brokers.difference(&restore.inventoried).filter(|one| !state.replicas.contains(one));
-        unreported.extend(others.filter(|broker| waits_for_all || self.is_alive(**broker)));
+        // A replica's inventory may tell of an unclean election, which the new leader and the coordinators must know first.
+        for broker in restore.brokers.difference(&restore.inventoried) {
+            let is_awaited = self.is_alive(*broker) || waits_for_all && !state.replicas.contains(broker);
+            if is_awaited && !unreported.contains(broker) {
+                unreported.push(*broker);
+            }
+        }
         // It may lie in a directory that nobody has seen.
         if self.log_reports(id).all(is_empty) {
             let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();

@@ -173,8 +173,7 @@ impl Replica {
             {
                 context.verification = TransactionVerification::NotNeeded;
             }
-            let before = self.doubted_before.max(self.markers_lost_at);
-            let mut doubted = self.transactions.open().take_while(|(first, _)| *first < before);
+            let mut doubted = self.transactions.open().take_while(|(first, _)| *first < self.doubted_before);
             // A later epoch is refused only after its verification, which has its coordinator send the abort marker here.
             if doubted.any(|(_, producer_id)| producer_id == header.producer_id)
                 && self.producers.epoch_of(header.producer_id) == Some(header.producer_epoch)

@@ -93,8 +93,6 @@ pub struct Replica {
     pub(crate) transactions: Transactions,
     /// See [`Replica::doubt_open_transactions`].
     pub(crate) doubted_before: Offset,
-    /// See [`Replica::may_lack_markers_at`].
-    pub(crate) markers_lost_at: Offset,
     /// See [`Replica::mark_broken`].
     pub(crate) broken: Option<BrokenInvariant>,
     /// See [`Replica::set_monotonic`].
@@ -130,7 +128,6 @@ impl Replica {
             producers: ProducerTable::default(),
             transactions: Transactions::default(),
             doubted_before: Offset::ZERO,
-            markers_lost_at: Offset::ZERO,
             broken: None,
             monotonic: None,
         };
@@ -182,12 +179,6 @@ impl Replica {
     #[doc(hidden)]
     pub fn doubt_transactions_before(&mut self, offset: Offset) {
         self.doubted_before = self.doubted_before.max(offset);
-    }
-
-    /// An election has given up what followed `offset`. The transactions that are open there take no more batches.
-    #[doc(hidden)]
-    pub const fn may_lack_markers_at(&mut self, offset: Offset) {
-        self.markers_lost_at = offset;
     }
 
     /// Other settings from now on; `Some` if the high watermark moved with them.

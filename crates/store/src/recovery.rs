@@ -55,11 +55,8 @@ impl<D: Disk> Store<D> {
             let since = self.log.leader_epochs().iter().find(|entry| entry.leader_epoch >= epoch);
             since.map_or(self.log.log_end_offset(), |entry| entry.start_offset)
         };
-        if let Some(epoch) = recovery.forced_epoch {
-            self.replica.may_lack_markers_at(start_of(epoch));
-        }
         let unsynced = recovery.unclean_epoch.filter(|_| self.replica.completeness == Completeness::Unsynced);
-        if let Some(epoch) = unsynced.max(recovery.unverified_epoch) {
+        if let Some(epoch) = unsynced.max(recovery.unverified_epoch).max(recovery.forced_epoch) {
             self.replica.doubt_transactions_before(start_of(epoch));
         }
     }

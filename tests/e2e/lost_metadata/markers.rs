@@ -10,7 +10,7 @@ use semel_tests::typed::Client;
 use semel_tests::wire::LIMIT;
 use semel_tests::{clock, wait};
 
-use super::{recover, restore};
+use super::{rebuild, recover, restore};
 use crate::group_protocol::{commit_in, fetch_offset};
 
 fn semel(cluster: &Cluster, words: &str) -> Result<String> {
@@ -275,5 +275,41 @@ fn a_producer_of_the_newer_protocol_ends_its_unmarked_transaction_by_an_abort() 
     // The controller might have been started on a backup.
     let topic: serde_json::Value = serde_json::from_str(&semel(&cluster, "topic describe t")?)?;
     ensure!(topic[0]["partitions"][0]["leader_epoch"].as_i64() > Some(1000), "{topic}");
+    Ok(())
+}
+
+#[test]
+fn an_unclean_election_that_no_coordinator_has_seen_outlasts_the_metadata() -> Result<()> {
+    const STATE: &str = "__transaction_state";
+    for has_backup in [true, false] {
+        let (mut cluster, producer) = start()?;
+        cluster.create_topic("t", 1, 1)?;
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
+        let backup = cluster.path("backup.log");
+        fs::copy(cluster.path("c1/raft.log"), &backup)?;
+        leave_to_broker_2(&mut cluster, STATE)?;
+        insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, false)?.0))?;
+        let coordinator = Node::Coordinator(0);
+        cluster.kill_node(coordinator)?;
+        cluster.stop_broker(1)?;
+        cluster.start_broker(2)?;
+        await_output(&cluster, "cluster health", "election_needed")?;
+        cluster
+            .semel(60, &["topic", "alter", STATE, "--set", "unclean.leader.election.enable=true", "--yes"])?
+            .ok()?;
+        await_output(&cluster, "consume __transaction_state --from beginning -e", "offset")?;
+        cluster.start_broker(1)?;
+        cluster.await_in_sync(STATE, 2)?;
+        if has_backup {
+            restore(&mut cluster, &backup)?;
+            recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+            cluster.start_nodes(&[Node::Controller(0), coordinator])?;
+        } else {
+            rebuild(&mut cluster, &["b1", "b2", "b3"])?;
+        }
+        insist(&cluster, 0, ErrorCode::InvalidProducerIdMapping, |client| {
+            Ok(client.end(3, "x", producer, true)?.0)
+        })?;
+    }
     Ok(())
 }

@@ -243,15 +243,7 @@ fn a_broker_that_was_unregistered_after_the_backup_is_not_waited_for() -> Result
 fn metadata_is_rebuilt_from_the_logs_after_partitions_have_moved() -> Result<()> {
     let (mut cluster, load) = busy_cluster(1)?;
     make_history(&mut cluster, &load)?;
-    let nodes = cluster.nodes();
-    nodes.iter().try_for_each(|node| cluster.kill_node(*node))?;
-    fs::remove_dir_all(cluster.path("c1"))?;
-    let mut import = Command::new(binary("semel")?);
-    import.arg("import").args(["b1", "b2", "b3", "b4"].map(|name| cluster.path(name)));
-    import.args(["--in-place", "--to"]).arg(cluster.path("rebuilt"));
-    tools::run(import, None, LIMIT)?.ok()?;
-    fs::rename(cluster.path("rebuilt/controller"), cluster.path("c1"))?;
-    cluster.start_nodes(&nodes)?;
+    super::rebuild(&mut cluster, &["b1", "b2", "b3", "b4"])?;
     check_history(&cluster, load)
 }
 

@@ -49,6 +49,7 @@ impl Partitions {
             to_reconfigure.extend(self.all().iter().map(|partition| partition.id.topic));
         }
         let changes = changes_between(before, after);
+        self.store_elections(&changes, after);
         let steps = {
             let hosted = self.hosted.load();
             steps(self.me, &changes, after, |first| hosted.starting_at(first).map(|partition| partition.id))

@@ -1,10 +1,11 @@
-//! The topic settings that are in force here, also while restored metadata has yet to learn them: see [`semel_metadata::retention`].
+//! What restored metadata has yet to learn: the [topic settings that are in force](semel_metadata::retention), and [`ForcedElections`].
 
 use std::sync::atomic::Ordering;
 
 use semel_metadata::{
-    ClusterImage, Topic,
+    Change, ClusterImage, Topic,
     config::{Effective, resolve_topic},
+    recovery::ForcedElections,
 };
 use semel_model::{TopicId, causes::one_line};
 
@@ -44,18 +45,48 @@ impl Partitions {
         lost
     }
 
+    /// The unclean elections that this broker has heard of.
+    #[doc(hidden)]
+    pub fn forced_elections(&self) -> ForcedElections {
+        self.elections.lock().clone()
+    }
+
+    /// Stores the unclean elections among `changes`, before a replica here acts on them.
+    pub(super) fn store_elections(&self, changes: &[Change], image: &ClusterImage) {
+        let is_new = |id| self.elections.lock().note(id, image);
+        let has_new = changes.iter().any(|change| match change {
+            Change::Partition(id) => is_new(*id),
+            Change::TopicCreated(id) => {
+                image.topic(*id).is_some_and(|topic| topic.iter().any(|(id, _)| is_new(id)))
+            }
+            _ => false,
+        });
+        for directory in self.directories.iter().filter(|directory| has_new && !directory.dir.has_failed()) {
+            let _only_writer = directory.checkpoints.lock();
+            self.store_remembered(directory, image);
+        }
+    }
+
     pub(super) fn store_retentions(&self, directory: &Directory) {
         let image = self.metadata.image();
-        if !image.has_recoveries() || !self.is_up_to_date.load(Ordering::Relaxed) {
-            return;
+        if image.has_recoveries() && self.is_up_to_date.load(Ordering::Relaxed) {
+            self.store_remembered(directory, &image);
         }
+    }
+
+    fn store_remembered(&self, directory: &Directory, image: &ClusterImage) {
         let text = {
             let mut retentions = self.retentions.lock();
             retentions.retain(|topic| !image.was_deleted(topic));
-            retentions.to_string()
+            let mut elections = self.elections.lock();
+            elections.note_all(image);
+            format!("{retentions}{elections}")
         };
         if let Err(error) = directory.reserve().cover(|| directory.dir.write_retention(&text)) {
-            tracing::warn!(error = one_line(&error), "cannot store the topics' retention settings");
+            tracing::warn!(
+                error = one_line(&error),
+                "cannot store the topics' retention settings and unclean elections"
+            );
         }
     }
 }

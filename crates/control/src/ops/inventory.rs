@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_metadata::{
     Broker, ClusterImage, ConfigResource, CoordinatorKind, Partition, Record, RegisterBroker, Topic,
-    history::Restore, retention::keeps_more,
+    history::Restore, recovery::ForcedElections, retention::keeps_more,
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, MetadataIndex, PartitionEpoch, PartitionIndex, TopicId, TopicName,
@@ -38,6 +38,8 @@ pub struct ReportInventory {
     pub coordinator_topics: BTreeMap<CoordinatorKind, TopicId>,
     /// The names and values of [topic settings that were lost](semel_metadata::retention).
     pub settings: Vec<(TopicId, String, String)>,
+    /// The unclean elections that it has heard of.
+    pub elections: ForcedElections,
 }
 
 impl Control {
@@ -75,6 +77,13 @@ impl Control {
             }
             for (topic, name, value) in &request.settings {
                 set_again(&mut changes, *topic, name, value);
+            }
+            if self.image.has_recoveries() {
+                request
+                    .elections
+                    .missing_in(changes.image())
+                    .into_iter()
+                    .for_each(|record| changes.push(record));
             }
             restore.inventoried.insert(broker);
             changes.push(Record::Restore(restore));

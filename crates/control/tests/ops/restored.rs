@@ -69,6 +69,7 @@ fn reports(bench: &mut Bench, id: i32, unassigned: &[i32], end: Option<i64>) {
         logs,
         settings: Vec::new(),
         coordinator_topics: [].into(),
+        elections: Default::default(),
     };
     bench.ask(Request::ReportInventory(inventory)).unwrap();
     let Some(end) = end.map(Offset) else { return };

@@ -5,6 +5,7 @@
 //! it, and tools show it. An election that may lose records is recorded, and only that lets a follower truncate committed ones.
 
 mod assess;
+mod forced;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +18,10 @@ use semel_model::{
     BrokerEpoch, BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition,
 };
 
-pub use self::assess::{Assessment, Verdict, assess, assess_state};
+pub use self::{
+    assess::{Assessment, Verdict, assess, assess_state},
+    forced::ForcedElections,
+};
 use crate::{ClusterImage, Partition, version};
 
 /// The most leader epochs in a [`ReplicaLog`].

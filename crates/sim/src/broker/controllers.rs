@@ -130,6 +130,7 @@ impl Running {
                 logs: [].into(),
                 settings: Vec::new(),
                 coordinator_topics: [].into(),
+                elections: Default::default(),
             };
             self.controllers.ask(Request::ReportInventory(inventory), world);
         }

@@ -12,7 +12,7 @@ use crate::{
 const BATCH_MAX: usize = 1000;
 
 impl Transactions {
-    /// Outdated ids go soon: only the metadata knows of the election, and a restore would forget it.
+    /// Outdated ids go soon: the log then no longer depends on what the metadata knows of the election.
     pub(crate) fn next_sweep(&self) -> Millis {
         if self.by_id.values().any(|known| self.may_be_outdated(known)) {
             Millis(500)
