@@ -1,0 +1,1 @@
+"""The parts of scripts/tables. Start with `model`, then read `history` and `checks`."""

@@ -1,0 +1,93 @@
+"""What operators and failures do in a history, always while transactions are open."""
+import random
+
+from . import topics
+from .client import attempts
+from .model import Log
+from .servers import SETTINGS
+from .workload import Workload
+
+
+def kill_broker(work: Workload) -> None:
+    work.servers.kill_one(random.Random(work.draw.random()))
+    work.servers.start()
+
+
+def kill_all(work: Workload) -> None:
+    work.servers.kill()
+    work.servers.start()
+
+
+def reload_coordinators(work: Workload) -> None:
+    work.servers.kill_coordinators()
+    work.servers.start()
+
+
+def expire_transactional_ids(work: Workload) -> None:
+    """The only way to tombstones in the topic of transactions. Ids with an open transaction must stay."""
+    work.servers.kill()
+    work.servers.start(SETTINGS | {"transactional.id.expiration.ms": 1})
+    work.producers = [producer for producer in work.producers if producer.pending]
+    for _ in attempts("idle transactional ids to expire"):
+        if len(work.checker.describe(work.transactional_ids)) <= len(work.producers):
+            break
+    kill_all(work)
+    work.slow, *work.active = (producer if producer.pending else work.new_producer() for producer in [work.slow, *work.active])
+
+
+def delete_records(work: Workload) -> None:
+    for log in work.logs:
+        if "delete" in topics.POLICIES[log.topic]:
+            topics.delete_records(work.client, log, max(0, log.end() - work.draw.randrange(20)))
+
+
+def recreate_topic(work: Workload) -> None:
+    delete_topic(work)
+    work.logs += topics.create(work.client, "recreated", 1)
+
+
+def restore_topic(work: Workload) -> None:
+    delete_topic(work)
+    restore(work, work.draw.choice(work.deleted))
+
+
+def replace_topic(work: Workload) -> None:
+    """The same producers have written to both topics, some in one transaction and some in two."""
+    recreate_topic(work)
+    earlier = work.deleted[-1]
+    withdraw(work)
+    restore(work, earlier, "--replace")
+
+
+def delete_topic(work: Workload) -> None:
+    withdraw(work)
+    topics.delete(work.client, "recreated")
+    for producer in work.draw.sample(work.active, 2):
+        work.end(producer)
+
+
+def withdraw(work: Workload) -> None:
+    """Opens transactions in the topic, and deletes it in the model."""
+    log = next(log for log in work.logs if log.topic == "recreated")
+    for producer in work.active:
+        work.write(producer, log)
+    # This waits for markers. One that raced with the deletion could arrive or not.
+    work.check()
+    log.is_deleted = True
+    work.logs.remove(log)
+    work.deleted.append(log)
+
+
+def restore(work: Workload, log: Log, *flags: str) -> None:
+    work.check()
+    work.servers.restore(log, *flags)
+    topics.await_id(work.client, log.topic, log.topic_id)
+    log.is_deleted = False
+    work.deleted.remove(log)
+    work.logs.append(log)
+    # The abort may wait for the producer's present transaction, if that has a topic of the same name.
+    busy = {producer.transactional_id for producer in work.producers if any(other.topic == log.topic for other in producer.pending)}
+    log.unmarked = {owner: offset for owner, offset in log.unmarked.items() if owner in busy}
+    for producer in work.producers:
+        if log in producer.pending or producer.transactional_id in log.unmarked:
+            producer.barred.add(log)

@@ -1,0 +1,64 @@
+"""What readers must get: a list of everything that was written, and the dict that it folds to. Nothing here is ever compacted."""
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
+from uuid import UUID
+
+
+class CheckError(Exception):
+    """A server has done what the model does not allow."""
+
+
+class Record(NamedTuple):
+    """A value of None is a tombstone."""
+
+    offset: int
+    key: str
+    value: str | None
+
+
+@dataclass
+class Write:
+    record: Record
+    outcome: Literal["open", "committed", "aborted"]
+    timestamp_ms: int = 0
+
+
+@dataclass(eq=False)
+class Log:
+    """A partition of one topic id. A topic that is created again has new logs."""
+
+    topic: str
+    index: int = 0
+    topic_id: UUID | None = None
+    writes: list[Write] = field(default_factory=list)
+    # The highest log start offset that was seen, and the highest that DeleteRecords has asked for.
+    start: int = 0
+    deleted_to: int = 0
+    is_deleted: bool = False
+    # By transactional id, the first offset of a transaction that ended while the topic was deleted, and that may still lack its marker.
+    unmarked: dict[str | None, int] = field(default_factory=dict)
+
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.index}"
+
+    def end(self) -> int:
+        return self.writes[-1].record.offset + 1 if self.writes else 0
+
+    def first_open(self) -> int | None:
+        return next((write.record.offset for write in self.writes if write.outcome == "open"), None)
+
+    def committed(self, below: int) -> list[Record]:
+        return [write.record for write in self.writes if write.outcome == "committed" and self.start <= write.record.offset < below]
+
+
+def table(records: Iterable[Record]) -> dict[str, str]:
+    last = {record.key: record.value for record in records}
+    return {key: value for key, value in last.items() if value is not None}
+
+
+def compare(what: str, found: Mapping[str, object], expected: Mapping[str, object]) -> None:
+    wrong = [f"{key} is {found.get(key, 'absent')}, not {expected.get(key, 'absent')}"
+             for key in sorted({*found, *expected}) if found.get(key) != expected.get(key)]
+    if wrong:
+        raise CheckError(f"{what} differs from the model in {len(wrong)} keys: {'; '.join(wrong[:4])}")
