@@ -57,6 +57,12 @@ def replace_topic(work: Workload) -> None:
     earlier = work.deleted[-1]
     withdraw(work)
     restore(work, earlier, "--replace")
+    work.check()
+    # These commits must not take along the records of the producers' earlier transactions.
+    for producer in work.active:
+        work.counts["commits"] += bool(producer.pending)
+        producer.end(commit=True)
+    work.check()
 
 
 def delete_topic(work: Workload) -> None:

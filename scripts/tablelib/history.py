@@ -29,6 +29,9 @@ def run(servers: Servers, seed: int, is_short: bool) -> list[str]:
             for _ in range(STEPS_PER_ROUND):
                 work.step()
             if event:
+                if not servers.is_semel:
+                    # This waits for markers. Killed between EndTxn and them, Kafka sometimes leaves the transaction open.
+                    work.check()
                 event(work)
             await_pass(work)
             work.check()
