@@ -100,6 +100,8 @@ pub struct Partitions {
     swept_at: Mutex<Option<Duration>>,
     retentions: Mutex<Retentions>,
     elections: Mutex<ForcedElections>,
+    /// A directory that was in use had lost its copy of both at the start.
+    has_forgotten: bool,
     batch_bytes_max: AtomicUsize,
     /// Whether a topic here has had `semel.durability=interval` since the start.
     pub(crate) syncs_by_time: AtomicBool,
@@ -148,10 +150,12 @@ impl Partitions {
         let attention = Arc::new(Attention::default());
         let mut found = BTreeMap::new();
         let (mut directories, mut retentions) = (Vec::new(), Retentions::default());
-        let mut elections = ForcedElections::default();
+        let (mut elections, mut has_forgotten) = (ForcedElections::default(), false);
         for (number, (dir, opened)) in parts.directories.into_iter().enumerate() {
             dir.note_syncs();
-            let remembered = dir.retention().unwrap_or_default();
+            let remembered = dir.retention();
+            has_forgotten |= remembered.is_none() && dir.metadata_index().is_some();
+            let remembered = remembered.unwrap_or_default();
             retentions.merge(&remembered);
             elections.merge(&remembered);
             let health = Arc::new(DiskMonitor::default());
@@ -199,6 +203,7 @@ impl Partitions {
             swept_at: Mutex::default(),
             retentions: Mutex::new(retentions),
             elections: Mutex::new(elections),
+            has_forgotten,
             batch_bytes_max: AtomicUsize::new(0),
             syncs_by_time: AtomicBool::new(false),
         })

@@ -24,6 +24,8 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         topics.entry(&replica.at.name.topic).or_default().push(replica);
     }
     let brokers: Vec<BrokerId> = source.brokers().into_iter().collect();
+    let mut elections = ForcedElections::default();
+    source.dirs.iter().filter_map(|dir| dir.retention(&RealDisk)).for_each(|text| elections.merge(&text));
     for (name, replicas) in topics {
         let id = topic_id(&replicas)?;
         ensure!(
@@ -31,7 +33,7 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             "{name} has the id of another topic: was a directory copied or renamed?"
         );
         plan.push(&Record::TopicCreated { name: name.clone(), id });
-        let count = add_partitions(id, name, &replicas, &brokers, plan)?;
+        let count = add_partitions(id, name, &replicas, &brokers, &elections, plan)?;
         if CoordinatorKind::of_topic(name.as_str()).is_some() {
             for (key, value) in [("cleanup.policy", "compact"), ("segment.bytes", "104857600")] {
                 let resource = ConfigResource::Topic(name.clone());
@@ -45,9 +47,13 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             }
         }
     }
-    let mut elections = ForcedElections::default();
-    source.dirs.iter().filter_map(|dir| dir.retention(&RealDisk)).for_each(|text| elections.merge(&text));
-    elections.missing_in(&plan.image()).iter().for_each(|record| plan.push(record));
+    for mut record in elections.missing_in(&plan.image()) {
+        // A replica that has been down since gives up what the election did.
+        if let Record::PartitionRecovery { recovery, .. } = &mut record {
+            recovery.unclean_epoch = recovery.forced_epoch;
+        }
+        plan.push(&record);
+    }
     plan.notes.push(
         "logs do not tell settings, users or quotas: set them again, first of all cleanup.policy and min.insync.replicas".to_owned(),
     );
@@ -84,6 +90,7 @@ fn add_partitions(
     name: &TopicName,
     replicas: &[&Replica],
     brokers: &[BrokerId],
+    elections: &ForcedElections,
     plan: &mut Plan,
 ) -> Result<i32> {
     let mut partitions: BTreeMap<i32, Vec<&Replica>> = BTreeMap::new();
@@ -96,7 +103,12 @@ fn add_partitions(
     for index in 0..=last {
         let found = partitions.get(&index).map_or(&[][..], Vec::as_slice);
         let mut holders: Vec<BrokerId> = found.iter().map(|one| one.broker).collect();
-        let mut isr: Vec<BrokerId> = complete(found).iter().map(|one| one.broker).collect();
+        let partition = TopicPartition { topic: id, partition: PartitionIndex(index) };
+        // What was written since an unclean election may be committed, though no checkpoint says so yet.
+        let is_later = |one: &&Replica| Some(one.tail.tip.leader_epoch) >= elections.epoch_of(partition);
+        let later: Vec<_> = found.iter().copied().filter(is_later).collect();
+        let mut isr: Vec<BrokerId> =
+            complete(if later.is_empty() { found } else { &later }).iter().map(|one| one.broker).collect();
         if found.is_empty() {
             holders = brokers.iter().copied().take(factor).collect();
             isr.clone_from(&holders);
@@ -104,7 +116,6 @@ fn add_partitions(
         // The first is the preferred leader.
         let turn = index.unsigned_abs() as usize % holders.len().max(1);
         holders.rotate_left(turn);
-        let partition = TopicPartition { topic: id, partition: PartitionIndex(index) };
         plan.push(&Record::PartitionState(leaderless(partition, &holders, &isr, LeaderEpoch::FIRST, found)));
     }
     if let Some(missing) = some_of((0..=last).filter(|index| !partitions.contains_key(index))) {

@@ -54,6 +54,15 @@ impl Retentions {
         is_new
     }
 
+    /// For a topic whose last settings no broker remembers: they may have kept everything.
+    pub fn assume_unlimited(&mut self, topic: TopicId, settings: &Effective) {
+        let is_limit = |name| [RETENTION_MS.name(), RETENTION_BYTES.name()].contains(&name);
+        let values = names().map(|name| {
+            if is_limit(name) { "-1" } else { settings.text(name).unwrap_or_default() }.to_owned()
+        });
+        self.0.entry(topic).or_insert(Noted { index: MetadataIndex::ZERO, leadership: 0, values });
+    }
+
     /// Forgets the topics that are not `wanted`.
     pub fn retain(&mut self, wanted: impl Fn(TopicId) -> bool) {
         self.0.retain(|topic, _| wanted(*topic));

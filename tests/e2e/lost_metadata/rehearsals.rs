@@ -378,7 +378,7 @@ fn a_backup_is_refused_also_when_its_index_is_higher() -> Result<()> {
 
 #[test]
 fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
-    for restarts in [false, true] {
+    for (restarts, forgets) in [(false, false), (true, false), (true, true)] {
         let mut cluster = Cluster::of(1, 1, &[("log.retention.check.interval.ms", "50")])?;
         semel(&cluster, "topic create kept --set retention.ms=1")?;
         semel(&cluster, "topic create expired --set retention.ms=1")?;
@@ -388,6 +388,9 @@ fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
         append(&cluster, "kept", 0, "a")?;
         if restarts {
             cluster.stop_broker(0)?;
+        }
+        if forgets {
+            fs::remove_file(cluster.path("b1/semel-retention"))?;
         }
         restore(&mut cluster, &backup)?;
         if restarts {
@@ -408,6 +411,9 @@ fn a_backup_does_not_bring_a_shorter_retention_back() -> Result<()> {
             let mut entries = entries.as_array().into_iter().flatten();
             Ok(entries.any(|entry| entry["name"] == "retention.ms" && entry["value"] == "-1").then_some(()))
         })?;
+        if forgets {
+            semel(&cluster, "topic alter expired --yes --set retention.ms=1")?;
+        }
         append(&cluster, "expired", 0, "x")?;
         wait::until("a pass of retention", LIMIT, || {
             Ok((Conn::open(cluster.kafka())?.list_offset("expired", 0, -2)?.2 > 0).then_some(()))

@@ -56,7 +56,12 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     let recovery = image.recovery(id);
     let is_restored = recovery.is_some_and(|recovery| recovery.restored);
     let is_objector = |broker: &BrokerId| recovery.is_some_and(|one| one.objections.contains_key(broker));
-    let unclean_epoch = recovery.and_then(|recovery| recovery.unclean_epoch);
+    // What was written since an unclean election may be committed, though no checkpoint says so yet.
+    let is_written_since = |epoch: &LeaderEpoch| {
+        is_restored && image.log_reports(id).any(|(_, one)| one.log.tip().leader_epoch >= *epoch)
+    };
+    let unclean_epoch =
+        recovery.and_then(|one| one.unclean_epoch.max(one.forced_epoch.filter(is_written_since)));
     // An objector in the ELR has every committed record. If it has none since the election, none was committed since.
     let uncommitted_from = recovery.and_then(|recovery| recovery.unverified_epoch).filter(|epoch| {
         image.log_reports(id).any(|(broker, LogReport { log, .. })| {
@@ -94,7 +99,7 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     };
     let is_proven = proof.is_some_and(|(one, _)| one.is_complete());
     let is_contested = recovery.is_some_and(|recovery| !recovery.objections.is_empty());
-    // A restore forgets unclean elections. A log that one has given up may be the longest, but others have committed in later epochs.
+    // A restore forgets lossy elections. A log that one has given up may be the longest, but others have committed in later epochs.
     let latest_committed =
         online().filter(|_| is_restored).filter_map(|one| committed_epoch(&one.report.log)).max();
     let best = online().min_by_key(|one| {

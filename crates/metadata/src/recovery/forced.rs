@@ -34,6 +34,12 @@ impl ForcedElections {
         self.0.retain(|id, _| !image.was_deleted(id.topic));
     }
 
+    /// The first leader epoch after a partition's election.
+    #[must_use]
+    pub fn epoch_of(&self, id: TopicPartition) -> Option<LeaderEpoch> {
+        self.0.get(&id).map(|(epoch, _)| *epoch)
+    }
+
     /// By partition.
     pub fn iter(&self) -> impl Iterator<Item = (TopicPartition, (LeaderEpoch, Timestamp))> {
         self.0.iter().map(|(id, election)| (*id, *election))
