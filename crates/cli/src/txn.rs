@@ -89,7 +89,14 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
                     "name a transactional id, or topic, partition, producer and offset",
                 ));
             };
-            cluster.abort_hanging(&topic, PartitionIndex(partition), producer, Offset(offset)).await?;
+            // A coordinator that does not answer must not keep the operator from ending what hangs.
+            match owner_of(&cluster, (&topic, partition), producer, offset).await.ok().flatten() {
+                Some(id) if cluster.abort_transaction(&id).await? => io.tell_line(&format!(
+                    "the transaction is still open at its coordinator: it is aborted in all its partitions, and {} is fenced", escaped(&id)
+                )),
+                Some(id) => return Err(Failure::other(format!("the coordinator is ending the transaction of {}: it does not hang", escaped(&id)))),
+                None => cluster.abort_hanging(&topic, PartitionIndex(partition), producer, Offset(offset)).await?,
+            }
             let result = json!({
                 "topic": topic, "partition": partition, "producer_id": producer, "open_from_offset": offset, "aborted": true,
             });
@@ -231,6 +238,29 @@ pub(crate) async fn hanging(
     oldest: i64,
 ) -> Result<Vec<(Open, Option<String>)>, Failure> {
     unowned(cluster, &open_in_logs(cluster, topic).await?, oldest).await
+}
+
+/// The transactional id that may yet commit what a producer has open from `offset`. An abort in one partition would split that commit.
+async fn owner_of(
+    cluster: &Cluster,
+    (topic, partition): (&str, i32),
+    producer_id: i64,
+    offset: i64,
+) -> Result<Option<String>, Failure> {
+    let in_log = producers(cluster, topic, partition).await?.unwrap_or_default().producers;
+    if !in_log.iter().any(|one| (one.producer_id, one.open_from_offset) == (producer_id, Some(offset))) {
+        return Ok(None);
+    }
+    let mut known = cluster.list_transactions(Duration::ZERO).await?.into_iter();
+    let Some(known) = known.find(|one| one.producer.is_some_and(|own| own.producer_id == producer_id)) else {
+        return Ok(None);
+    };
+    let view = cluster.describe_transaction(&known.transactional_id).await?;
+    Ok(view
+        .partitions
+        .iter()
+        .any(|at| at.topic == topic && at.partition == partition)
+        .then_some(known.transactional_id))
 }
 
 async fn open_in_logs(cluster: &Cluster, topic: Option<&str>) -> Result<Vec<Open>, Failure> {
