@@ -132,10 +132,25 @@ pub struct ConsumerGroup {
 pub struct GroupEpoch {
     /// Rises by one with each change. 0: nobody has joined yet.
     pub epoch: i32,
-    /// Of the subscribed topics' ids and partitions: tells whether they changed.
+    /// Of the subscribed topics' ids and partitions: tells whether they changed. A group without members subscribes to nothing,
+    /// and has the time of its last member's leaving here, for which Kafka's record has no field.
     pub metadata_hash: i64,
     /// Why it rose, in words. Not stored.
     pub reason: Arc<str>,
+}
+
+/// The bits of a `metadata_hash` above a time's 48.
+const EMPTIED: i64 = 0x5345 << 48;
+
+impl GroupEpoch {
+    pub(crate) const fn hash_of_empty(now: Timestamp) -> i64 {
+        EMPTIED | now.0
+    }
+
+    /// For a group without members; `None` if Kafka or an earlier release saw the last one leave.
+    pub(crate) fn emptied_at(&self) -> Option<Timestamp> {
+        Some(Timestamp(self.metadata_hash ^ EMPTIED)).filter(|time| time.0 >> 48 == 0)
+    }
 }
 
 /// Of which group epoch the target assignment is.
@@ -298,7 +313,7 @@ impl Group {
             Some(GroupState::Consumer(group)) => {
                 Arc::make_mut(group).apply(change);
                 if matches!(change, Change::Member(_, None)) && group.is_empty() {
-                    // Its offsets expire by the time they were committed: they are looked at soon.
+                    // The next record tells when that was, so its offsets are looked at soon.
                     self.offsets.group_emptied(&self.config, group_id, Timestamp(0));
                 }
             }

@@ -99,7 +99,7 @@ impl Turn<'_> {
                 topics.entry(name.clone()).or_insert(seen);
             }
         }
-        let has_changed = hash(&topics) != group.epoch.metadata_hash;
+        let has_changed = !group.is_empty() && hash(&topics) != group.epoch.metadata_hash;
         let seen = Seen { index: Some(self.image.index()), at: self.ctx.now, topics };
         self.push(Change::Seen(Arc::new(seen)));
         has_changed

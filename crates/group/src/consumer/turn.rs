@@ -126,7 +126,11 @@ impl Turn<'_> {
             self.set(Timer::Join(self.id.clone(), id), timeout);
         }
         tracing::info!(group = %self.id, epoch, reason, "rebalance");
-        let metadata_hash = self.metadata_hash();
+        let metadata_hash = if self.group.is_empty() {
+            GroupEpoch::hash_of_empty(self.ctx.now)
+        } else {
+            self.metadata_hash()
+        };
         self.push(Change::Epoch(GroupEpoch { epoch, metadata_hash, reason: reason.into() }));
     }
 

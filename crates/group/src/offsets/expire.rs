@@ -9,6 +9,7 @@ use semel_rsm::{Ctx, Outcome, TimerOp};
 
 use crate::{
     classic::{ClassicGroup, ClassicState},
+    consumer::GroupEpoch,
     ids::GroupId,
     machine::{Group, GroupState, Record, Reply, Timer},
     offsets::{CommittedOffset, Offsets, delete::Subscription},
@@ -54,7 +55,7 @@ impl Group {
                 Since::Never => None,
                 Since::Commit | Since::Emptied(_) if subscription.has(&key.topic) => None,
                 Since::Commit => Some(expiry(offset, offset.commit_timestamp, retention)),
-                Since::Emptied(at) => Some(expiry(offset, at, retention)),
+                Since::Emptied(at) => Some(expiry(offset, at.max(offset.commit_timestamp), retention)),
             };
             let is_expired = expiry.is_some_and(|expiry| expiry <= now) && !self.offsets.is_undecided(key);
             if is_expired && records.len() < RECORDS_MAX {
@@ -91,7 +92,10 @@ impl Group {
 }
 
 fn since(group: Option<&GroupState>) -> Since {
+    let emptied = |epoch: &GroupEpoch| epoch.emptied_at().map_or(Since::Commit, Since::Emptied);
     match group {
+        Some(GroupState::Consumer(group)) if group.is_empty() => emptied(&group.epoch),
+        Some(GroupState::Streams(group)) if group.is_empty() => emptied(&group.epoch),
         None | Some(GroupState::Consumer(_) | GroupState::Streams(_) | GroupState::Share(_)) => Since::Commit,
         Some(GroupState::Classic(group)) => since_classic(group),
     }

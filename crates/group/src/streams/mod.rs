@@ -201,7 +201,7 @@ impl Group {
         };
         group.apply(change);
         if matches!(change, Change::Member(_, None)) && group.is_empty() {
-            // Its offsets expire by the time they were committed: they are looked at soon.
+            // The next record tells when that was, so its offsets are looked at soon.
             self.offsets.group_emptied(&self.config, group_id, Timestamp(0));
         }
         self.groups.insert(group_id.clone(), GroupState::Streams(Arc::new(group)));

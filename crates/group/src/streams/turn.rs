@@ -104,7 +104,11 @@ impl<'a> Turn<'a> {
     pub(super) fn bump(&mut self, reason: String) {
         let epoch = self.group.epoch.epoch.max(1).saturating_add(1);
         tracing::info!(group = %self.id, epoch, reason, "rebalance");
-        let metadata_hash = self.hash().unwrap_or(self.group.epoch.metadata_hash);
+        let metadata_hash = if self.group.is_empty() {
+            GroupEpoch::hash_of_empty(self.ctx.now)
+        } else {
+            self.hash().unwrap_or(self.group.epoch.metadata_hash)
+        };
         self.push(Change::Epoch(Some(GroupEpoch { epoch, metadata_hash, reason: reason.into() })));
     }
 
@@ -117,7 +121,8 @@ impl<'a> Turn<'a> {
             let layout = Arc::new(Layout::of(topology, image));
             self.note(|soft| soft.layout = Some(layout));
         }
-        let has_changed = self.hash().is_some_and(|hash| hash != self.group.epoch.metadata_hash);
+        let has_changed =
+            !self.group.is_empty() && self.hash().is_some_and(|hash| hash != self.group.epoch.metadata_hash);
         if let Some(reason) = reason.or_else(|| has_changed.then(|| "topics or settings changed".to_owned()))
         {
             self.bump(reason);

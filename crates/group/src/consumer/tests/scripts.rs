@@ -529,3 +529,39 @@ fn large_groups_are_assigned_now_and_then() {
     let assignments = shard.log.iter().filter(is_assignment).count();
     assert!(assignments < 55, "{assignments} assignments");
 }
+
+#[test]
+fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
+    use crate::offsets::commit::{Committer, NewOffset, OffsetCommit};
+
+    let (offsets_retention, offsets_retention_check_interval) = (Millis(20_000), Millis(500));
+    let mut shard =
+        Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
+    shard.topics(&[("t", 1)]);
+    let offset = NewOffset {
+        topic: "t".into(),
+        partition: PartitionIndex(0),
+        offset: semel_model::Offset(1),
+        leader_epoch: LeaderEpoch(0),
+        metadata: "".into(),
+    };
+    let committer = Committer { member_id: "".into(), instance_id: None, epoch: -1 };
+    let commit = OffsetCommit {
+        group_id: GROUP.into(),
+        committer,
+        knows_epochs: true,
+        forward_only: false,
+        retention: None,
+        offsets: vec![offset],
+    };
+    shard.ask(Request::Commit(commit)).unwrap();
+    let mut client = Client::new("a");
+    act(&mut shard, &mut client, "join", &["t"]);
+    shard.wait(30_000);
+    client.leave(&mut shard, true).unwrap();
+    for (millis, is_kept) in [(10_000, true), (9_000, true), (3_000, false)] {
+        shard.wait(millis);
+        assert_eq!(shard.driver.latest_state().offsets.has_any(&GROUP.into()), is_kept);
+        shard.fail_over();
+    }
+}
