@@ -564,25 +564,6 @@ fn unused_ids_are_forgotten() {
 }
 
 #[test]
-fn a_clock_that_is_set_back_prolongs_no_wait_for_a_deleted_topic() {
-    check(
-        Config::default(),
-        "init t
-         add t 1000/0 a-0
-         end t 1000/0 commit
-         wait -20000
-         unknown t a-0",
-        expect![[r#"
-            init t                               1000/0                             1000/0 last -1 Empty
-            add t 1000/0 a-0                     Done, timeout in 60000             1000/0 last -1 Ongoing a-0
-            end t 1000/0 commit                  1000/1, no timeout                 1000/1 last 0 PrepareCommit a-0 owes a-0@1000/1
-            wait -20000
-            unknown t a-0                        Done                               1000/1 last 0 CompleteCommit
-        "#]],
-    );
-}
-
-#[test]
 fn a_deleted_topic_needs_no_marker() {
     check(
         Config::default(),
@@ -591,16 +572,12 @@ fn a_deleted_topic_needs_no_marker() {
          end t 1000/0 commit
          add t 1000/1 a-0
          unknown t a-0
-         wait 10000
-         unknown t a-0
          marked t b-0",
         expect![[r#"
             init t                               1000/0                             1000/0 last -1 Empty
             add t 1000/0 a-0,b-0                 Done, timeout in 60000             1000/0 last -1 Ongoing a-0,b-0
             end t 1000/0 commit                  1000/1, no timeout                 1000/1 last 0 PrepareCommit a-0,b-0 owes a-0@1000/1,b-0@1000/1
             add t 1000/1 a-0                     waits                              1000/1 last 0 PrepareCommit a-0,b-0 owes a-0@1000/1,b-0@1000/1
-            unknown t a-0                        Done                               1000/1 last 0 PrepareCommit a-0,b-0 owes a-0@1000/1,b-0@1000/1
-            wait 10000
             unknown t a-0                        Done                               1000/1 last 0 PrepareCommit a-0,b-0 owes b-0@1000/1
             marked t b-0                         Done, wakes 1                      1000/1 last 0 CompleteCommit
         "#]],

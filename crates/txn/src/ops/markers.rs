@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use semel_model::{Millis, Timestamp};
+use semel_model::Timestamp;
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
@@ -10,10 +10,6 @@ use crate::{
     record::Record,
     transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
-
-/// How long a topic that nobody knows counts as one that is not known *yet*: metadata reaches coordinators and brokers at
-/// different times.
-const UNKNOWN_TOPIC_GRACE: Millis = Millis::from_secs(10);
 
 /// A marker that is owed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -54,7 +50,7 @@ impl Marker {
 pub struct MarkerResults {
     /// They stand, and can't be lost.
     pub written: Vec<Marker>,
-    /// Their topics are not in the cluster's metadata.
+    /// Their topics are not in the metadata that the controllers have committed, so they need none.
     pub unknown_topic: Vec<Marker>,
     /// Where those of `written` stand that abort.
     #[doc(hidden)]
@@ -65,13 +61,7 @@ impl Transactions {
     /// Takes note, and ends transactions that nothing is owed of any more.
     pub(crate) fn marker_results(&self, ctx: &Ctx, results: MarkerResults) -> Outcome<Self> {
         let mut settled: BTreeMap<TransactionalId, Vec<Partition>> = BTreeMap::new();
-        let unknown = results.unknown_topic.into_iter().filter(|marker| {
-            // A deleted topic needs no marker. A clock that was set back must not prolong the wait.
-            self.get(marker.id.as_str()).is_some_and(|known| {
-                ctx.now.since(known.last_update).get().abs() >= UNKNOWN_TOPIC_GRACE.get()
-            })
-        });
-        for marker in results.written.into_iter().chain(unknown) {
+        for marker in results.written.into_iter().chain(results.unknown_topic) {
             if self.is_owed(&marker) {
                 settled.entry(marker.id).or_default().push(marker.partition);
             }
@@ -116,7 +106,7 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use proptest::{prelude::*, sample::subsequence};
-    use semel_model::{PartitionIndex, ProducerId, TopicName};
+    use semel_model::{Millis, PartitionIndex, ProducerId, TopicName};
     use semel_rsm::StateMachine as _;
 
     use super::*;
