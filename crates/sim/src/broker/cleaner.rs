@@ -43,6 +43,7 @@ impl Running {
             world.history.note(world.now, Some(self.me), Some(id), || format!("compacted: {cleaned:?}"));
         }
         match cleaned {
+            Ok(_) if id == world.truth.topics.orders() => self.compare_committed(id, world),
             Ok(_) => self.compare_table(world),
             Err(CleanError::Storage(cause)) => self.trouble(&cause),
             Err(CleanError::Read(_)) => {}
@@ -62,6 +63,26 @@ impl Running {
         let start = hosted.store.log.log_start_offset();
         if let Some(batches) = read_all(&hosted.store, end) {
             world.truth.table_is_at(self.id, start, &batches);
+        }
+    }
+
+    /// The same for what a read_committed reader gets of a topic with transactions.
+    fn compare_committed(&self, id: TopicPartition, world: &mut World) {
+        let store = self.partitions.get(&id).map(|hosted| &hosted.store);
+        let Some(store) = store.filter(|store| store.replica.high_watermark() == world.truth.end(id)) else {
+            return;
+        };
+        let (start, end) = (store.log.log_start_offset(), store.replica.last_stable_offset());
+        if start < end
+            && let Some(mut batches) = read_all(store, end)
+            && let Ok(aborted) = store.log.aborted_transactions(start, end, usize::MAX)
+        {
+            batches.retain(|semel_record::Batch { header, .. }| {
+                let mut own = aborted.iter().filter(|one| one.producer_id == header.producer_id);
+                !header.attributes.is_control()
+                    && !own.any(|one| (one.first_offset..one.last_offset).contains(&header.base_offset))
+            });
+            world.truth.reader_gets(self.id, start..end, &batches);
         }
     }
 

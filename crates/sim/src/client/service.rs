@@ -21,6 +21,9 @@ use crate::{
     world::{NodeId, StreamId, Timer, World},
 };
 
+/// Few, so that compaction removes nearly everything.
+const RECORD_KEYS: u64 = 23;
+
 /// What kind of producer a service has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Delivery {
@@ -116,13 +119,15 @@ impl Service {
         if self.orders.is_empty() {
             self.choose_orders(world);
         }
+        // Some batches also delete a record key.
+        let deleted =
+            self.orders.first().filter(|order| *order % 2 == 0).map(|order| order / 2 % RECORD_KEYS);
         if self.batch.is_none() {
             let mut batch = self.producer.batch();
             for order in &self.orders {
                 let key = order.to_be_bytes();
                 let value = if self.is_changed { &b"changed"[..] } else { &key };
-                // Few record keys, so that compaction removes nearly everything.
-                let record_key = (order % 3).to_be_bytes();
+                let record_key = (order % RECORD_KEYS).to_be_bytes();
                 batch.push(
                     world.wall(self.me),
                     Some(&record_key),
@@ -130,9 +135,14 @@ impl Service {
                     &[header(IDEMPOTENCY_KEY, key.to_vec())],
                 );
             }
+            if let Some(key) = deleted {
+                batch.push(world.wall(self.me), Some(&key.to_be_bytes()), None, &[]);
+            }
             self.batch = batch.build().ok().map(|batch| batch.bytes);
         }
-        if let (Some(batch), Ok(records)) = (self.batch.clone(), i32::try_from(self.orders.len())) {
+        if let (Some(batch), Ok(records)) =
+            (self.batch.clone(), i32::try_from(self.orders.len() + usize::from(deleted.is_some())))
+        {
             self.producer.send(batch, records, world);
         }
     }

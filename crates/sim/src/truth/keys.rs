@@ -39,11 +39,11 @@ struct Stored {
     sent_at: Timestamp,
 }
 
-/// Each record's offset, and its order unless the value is none.
+/// Each record's offset, and its order unless the value is none. Tombstones are left out.
 fn orders(batch: &Batch) -> Vec<(Offset, Option<u64>)> {
     let payload = batch.payload(&DecodeLimits::default());
     let views = payload.iter().flat_map(|payload| payload.views()).flatten();
-    let orders = views.map(|view| {
+    let orders = views.filter(|view| view.value.is_some()).map(|view| {
         let order = view.value.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes);
         (batch.header.base_offset.plus(view.offset_delta.into()), order)
     });

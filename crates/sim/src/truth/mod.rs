@@ -211,6 +211,7 @@ impl Truth {
             }
         }
         if id.topic == self.topics.orders {
+            self.look_at_transactional_updates(batch);
             self.look_at_orders(batch, now);
         } else if id.topic == self.topics.ledger {
             self.look_at_entry(batch);

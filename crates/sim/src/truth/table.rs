@@ -1,13 +1,15 @@
-//! Invariant 2 for a compacted topic: replicas differ in what they have removed, and never in the table that they give.
+//! Invariants 2 and 19 for compacted topics: replicas differ in what they have removed, and never in the table that they give.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
-use semel_model::{BrokerId, Offset};
-use semel_record::{Batch, DecodeLimits};
+use semel_model::{BrokerId, Offset, ProducerId};
+use semel_record::{Batch, ControlRecord, DecodeLimits, Outcome};
 
 use super::Truth;
 
 const SAME_TABLE: &str = "2: all replicas of a compacted topic give the same table";
+const AS_UNCOMPACTED: &str =
+    "19: a compacted log gives a read_committed reader the table of the uncompacted one";
 
 /// A key, and its value unless it is deleted.
 type Update = (Vec<u8>, Option<Vec<u8>>);
@@ -19,6 +21,9 @@ pub(super) struct Table {
     last: BTreeMap<Vec<u8>, Offset>,
     /// Somebody has asked to delete what lies before this offset.
     deletable: i64,
+    /// The records of the topic with transactions that count, and those that may yet.
+    decided: BTreeMap<Offset, Update>,
+    undecided: BTreeMap<ProducerId, Vec<(Offset, Update)>>,
 }
 
 fn updates(batch: &Batch) -> Vec<(Offset, Update)> {
@@ -31,7 +36,39 @@ fn updates(batch: &Batch) -> Vec<(Offset, Update)> {
     updates.collect()
 }
 
+fn table_of(updates: impl Iterator<Item = Update>) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    let last: BTreeMap<_, _> = updates.collect();
+    last.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
+}
+
 impl Truth {
+    /// Looks at a batch that has just been committed to the topic with transactions.
+    pub(super) fn look_at_transactional_updates(&mut self, batch: &Batch) {
+        let (Table { decided, undecided, .. }, producer) = (&mut self.table, batch.header.producer_id);
+        if let Ok(Some(ControlRecord::EndTransaction(marker))) =
+            ControlRecord::of(batch, &DecodeLimits::default())
+        {
+            decided.extend(
+                undecided.remove(&producer).filter(|_| marker.outcome == Outcome::Commit).unwrap_or_default(),
+            );
+        } else if batch.header.attributes.is_transactional() {
+            undecided.entry(producer).or_default().extend(updates(batch));
+        } else {
+            decided.extend(updates(batch));
+        }
+    }
+
+    /// A replica of that topic has all that was committed, and gives a read_committed reader these batches for `offsets`.
+    pub(crate) fn reader_gets(&mut self, by: BrokerId, offsets: Range<Offset>, batches: &[Batch]) {
+        let found = batches.iter().flat_map(updates).filter(|(offset, _)| offsets.contains(offset));
+        let found = table_of(found.map(|(_, update)| update));
+        let expected = table_of(self.table.decided.range(offsets.clone()).map(|(_, update)| update.clone()));
+        if found != expected {
+            let seen = format!("broker {by} gives {found:?} for {offsets:?}, not {expected:?}");
+            self.fail(AS_UNCOMPACTED, Some(self.topics.orders()), seen);
+        }
+    }
+
     /// Looks at a batch that has just been committed.
     pub(super) fn look_at_updates(&mut self, batch: &Batch) {
         for (offset, update) in updates(batch) {
@@ -60,7 +97,7 @@ impl Truth {
 
     /// A replica has all that was committed, as these batches from its log's start on.
     pub(crate) fn table_is_at(&mut self, by: BrokerId, start: Offset, batches: &[Batch]) {
-        let (id, Table { committed, last, deletable }) = (Some(self.topics.table()), &self.table);
+        let (id, Table { committed, last, deletable, .. }) = (Some(self.topics.table()), &self.table);
         let deletable = &Offset(*deletable);
         if start > *deletable {
             let seen = format!(

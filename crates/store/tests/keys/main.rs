@@ -4,6 +4,7 @@ mod damage;
 mod limits;
 mod model;
 mod moves;
+mod tables;
 
 use std::{path::PathBuf, sync::Arc};
 
