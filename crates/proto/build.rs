@@ -14,6 +14,7 @@ const PUBLIC: &[&str] = &[
     "semel/v1/inspection.proto",
     "semel/v1/messaging.proto",
     "semel/recovery/v1/recovery.proto",
+    "semel/keys/v1/keys.proto",
 ];
 
 const INTERNAL: &[&str] = &[
@@ -21,6 +22,7 @@ const INTERNAL: &[&str] = &[
     "semel/internal/v1/metadata.proto",
     "semel/internal/v1/controller.proto",
     "semel/internal/v1/history.proto",
+    "semel/internal/v1/once.proto",
     "semel/internal/v1/raft.proto",
     "semel/internal/v1/coordinator.proto",
     "semel/internal/v1/replication.proto",

@@ -347,6 +347,12 @@ RULES: dict[str, list[Rule]] = {
     "a repeated batch outside of its transaction": [
         Rule("Produce", "(TRANSACTION_ABORTABLE|INVALID_TXN_STATE|INVALID_PRODUCER_(EPOCH|ID_MAPPING))/NONE", is_stored_already),
     ],
+    "a repeated batch of an aborted transaction": [
+        Rule("Produce", "[A-Z_]+/OUT_OF_ORDER_SEQUENCE_NUMBER", both(is_stored_already, after("EndTxn", lambda step: not step.failed))),
+    ],
+    "a producer's first batch in a partition, with a sequence above 0": [
+        Rule("Produce", "[A-Z_]+/NOT_ENOUGH_REPLICAS", lambda found, _: "is new here" in str(found.responses[1]), diverges=True),
+    ],
     "a transaction that begins with a repeated or refused batch": [
         Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),
     ],

@@ -7,6 +7,7 @@ mod bounds;
 mod conditional;
 mod holes;
 mod leaders;
+mod retries;
 mod writer;
 
 use std::time::Duration;
@@ -43,7 +44,7 @@ fn semel_stores_a_key_once_whoever_sends_it_and_however() -> Result<()> {
     assert_eq!(first.send("a=1 c=3 c=3 =x")?, "3");
     assert_eq!(first.send("b=2 c=3")?, "7");
     assert_eq!(first.send("d=4")?, "9");
-    assert_eq!(anonymous.send("d=4 a=1")?, "9");
+    assert_eq!(anonymous.send("d=4")?, "9");
     assert_eq!(grpc.send("b=2 a=1")?, "2 0@2 1@0");
     let idempotence = Some(first.another()?.idempotence());
     let request = v1::ProduceRequest { idempotence, ..grpc.request("e=5 d=4 e=5") };
@@ -52,9 +53,9 @@ fn semel_stores_a_key_once_whoever_sends_it_and_however() -> Result<()> {
     }
     let stored = "0=1 1=x 2=2 4=3 6=x 9=4 10=5";
     assert_eq!((first.read()?.as_str(), grpc.read()?.as_str()), (stored, stored));
-    ensure!(http::metric(node.addresses().http, "semel_duplicates_dropped_total")? == 10.0);
+    ensure!(http::metric(node.addresses().http, "semel_duplicates_dropped_total")? == 9.0);
     let replica = grpc.replica()?;
-    assert_eq!((replica.duplicates_dropped, replica.idempotency_keys), (10, 5));
+    assert_eq!((replica.duplicates_dropped, replica.idempotency_keys), (9, 5));
 
     node.kill()?;
     node.launch()?;
@@ -62,6 +63,12 @@ fn semel_stores_a_key_once_whoever_sends_it_and_however() -> Result<()> {
     let grpc = Grpc::open(node.addresses().grpc, "keyed")?;
     assert_eq!(grpc.produce(request)?, "10 1@9 2@10");
     assert_eq!(grpc.send("c=3 f=6")?, "13 0@4");
+    // A Kafka client counts up from the answer, which must name no other record.
+    let mut anonymous = Writer::anonymous(node.kafka(), "keyed")?;
+    assert_eq!(
+        [anonymous.send("d=4 e=5")?, anonymous.send("d=4 a=1")?, anonymous.send("=x")?],
+        ["9", "15", "17"]
+    );
     node.stop()
 }
 

@@ -1,6 +1,7 @@
 //! Publish and Subscribe, as callers see them that have only stubs and one address.
 
 mod failures;
+mod growth;
 mod stubs;
 
 use std::time::Duration;

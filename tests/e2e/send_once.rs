@@ -318,3 +318,18 @@ fn dead_letters_keep_their_keys_as_data(stage: &Stage) -> Result<()> {
     assert_eq!(header(&records[1], "semel.original.idempotency-key"), Some(&b"k"[..]));
     Ok(())
 }
+
+#[test]
+fn a_repeat_is_recognised_after_partitions_were_added() -> Result<()> {
+    let stage = Stage::start()?;
+    stage.create("t", 2, true)?;
+    let orders: Vec<_> = (0..60).map(|order| order.to_string()).collect();
+    let records: Vec<_> = orders.iter().map(|order| (order.as_str(), "x")).collect();
+    for (known, partitions) in [(0, 3), (20, 5), (40, 6)] {
+        let outcomes = stage.outcomes("t", &records[..known + 20])?;
+        let duplicates = outcomes.iter().map(|outcome| outcome.starts_with("duplicate"));
+        ensure!(duplicates.eq((0..known + 20).map(|order| order < known)), "{outcomes:?}");
+        stage.semel(&format!("topic add-partitions t --total {partitions}"), "")?.ok()?;
+    }
+    Ok(())
+}

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use semel_broker_ops::Operations;
 use semel_proto::{
     internal::v1::{
-        broker_probe_service_server::BrokerProbeServiceServer,
+        broker_probe_service_server::BrokerProbeServiceServer, once_service_server::OnceServiceServer,
         shard_log_service_server::ShardLogServiceServer,
     },
+    keys_v1::key_service_server::KeyServiceServer,
     recovery_v1::recovery_service_server::RecoveryServiceServer,
     v1::{
         acl_service_server::AclServiceServer, admin_service_server::AdminServiceServer,
@@ -21,7 +22,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
-    inspection::InspectionApi, log::LogApi, recovery::RecoveryApi, shard_log::ShardLogApi,
+    inspection::InspectionApi, log::LogApi, once::OnceApi, recovery::RecoveryApi, shard_log::ShardLogApi,
 };
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
@@ -72,6 +73,8 @@ impl GrpcApi {
             .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
             .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
             .add_service(admission)
+            .add_service(KeyServiceServer::new(OnceApi::new(gate())))
+            .add_service(OnceServiceServer::new(OnceApi::new(gate())))
             .add_service(
                 BrokerInspectionServiceServer::new(InspectionApi::new(gate()))
                     .max_decoding_message_size(bytes_max),

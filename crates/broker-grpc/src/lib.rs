@@ -16,6 +16,7 @@ mod gate;
 mod health;
 mod inspection;
 mod log;
+mod once;
 mod produce;
 mod recovery;
 mod shard_log;

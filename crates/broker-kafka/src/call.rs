@@ -45,6 +45,15 @@ impl Call {
         }
     }
 
+    /// Whether the client says that it is librdkafka, or one of the libraries around it.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.software.as_ref().is_some_and(|said| {
+            said.name.starts_with("confluent-kafka-")
+                || said.name.contains("rdkafka")
+                || said.version.contains("rdkafka")
+        })
+    }
+
     /// Errors: TOPIC_AUTHORIZATION_FAILED.
     pub(crate) fn require_on_topic(&self, operation: Operation, topic: &str) -> Result<(), ErrorCode> {
         self.rights

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use semel_acl::{CLUSTER, Operation};
 use semel_broker_ops::{
-    Cluster, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Records, ServedBy, TopicRef,
+    AtHoles, Cluster, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Records, ServedBy,
+    Splice, TopicRef,
 };
 use semel_env::Clock;
 use semel_kafka_gateway::{
@@ -33,6 +34,8 @@ use crate::{
 const TOPIC_IDS_FROM: i16 = 13;
 /// From this version on a client names its rack, and understands that another replica may serve it (KIP-392).
 const ANY_REPLICA_FROM: i16 = 11;
+/// Clients of earlier versions, such as kafka-go and kafka-python 2.0, may deliver control records as data.
+const MARKERS_UNDERSTOOD_FROM: i16 = 11;
 /// From this version on a refusal says who leads (KIP-951); from the other on, where.
 const CURRENT_LEADER_FROM: i16 = 12;
 const NODE_ENDPOINTS_FROM: i16 = 16;
@@ -61,11 +64,11 @@ pub(crate) fn fetch(
         (begin(records, &call, &request, &session.topics), isolation(request.isolation_level));
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     if let Some(results) = fetch.try_now(!wait.is_zero()) {
-        return respond(cluster, sessions, &call, session, isolation, results);
+        return respond(cluster, sessions, &call, session, isolation, &fetch, results);
     }
     let (cluster, sessions, deadline) = (cluster.clone(), sessions.clone(), Instant::now() + wait);
     Reply::later(async move {
-        respond(&cluster, &sessions, &call, session, isolation, fetch.long_poll(deadline).await)
+        respond(&cluster, &sessions, &call, session, isolation, &fetch, fetch.long_poll(deadline).await)
     })
 }
 
@@ -80,6 +83,7 @@ fn begin(records: &Arc<Records>, call: &Call, request: &FetchRequest, topics: &[
         min_bytes: bytes(request.min_bytes),
     };
     let mut fetch = records.fetch(&call.context, options);
+    fetch.hide_holes(if call.version >= MARKERS_UNDERSTOOD_FROM { AtHoles::Marker } else { AtHoles::Wait });
     for topic in topics {
         for asked in &topic.partitions {
             let position = FetchPosition {
@@ -123,30 +127,35 @@ fn respond(
     call: &Call,
     session: SessionFetch,
     isolation: Isolation,
+    fetch: &Fetch,
     results: Vec<Result<Fetched, Failure>>,
 ) -> Reply<Range> {
+    let mut splices = fetch.take_splices();
     let (mut response, mut ranges) = (FetchResponse::default(), Vec::new());
-    let (mut results, mut leaders) = (results.into_iter(), LeaderHints::new(cluster, call));
+    let (mut results, mut leaders) = (results.into_iter().enumerate(), LeaderHints::new(cluster, call));
     for topic in &session.topics {
-        let partitions = topic.partitions.iter().zip(&mut results).map(|(asked, result)| match result {
-            Ok(fetched) => found(asked.partition, fetched, isolation, &mut ranges),
-            Err(failure) => {
-                let mut data = PartitionData {
-                    partition_index: asked.partition,
-                    error_code: failure.code,
-                    high_watermark: -1,
-                    records: RecordsField::Bytes(Bytes::new()),
-                    ..Default::default()
-                };
-                if call.version >= CURRENT_LEADER_FROM
-                    && let Some((leader_id, leader_epoch)) =
-                        leaders.after(&failure, topic_ref(topic, call.version), asked.partition)
-                {
-                    data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+        let partitions =
+            topic.partitions.iter().zip(&mut results).map(|(asked, (index, result))| match result {
+                Ok(fetched) => {
+                    found(asked.partition, fetched, splices.remove(&index), isolation, &mut ranges)
                 }
-                data
-            }
-        });
+                Err(failure) => {
+                    let mut data = PartitionData {
+                        partition_index: asked.partition,
+                        error_code: failure.code,
+                        high_watermark: -1,
+                        records: RecordsField::Bytes(Bytes::new()),
+                        ..Default::default()
+                    };
+                    if call.version >= CURRENT_LEADER_FROM
+                        && let Some((leader_id, leader_epoch)) =
+                            leaders.after(&failure, topic_ref(topic, call.version), asked.partition)
+                    {
+                        data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+                    }
+                    data
+                }
+            });
         let partitions = partitions.collect();
         response.responses.push(FetchableTopicResponse {
             topic: topic.topic.clone(),
@@ -169,6 +178,7 @@ fn respond(
 fn found(
     partition_index: i32,
     fetched: Fetched,
+    splice: Option<Splice>,
     isolation: Isolation,
     ranges: &mut Vec<Range>,
 ) -> PartitionData {
@@ -179,9 +189,10 @@ fn found(
         last_stable_offset: read.last_stable_offset.get(),
         log_start_offset: read.log_start_offset.get(),
         // As Kafka: no records are empty bytes, not null.
-        records: read
-            .slice
-            .map_or_else(|| RecordsField::Bytes(Bytes::new()), |batches| Range::push(ranges, batches)),
+        records: read.slice.map_or_else(
+            || RecordsField::Bytes(Bytes::new()),
+            |batches| Range::push_spliced(ranges, batches, splice),
+        ),
         ..Default::default()
     };
     if let Some(replica) = preferred_replica {

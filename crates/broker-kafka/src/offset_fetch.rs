@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use semel_acl::Operation;
-use semel_broker_ops::{Cluster, Coordinators};
+use semel_broker_ops::{Cluster, Coordinators, Records};
 use semel_kafka_wire::{
     ErrorCode, KString,
     messages::offset_fetch::{
@@ -28,6 +28,7 @@ const OWN_ERROR_FROM: i16 = 2;
 pub(crate) async fn offset_fetch(
     coordinators: &Coordinators,
     cluster: &Cluster,
+    records: &Records,
     call: &Call,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
@@ -83,7 +84,8 @@ pub(crate) async fn offset_fetch(
         }
         answer
     });
-    let groups: Vec<_> = groups.collect();
+    let mut groups: Vec<_> = groups.collect();
+    records.move_over_final_holes(&mut groups).await;
     if call.version >= SEVERAL_GROUPS_FROM {
         return OffsetFetchResponse { groups, ..Default::default() };
     }

@@ -55,6 +55,9 @@ pub(crate) fn produce(
     });
     let (mut produce, mut leaders) =
         (records.produce(&call.context, acks, transaction), LeaderHints::new(cluster, &call));
+    if call.is_librdkafka() {
+        produce.note_librdkafka();
+    }
     let (mut response, mut waiting, mut first_failure) = (ProduceResponse::default(), Vec::new(), None);
     for topic in request.topic_data {
         let named = if call.version >= TOPIC_IDS_FROM {

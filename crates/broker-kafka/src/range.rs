@@ -3,30 +3,35 @@
 use std::{fs::File, sync::Arc};
 use std::{io, os::fd::BorrowedFd};
 
-use semel_broker_ops::Slice;
+use semel_broker_ops::{Slice, Splice};
 use semel_env::DiskFile as _;
 use semel_kafka_gateway::FileRange;
 use semel_kafka_wire::{External, Records};
 
-/// Whole batches in a file.
-pub struct Range(Slice);
+/// Whole batches in a file, or what is sent in their place.
+pub struct Range(Slice, Option<Splice>);
 
 impl Range {
     /// Adds batches to the ranges of a response, and gives what stands for them in it.
     pub(crate) fn push(ranges: &mut Vec<Self>, batches: Slice) -> Records {
-        let external = External { token: u32::try_from(ranges.len()).unwrap_or(u32::MAX), len: batches.len };
-        ranges.push(Self(batches));
+        Self::push_spliced(ranges, batches, None)
+    }
+
+    pub(crate) fn push_spliced(ranges: &mut Vec<Self>, batches: Slice, splice: Option<Splice>) -> Records {
+        let len = splice.as_ref().map_or(batches.len, Splice::size);
+        let external = External { token: u32::try_from(ranges.len()).unwrap_or(u32::MAX), len };
+        ranges.push(Self(batches, splice));
         Records::External(external)
     }
 }
 
 impl FileRange for Range {
     fn position(&self) -> u64 {
-        self.0.position
+        if self.1.is_some() { 0 } else { self.0.position }
     }
 
     fn len(&self) -> u64 {
-        u64::from(self.0.len)
+        u64::from(self.1.as_ref().map_or(self.0.len, Splice::size))
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {
@@ -34,10 +39,13 @@ impl FileRange for Range {
     }
 
     fn descriptor(&self) -> Option<Arc<File>> {
-        self.0.file.descriptor()
+        self.0.file.descriptor().filter(|_| self.1.is_none())
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        self.0.file.read_at(buffer, position)
+        match &self.1 {
+            Some(splice) => splice.read_at(&self.0, buffer, position),
+            None => self.0.file.read_at(buffer, position),
+        }
     }
 }

@@ -117,7 +117,7 @@ requests! {
     // Committed offsets
     OffsetCommit: in_order groups::offset_commit(coordinators, cluster);
     TxnOffsetCommit: in_turn groups::txn_offset_commit(coordinators, cluster);
-    OffsetFetch: in_turn offset_fetch::offset_fetch(coordinators, cluster);
+    OffsetFetch: in_turn offset_fetch::offset_fetch(coordinators, cluster, records);
     OffsetDelete: in_turn groups::offset_delete(coordinators, cluster);
 
     // Groups

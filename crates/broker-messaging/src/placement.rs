@@ -4,21 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use semel_acl::{Operation, Resource};
-use semel_client_core::producer::{Sticky, partition_for_key};
+use semel_client_core::producer::{Sticky, murmur2, partition_for_key};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_metadata::{ClusterImage, Topic, version};
 use semel_model::{PartitionIndex, Timestamp, TopicName, TopicPartition};
 use semel_proto::{
     error::reason,
+    keys_v1::HashedKey,
     v1::{self, Error, ErrorCode},
 };
 use semel_record::{
     RecordHeader,
     idempotency::{HeaderError, IDEMPOTENCY_KEY, KEY_BYTES_MAX},
 };
+use tokio::time::Instant;
 
 use crate::{
-    call::Call,
+    call::{Call, retry},
     error::{invalid, not_found},
 };
 
@@ -74,7 +76,11 @@ pub(crate) fn check(
 }
 
 /// Sorts records by partition. Nothing is written unless the caller may write all of them.
-pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<PartitionRecords>, Error> {
+pub(crate) async fn place(
+    call: &Call,
+    mut records: Vec<NewRecord>,
+    deadline: Instant,
+) -> Result<Vec<PartitionRecords>, Error> {
     let rights = call.rights();
     let named: BTreeSet<_> = records.iter().map(|record| (&*record.topic, record.partition)).collect();
     for (topic, _) in &named {
@@ -87,13 +93,21 @@ pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<Pa
     let mut sticky = BTreeMap::new();
     let mut partitions = BTreeMap::new();
     let mut checking = BTreeMap::new();
-    for mut record in records {
+    for record in &mut records {
         let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
         let checks_keys = || call.node.ops.cluster.checks_idempotency_keys(&image, topic);
         let has_key_header = !record.is_idempotent && record.headers.iter().any(is_key);
         if has_key_header && *checking.entry(topic.id).or_insert_with(checks_keys) {
             record.settle_key_header().map_err(|error| blame(record.index, error))?;
         }
+    }
+    let image = if follow_moved_keys(call, &image, &mut records, deadline).await? {
+        call.node.image()
+    } else {
+        image
+    };
+    for record in records {
+        let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
         let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
             let (sticky, led) =
                 sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
@@ -104,6 +118,43 @@ pub(crate) async fn place(call: &Call, records: Vec<NewRecord>) -> Result<Vec<Pa
         partitions.entry(partition).or_insert_with(empty).records.push(record);
     }
     Ok(partitions.into_values().collect())
+}
+
+/// Names the partitions of records whose idempotency keys may be from before partitions were added. Returns whether there were any.
+async fn follow_moved_keys(
+    call: &Call,
+    image: &ClusterImage,
+    records: &mut [NewRecord],
+    deadline: Instant,
+) -> Result<bool, Error> {
+    let ops = &call.node.ops.records;
+    let mut topics = BTreeMap::new();
+    for record in records.iter_mut().filter(|record| record.partition.is_none()) {
+        let Some(key) = record.idempotency_key() else { continue };
+        let topic = record.topic_in(image)?;
+        let if_moved =
+            || (!ops.former_partition_counts(image, topic).is_empty()).then(|| (Vec::new(), Vec::new()));
+        if let Some((keys, partitions)) = topics.entry(topic.name.as_str()).or_insert_with(if_moved) {
+            keys.push(HashedKey {
+                idempotency_key: key.clone(),
+                hash: murmur2(record.key.as_ref().unwrap_or(key)),
+            });
+            partitions.push(&mut record.partition);
+        }
+    }
+    let has_any = topics.values().any(Option::is_some);
+    for (topic, moved) in topics {
+        let Some((keys, partitions)) = moved else { continue };
+        let ask = || async {
+            ops.place_keys(&call.context, topic, &keys).await.map_err(|failure| failure.to_grpc())
+        };
+        let placed = retry(deadline, ask).await?.partitions;
+        partitions
+            .into_iter()
+            .zip(placed)
+            .for_each(|(partition, index)| *partition = Some(PartitionIndex(index)));
+    }
+    Ok(has_any)
 }
 
 impl NewRecord {
@@ -178,10 +229,14 @@ impl NewRecord {
         find(image, &self.topic, self.partition)
     }
 
+    fn idempotency_key(&self) -> Option<&Bytes> {
+        self.headers.iter().find(|header| is_key(header))?.value.as_ref()
+    }
+
     /// The partition that it names, or that of its key, or that of its idempotency key.
     fn own_partition(&self, partitions: usize) -> Option<PartitionIndex> {
-        let idempotency_key = || self.headers.iter().find(|header| is_key(header))?.value.as_ref();
-        let by_key = || Some(partition_for_key(self.key.as_ref().or_else(idempotency_key)?, partitions));
+        let by_key =
+            || Some(partition_for_key(self.key.as_ref().or_else(|| self.idempotency_key())?, partitions));
         self.partition.or_else(by_key)
     }
 }

@@ -49,7 +49,7 @@ async fn store(
         return Err(invalid("there are no records to publish"));
     }
     let needs_transaction = atomic && records.len() > 1;
-    let partitions = place(call, check(call, records, Purpose::Publish)?).await?;
+    let partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
     if needs_transaction {
         transact(call, &partitions, None, deadline, effects).await
     } else {

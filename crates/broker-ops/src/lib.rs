@@ -16,6 +16,7 @@ mod diagnostics;
 mod inspection;
 mod log_dirs;
 mod operations;
+mod peers;
 mod producer_ids;
 mod quotas;
 mod rates;
@@ -52,6 +53,8 @@ pub use semel_broker_replicas::{
     Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice,
     appended, storage_failure,
 };
+#[doc(hidden)]
+pub use semel_broker_replicas::{AtHoles, Splice};
 pub use shares::{
     Shares, Taken,
     fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},

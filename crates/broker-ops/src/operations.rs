@@ -71,7 +71,8 @@ impl Operations {
             access.clone(),
             clock.clone(),
         );
-        let admin = Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone()));
+        let admin =
+            Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone(), records.peers.clone()));
         let dead_letters = DeadLetters::new(
             membership.clone(),
             access.clone(),

@@ -29,6 +29,8 @@ mod partitions;
 mod patience;
 mod producer_budget;
 mod read_checks;
+mod recent;
+mod refused_producers;
 mod relocations;
 mod scrubber;
 mod sync_queue;
@@ -59,3 +61,8 @@ pub use scrubber::Scrubber;
 pub use topic_settings::TopicSettings;
 pub use waiters::{AckWait, Waiters};
 pub use wakeups::DeferredWakeups;
+#[doc(hidden)]
+pub use {
+    partition::holes::{AtHoles, Splice},
+    refused_producers::RefusedProducers,
+};

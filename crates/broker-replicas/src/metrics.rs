@@ -28,6 +28,8 @@ pub struct PartitionMetrics {
     pub(crate) isr_shrinks: IntCounter,
     pub(crate) isr_expands: IntCounter,
     pub(crate) producers: ProducerBudget,
+    #[doc(hidden)]
+    pub refused: crate::RefusedProducers,
     pub(crate) read_checks: ReadChecks,
     pub(crate) stepped_out: IntCounter,
     pub(crate) scrubbed_bytes: IntCounter,
@@ -39,6 +41,7 @@ impl PartitionMetrics {
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
             producers: ProducerBudget::new(registry, producers_max),
+            refused: crate::RefusedProducers::new(),
             read_checks: ReadChecks::default(),
             stepped_out: registry.counter(
                 "damaged_replicas_given_up_total",

@@ -11,8 +11,10 @@ mod coordinated;
 mod deleted;
 mod durable;
 mod failures;
+pub(crate) mod holes;
 mod key_snapshot;
 mod keys;
+mod moved_keys;
 mod offsets;
 mod readable;
 mod relocated;
@@ -113,6 +115,8 @@ struct State {
     starts: deleted::DurableStarts,
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
+    holes: holes::KnownHoles,
+    moved_keys: moved_keys::MovedKeys,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -159,6 +163,8 @@ impl Partition {
             reports: Arc::default(),
             metrics,
             state: Mutex::new(State {
+                holes: holes::KnownHoles::default(),
+                moved_keys: moved_keys::MovedKeys::new(),
                 recent: verified::RecentAppends::new(store.log.log_end_offset(), clock.monotonic()),
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
                 store,

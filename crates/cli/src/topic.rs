@@ -284,8 +284,8 @@ pub(crate) async fn run(command: TopicCommand, global: &Global, io: &mut Io) -> 
                 assignments: assign.into_iter().map(|one| one.0).collect(),
                 validate_only,
             };
-            cluster.admin().create_partitions(request).await?;
             warn_of_moved_keys(&cluster, &topic, io).await;
+            cluster.admin().create_partitions(request).await?;
             if json {
                 return io
                     .json(&json!({"topic": topic, "partitions": total, "validated_only": validate_only}));
@@ -572,7 +572,7 @@ async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
     {
         io.tell_line(&format!(
             "warning: with more partitions, most idempotency keys of {topic} go to a partition that does not know them: \
-             a repeat of an earlier record is stored again"
+             a Kafka client's repeat of an earlier record is stored again"
         ));
     }
 }

@@ -22,10 +22,13 @@ pub enum Refusal {
     KeysOff,
     /// A conditional append would not land at the offset that it names.
     UnexpectedOffset,
+    /// Partitions were added, and another attempt has taken the idempotency key to its new one. Send the record again.
+    KeyMoved,
 }
 
 impl Refusal {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
+        Self::KeyMoved,
         Self::KeyReused,
         Self::KeyInvalid,
         Self::KeyPending,
@@ -41,6 +44,7 @@ impl Refusal {
             Self::KeyReused => "IDEMPOTENCY_KEY_REUSED",
             Self::KeyInvalid => "IDEMPOTENCY_KEY_INVALID",
             Self::KeyPending => "IDEMPOTENCY_KEY_PENDING",
+            Self::KeyMoved => "IDEMPOTENCY_KEY_MOVED",
             Self::KeysFull => "IDEMPOTENCY_KEYS_FULL",
             Self::KeysOff => "IDEMPOTENCY_KEYS_OFF",
             Self::UnexpectedOffset => "UNEXPECTED_OFFSET",

@@ -163,9 +163,16 @@ fn partitions(image: &ClusterImage) -> impl Iterator<Item = (TopicPartition, &Pa
 
 /// The records of a partition that is not led before its logs are found and compared.
 pub(crate) fn unlocated(image: &ClusterImage, id: TopicPartition, state: Partition) -> [Record; 2] {
-    let PartitionRecovery { forced_epoch, forced_at, .. } = image.recovery(id).cloned().unwrap_or_default();
-    let recovery =
-        PartitionRecovery { restored: true, forced_epoch, forced_at, ..PartitionRecovery::default() };
+    let PartitionRecovery { forced_epoch, forced_at, deleted_at, added_at, .. } =
+        image.recovery(id).cloned().unwrap_or_default();
+    let recovery = PartitionRecovery {
+        restored: true,
+        forced_epoch,
+        forced_at,
+        deleted_at,
+        added_at,
+        ..PartitionRecovery::default()
+    };
     [
         Record::PartitionState(Partition { leader: None, ..state }.to_state(id)),
         Record::PartitionRecovery { partition: id, recovery },

@@ -182,7 +182,7 @@ impl Replica {
             }
             if let Some(known) = self.producers.check_data(header, &context)? {
                 return Ok(Verdict::Duplicate {
-                    base_offset: known.first_offset(),
+                    base_offset: self.producers.first_offset_of(header.producer_id, &known),
                     last_offset: known.last_offset,
                     append_time: known.timestamp,
                 });
@@ -193,6 +193,26 @@ impl Replica {
             }
         }
         Ok(Verdict::Append { base_offset: self.log_end_offset, leader_epoch: self.leader_epoch })
+    }
+
+    /// The batches of earlier epochs that this one may repeat, as their answers did not go to `connection`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unanswered_batches(&self, header: &BatchHeader, connection: u64) -> Vec<crate::Unanswered> {
+        self.producers.unanswered(header, connection).unwrap_or_default()
+    }
+
+    /// The batch that was just applied is answered on `connection`.
+    #[doc(hidden)]
+    pub fn note_connection(&mut self, header: &BatchHeader, connection: u64) {
+        self.producers.note_connection(header.producer_id, connection);
+    }
+
+    /// No batch from this offset on was applied with fewer records than offsets.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn holes_end(&self) -> Offset {
+        self.holes_end
     }
 
     /// Whether a leader takes a transaction's marker. Changes nothing.
@@ -271,6 +291,9 @@ impl Replica {
         assert!(header.base_offset >= self.log_end_offset, "a batch begins before the log's end");
         self.followers_kept_up(self.time(now));
         self.log_end_offset = header.next_offset();
+        if header.record_count <= header.last_offset_delta {
+            self.holes_end = self.log_end_offset;
+        }
         let completed = self.replay(header, marker, now);
         let high_watermark = self.advance_high_watermark();
         Applied { last_offset: header.last_offset(), completed, high_watermark }

@@ -71,6 +71,8 @@ pub use flow::FlowStart;
 pub use leader::{FollowerPosition, FollowerState, IsrChange, LeaderState};
 pub use lease::{Lease, LeaseVerdict, is_retry};
 pub use producers::BATCHES_REMEMBERED;
+#[doc(hidden)]
+pub use producers::resends::Unanswered;
 pub use replica::{Isolation, RecoveredLog, Replica, RoleKind, ServedBy};
 #[doc(hidden)]
 pub use reports::{DueReports, LogReporter};

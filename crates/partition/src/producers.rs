@@ -3,7 +3,7 @@
 //! | the batch's epoch | its sequence | answer |
 //! |---|---|---|
 //! | producer unknown | any | append: its state may have expired (KAFKA-9916) |
-//! | older | any | `INVALID_PRODUCER_EPOCH` |
+//! | older | any | `INVALID_PRODUCER_EPOCH`, unless the client's epochs have wrapped around |
 //! | same | range of one of the last five batches | the offsets of that batch, no append |
 //! | same | follows the last, 0 after `i32::MAX` | append |
 //! | same | other | `OUT_OF_ORDER_SEQUENCE_NUMBER` |
@@ -11,6 +11,8 @@
 //! | newer | other | `OUT_OF_ORDER_SEQUENCE_NUMBER` |
 //!
 //! Source: KIP-98, KIP-360, KIP-890; Kafka's `ProducerAppendInfo` and `ProducerStateEntry`.
+
+pub(crate) mod resends;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +23,9 @@ use crate::{AppendContext, Error, TransactionVerification, TransactionVersion};
 
 /// How many batches of a producer are known again: its client has at most so many in flight.
 pub const BATCHES_REMEMBERED: usize = 5;
+
+/// librdkafka raises its epoch at each refusal, and goes on with 0 after the last. No batch is held up for so many epochs.
+const WRAPPED_BY: i16 = 1024;
 
 /// "No coordinator has written a marker."
 const NO_COORDINATOR: CoordinatorEpoch = CoordinatorEpoch(-1);
@@ -33,15 +38,23 @@ pub(crate) struct KnownBatch {
     offset_delta: i32,
     /// The batch's max timestamp, which is the append time where the topic says so.
     pub(crate) timestamp: Timestamp,
+    epoch: ProducerEpoch,
+    /// 0 if only a snapshot tells of it.
+    crc: u32,
+    /// See [`resends`].
+    is_repeat: bool,
 }
 
 impl KnownBatch {
-    const fn of(header: &BatchHeader) -> Self {
+    fn of(header: &BatchHeader) -> Self {
         Self {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
             timestamp: header.max_timestamp,
+            epoch: header.producer_epoch,
+            crc: header.crc,
+            is_repeat: header.repeated_offset().is_some(),
         }
     }
 
@@ -81,10 +94,6 @@ impl Window {
         self.as_slice().iter().flatten()
     }
 
-    fn first(&self) -> Option<&KnownBatch> {
-        self.iter().next()
-    }
-
     fn last(&self) -> Option<&KnownBatch> {
         self.iter().next_back()
     }
@@ -118,6 +127,9 @@ struct Producer {
     // Persisted: the log and its snapshots give it back.
     epoch: ProducerEpoch,
     window: Window,
+    earlier: Option<Box<resends::EarlierEpochs>>,
+    /// In memory: by which connection its last batch came to this leader.
+    connection: Option<u64>,
     timestamp: Timestamp,
     coordinator_epoch: CoordinatorEpoch,
     current_txn_first_offset: Option<Offset>,
@@ -135,6 +147,8 @@ impl Producer {
         Self {
             epoch,
             window: Window { batches: [None; BATCHES_REMEMBERED], length: 0 },
+            earlier: None,
+            connection: None,
             timestamp: Timestamp::NONE,
             coordinator_epoch: NO_COORDINATOR,
             current_txn_first_offset: None,
@@ -150,6 +164,12 @@ impl Producer {
             self.ended = Timestamp::NONE;
             self.epoch = epoch;
         }
+    }
+
+    fn has_wrapped(&self, header: &BatchHeader) -> bool {
+        !header.attributes.is_transactional()
+            && self.coordinator_epoch == NO_COORDINATOR
+            && self.epoch.0.saturating_sub(header.producer_epoch.0) > WRAPPED_BY
     }
 
     fn last_sequence(&self) -> Sequence {
@@ -220,7 +240,7 @@ impl ProducerTable {
         {
             return Ok(Some(*known));
         }
-        if header.producer_epoch < producer.epoch {
+        if header.producer_epoch < producer.epoch && !producer.has_wrapped(header) {
             return Err(Error::InvalidProducerEpoch {
                 producer_id,
                 given: header.producer_epoch,
@@ -335,6 +355,7 @@ impl ProducerTable {
     /// Takes note of a data batch in the log; `true` if it opens a transaction.
     pub(crate) fn apply_data(&mut self, header: &BatchHeader, now: Timestamp) -> bool {
         let producer = self.used(header, now);
+        producer.keep_earlier(header);
         producer.move_to(header.producer_epoch);
         producer.window.push(KnownBatch::of(header));
         producer.timestamp = header.max_timestamp;
@@ -364,7 +385,11 @@ impl ProducerTable {
     /// Batches come newest first; one that does not join the window's oldest is passed over.
     pub(crate) fn recall(&mut self, header: &BatchHeader) {
         let Some(producer) = self.producers.get_mut(&header.producer_id) else { return };
-        let Some(oldest) = producer.window.first() else { return };
+        producer.recall_earlier(header);
+        let Some(oldest) = &mut producer.window.batches[0] else { return };
+        if oldest.last_offset == header.last_offset() {
+            *oldest = KnownBatch::of(header);
+        }
         let joins = header.base_sequence >= Sequence::FIRST
             && header.producer_epoch == producer.epoch
             && header.last_offset() < oldest.first_offset()
@@ -437,6 +462,9 @@ impl ProducerTable {
                     last_offset: entry.last_offset,
                     offset_delta: entry.offset_delta,
                     timestamp: entry.timestamp,
+                    epoch: entry.producer_epoch,
+                    crc: 0,
+                    is_repeat: false,
                 });
             }
             self.producers.insert(entry.producer_id, producer);

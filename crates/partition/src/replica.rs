@@ -88,6 +88,8 @@ pub struct Replica {
     pub(crate) log_end_offset: Offset,
     pub(crate) flushed_end: Offset,
     pub(crate) high_watermark: Offset,
+    /// See [`Replica::holes_end`].
+    pub(crate) holes_end: Offset,
     // What the log's batches determine.
     pub(crate) producers: ProducerTable,
     pub(crate) transactions: Transactions,
@@ -128,6 +130,7 @@ impl Replica {
             producers: ProducerTable::default(),
             transactions: Transactions::default(),
             doubted_before: Offset::ZERO,
+            holes_end: log_end_offset,
             broken: None,
             monotonic: None,
         };

@@ -188,6 +188,20 @@ impl<W> Verifications<W> {
         (*epoch == header.producer_epoch).then_some(*sequence)
     }
 
+    /// For a producer that is not known here, and whose earlier batches may have gone astray: whether to have it send this one again.
+    /// A client's retries begin with its first unacknowledged batch, so the lowest sequence that comes twice is its first (KAFKA-15591).
+    #[doc(hidden)]
+    pub fn may_have_overtaken(&mut self, header: &BatchHeader) -> bool {
+        let is_doubtful = header.base_sequence > Sequence::FIRST
+            && !self.must_wait(header)
+            && self.first_sequence(header).is_none();
+        if is_doubtful {
+            self.refused.remove(&header.producer_id);
+            self.refused(header);
+        }
+        is_doubtful
+    }
+
     /// A batch of this producer was appended: the partition's own table knows it from now on.
     pub fn appended(&mut self, producer_id: ProducerId) {
         if !self.refused.is_empty() {

@@ -14,6 +14,8 @@ use crate::v1::{self, ErrorCode};
 pub mod reason {
     /// The idempotency key is stored with another record key or value.
     pub const IDEMPOTENCY_KEY_REUSED: &str = "IDEMPOTENCY_KEY_REUSED";
+    /// Partitions were added, and another attempt has taken the key to its new one.
+    pub const IDEMPOTENCY_KEY_MOVED: &str = "IDEMPOTENCY_KEY_MOVED";
     /// The idempotency key is null, empty, too long, or twice in one record.
     pub const IDEMPOTENCY_KEY_INVALID: &str = "IDEMPOTENCY_KEY_INVALID";
     /// The idempotency key is in another producer's open transaction. Retriable.
@@ -58,6 +60,7 @@ impl v1::Error {
     pub fn into_status(self) -> Status {
         let code = match self.reason.as_str() {
             reason::IDEMPOTENCY_KEY_REUSED => Code::AlreadyExists,
+            reason::IDEMPOTENCY_KEY_MOVED => Code::Aborted,
             reason::IDEMPOTENCY_KEYS_FULL => Code::ResourceExhausted,
             reason::IDEMPOTENCY_KEYS_OFF | reason::UNEXPECTED_OFFSET => Code::FailedPrecondition,
             _ => grpc_code(self.error_code()),

@@ -36,6 +36,11 @@ mod generated {
         pub mod v1 {
             tonic::include_proto!("semel.v1");
         }
+        pub mod keys {
+            pub mod v1 {
+                tonic::include_proto!("semel.keys.v1");
+            }
+        }
         pub mod recovery {
             pub mod v1 {
                 tonic::include_proto!("semel.recovery.v1");
@@ -50,6 +55,9 @@ mod generated {
     }
 }
 
+/// The public package `semel.keys.v1`, which the client does not re-export.
+#[doc(hidden)]
+pub use generated::semel::keys::v1 as keys_v1;
 /// The public package `semel.recovery.v1`. Its messages may gain fields, so the client does not re-export them.
 #[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;

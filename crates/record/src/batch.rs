@@ -100,7 +100,7 @@ impl Batch {
     }
 
     /// Puts another header in front of the same records and corrects the CRC.
-    fn with_header(self, mut header: BatchHeader) -> Self {
+    pub(crate) fn with_header(self, mut header: BatchHeader) -> Self {
         let before = self.header.to_bytes();
         let after = header.to_bytes();
         // The CRC is linear: it changes by the change of the covered header bytes, shifted past the records,

@@ -3,7 +3,7 @@
 //! Offsets, the last offset delta and the producer's fields stay, so that readers see no gap move and a producer
 //! table rebuilt from the log is the same. Source: KIP-58, KIP-98; KIP-534 for the delete horizon.
 
-use semel_model::Timestamp;
+use semel_model::{Offset, Timestamp};
 
 use crate::{
     Batch, BatchError, BatchHeader, Codec, Compression, DecodeLimits, Payload, RecordView, TimestampType,
@@ -91,6 +91,19 @@ impl Batch {
         self.retain(&self.payload(limits)?, delete_horizon, keep)
     }
 
+    /// The batch without the offsets behind its last record. For a reader: a producer's last sequence is lost with them.
+    #[doc(hidden)]
+    pub fn trimmed(&self, limits: &DecodeLimits) -> Result<Self, BatchError> {
+        self.verify_crc()?;
+        let last = self.payload(limits)?.views().last().transpose()?.map(|view| view.offset_delta);
+        Ok(match last.filter(|last| *last < self.header.last_offset_delta) {
+            Some(last_offset_delta) => {
+                self.clone().with_header(BatchHeader { last_offset_delta, ..self.header })
+            }
+            None => self.clone(),
+        })
+    }
+
     /// The batch without any record: what keeps a producer's last sequence and epoch in the log after all its
     /// records were compacted away.
     #[must_use]
@@ -102,5 +115,25 @@ impl Batch {
             ..self.header
         };
         seal(header, Compression::of(Codec::None), vec![0; BatchHeader::SIZE]).expect("61 bytes are no 2 GiB")
+    }
+
+    /// What takes the new sequences of a batch that stands at `original` already. Having no records, it needs no base timestamp, and
+    /// keeps that offset there, below [`Timestamp::NONE`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_repeat_of(&self, original: Offset) -> Self {
+        let empty = self.emptied();
+        let header = BatchHeader { base_timestamp: Timestamp(-2 - original.0), ..empty.header };
+        empty.with_header(header)
+    }
+}
+
+impl BatchHeader {
+    /// See [`Batch::as_repeat_of`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repeated_offset(&self) -> Option<Offset> {
+        (self.record_count == 0 && self.base_timestamp < Timestamp::NONE)
+            .then(|| Offset(-2 - self.base_timestamp.0))
     }
 }

@@ -25,6 +25,7 @@ mod feed;
 pub mod first_copy;
 mod follow;
 pub mod invariants;
+mod kafka_producers;
 mod key_snapshot;
 mod keys;
 mod lifecycle;

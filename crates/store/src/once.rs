@@ -97,6 +97,28 @@ impl<D: Disk> Store<D> {
         ))
     }
 
+    /// For a batch with the sequences of the one at `base_offset`. A client that has aborted without the answer to that one may have given
+    /// them to other records, so they show a retry only if it still counts.
+    pub(crate) fn check_not_aborted(&self, header: &BatchHeader, base_offset: Offset) -> Result<(), Refusal> {
+        let BatchHeader { producer_id, producer_epoch, base_sequence: sequence, .. } = *header;
+        if !header.attributes.is_transactional()
+            || self.open_in(&BatchHeader { base_offset, ..*header }).is_some()
+            || base_offset >= self.replica.log_start_offset()
+                && self.data_batch_at(base_offset)?.is_some_and(|stored| stored.header.record_count > 0)
+        {
+            return Ok(());
+        }
+        let known = self.replica.active_producers().find(|row| row.producer_id == producer_id);
+        let expected = known.map_or(sequence, |row| row.last_sequence.next());
+        Err(semel_partition::Error::OutOfOrderSequenceNumber {
+            producer_id,
+            producer_epoch,
+            sequence,
+            expected,
+        }
+        .into())
+    }
+
     /// `batch` with holes in place of its `duplicates`.
     pub(crate) fn without<'a>(
         &self,

@@ -7,7 +7,7 @@ use semel_env::Disk;
 use semel_model::{LeaderEpoch, Offset, Timestamp};
 use semel_partition::{
     Acks, AppendContext, Error, Held, Question, Settled, TransactionVerification, Verdict, Verifications,
-    idempotency::Duplicate,
+    idempotency::{Duplicate, Rejection},
 };
 use semel_record::{Batch, idempotency::Placement};
 
@@ -256,7 +256,15 @@ impl<D: Disk> Store<D> {
                 verifications.appended(header.producer_id);
                 Ok(appended)
             }
+            // No retry: the producer's epochs have wrapped around to the one that it had here.
+            Ok(Verdict::Duplicate { base_offset, .. }) if matches!(produced.conditions.placement, Placement::At(offset) if offset > base_offset) =>
+            {
+                let (placement, log_end_offset) =
+                    (produced.conditions.placement, self.replica.log_end_offset());
+                Err(Refusal::Rejected(Rejection::UnexpectedOffset { placement, log_end_offset }).into())
+            }
             Ok(Verdict::Duplicate { base_offset, last_offset, append_time }) => {
+                self.check_not_aborted(header, base_offset)?;
                 let (base_offset, duplicates) = self.first_answer(produced, base_offset)?;
                 Ok(Appended {
                     base_offset,

@@ -47,7 +47,7 @@ impl<D: Disk> Store<D> {
             || last_epoch != LeaderEpoch::NONE && leader_epoch > self.replica.leader_epoch().next()
     }
 
-    /// An election that gives up records may give up markers too. A replica must know that before it leads.
+    /// An election that gives up records may give up markers too, and a deleted topic gets none. A replica must know that before it leads.
     #[doc(hidden)]
     pub fn note_lost_markers(&mut self, id: TopicPartition, image: &ClusterImage) {
         let Some(recovery) = image.recovery(id) else { return };
@@ -56,7 +56,9 @@ impl<D: Disk> Store<D> {
             since.map_or(self.log.log_end_offset(), |entry| entry.start_offset)
         };
         let unsynced = recovery.unclean_epoch.filter(|_| self.replica.completeness == Completeness::Unsynced);
-        if let Some(epoch) = unsynced.max(recovery.unverified_epoch).max(recovery.forced_epoch) {
+        let restored = recovery.deleted_at.last_key_value().map(|(epoch, _)| epoch.next());
+        if let Some(epoch) = unsynced.max(restored).max(recovery.unverified_epoch).max(recovery.forced_epoch)
+        {
             self.replica.doubt_transactions_before(start_of(epoch));
         }
     }

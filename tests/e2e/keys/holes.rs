@@ -4,7 +4,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use semel_client::v1::{self, Compression};
-use semel_tests::batch::Batch;
+use semel_kafka_wire::{Records, messages as m};
+use semel_tests::batch::{Batch, batches};
 use semel_tests::node::{Dev, binary};
 use semel_tests::wire::{Conn, LIMIT};
 use semel_tests::{clock, tools, wait};
@@ -108,5 +109,42 @@ fn semel_compacts_a_log_with_holes() -> Result<()> {
     // Nor does a late duplicate bring an old value back.
     send(&mut writer, &["x1", "y1"])?;
     ensure!(!writer.read()?.contains("=x1"));
+    node.stop()
+}
+
+#[test]
+fn semel_sends_kafka_clients_no_batch_without_records() -> Result<()> {
+    let mut node = start()?;
+    let mut writer = Writer::idempotent(node.kafka(), "keyed")?;
+    for words in ["a=1", "a=1", "a=1 a=1", "b=1 a=1 a=1", "b=1"] {
+        writer.send(words)?;
+    }
+    for _start in 0..2 {
+        // Each batch as its last offset, and whether it is a marker.
+        for (version, fetch_offset, partition_max_bytes, expected) in [
+            (10, 0, 9999, &[(0, false), (6, false)][..]),
+            (10, 1, 1, &[(6, false)]),
+            (10, 5, 9999, &[]),
+            (11, 0, 9999, &[(0, false), (4, false)]),
+            (11, 1, 1, &[(1, true)]),
+            (11, 5, 9999, &[(7, true)]),
+        ] {
+            let partitions =
+                vec![m::fetch::FetchPartition { fetch_offset, partition_max_bytes, ..Default::default() }];
+            let topics =
+                vec![m::fetch::FetchTopic { topic: "keyed".into(), partitions, ..Default::default() }];
+            let request = m::FetchRequest { replica_id: -1, session_epoch: -1, topics, ..Default::default() };
+            let response = writer.client.ask(version, request)?;
+            let Records::Bytes(bytes) = &response.responses[0].partitions[0].records else {
+                anyhow::bail!("{response:?}")
+            };
+            let got: Vec<_> = batches(bytes).map(|one| (one.last_offset, one.attributes & 32 != 0)).collect();
+            assert_eq!(got, expected, "version {version} from {fetch_offset}");
+        }
+        node.kill()?;
+        node.launch()?;
+        Conn::open(node.kafka())?.await_topic("keyed", 1)?;
+        writer = Writer::anonymous(node.kafka(), "keyed")?;
+    }
     node.stop()
 }

@@ -86,6 +86,15 @@ impl Writer {
         Self::idempotent(self.address, self.topic)
     }
 
+    /// As librdkafka does after a refusal.
+    pub(super) fn raise_epoch(&mut self, epoch: i16, reconnects: bool) -> Result<()> {
+        (self.producer.epoch, self.sequence) = (epoch, 0);
+        if reconnects {
+            self.client = Client::open(self.address)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn idempotence(&self) -> v1::Idempotence {
         let Producer { id, epoch } = self.producer;
         v1::Idempotence { producer_id: id, producer_epoch: epoch.into(), base_sequence: self.sequence }

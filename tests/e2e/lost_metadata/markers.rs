@@ -313,3 +313,71 @@ fn an_unclean_election_that_no_coordinator_has_seen_outlasts_the_metadata() -> R
     }
     Ok(())
 }
+
+#[test]
+fn a_restore_of_the_metadata_keeps_what_was_written_just_after_an_unclean_election() -> Result<()> {
+    for has_backup in [true, false] {
+        let mut cluster = Cluster::of(1, 2, &[])?;
+        semel(&cluster, "topic create t --assign 0=1,2")?;
+        cluster.await_in_sync("t", 2)?;
+        let backup = cluster.path("backup.log");
+        fs::copy(cluster.path("c1/raft.log"), &backup)?;
+        semel(&cluster, "topic alter t --yes --set unclean.leader.election.enable=true")?;
+        let write = |cluster: &Cluster, broker, value: &str| {
+            let batch = Batch::of(clock::unix_ms(), &[(None, Some(value.as_bytes()))]);
+            insist(cluster, broker, ErrorCode::None, |client| {
+                Ok(client.produce_batch(9, None, "t", 0, &batch)?.0)
+            })
+        };
+        cluster.stop_broker(1)?;
+        (0..3).try_for_each(|_| write(&cluster, 0, "given up"))?;
+        cluster.stop_broker(0)?;
+        cluster.start_broker(1)?;
+        write(&cluster, 1, "kept")?;
+        cluster.kill_node(Node::Broker(1))?;
+        if has_backup {
+            restore(&mut cluster, &backup)?;
+            recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+            cluster.start_nodes(&cluster.nodes())?;
+        } else {
+            rebuild(&mut cluster, &["b1", "b2"])?;
+        }
+        cluster.await_in_sync("t", 2)?;
+        await_output(&cluster, "consume t --from beginning -e", "kept")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_operators_abort_in_one_partition_splits_no_living_transaction() -> Result<()> {
+    let (cluster, producer) = start()?;
+    cluster.create_topic("t", 1, 1)?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.produce_in(12, "x", producer, "t", 0, 0)?.0))?;
+    semel(&cluster, &format!("txn abort -t t -p 0 --producer {} --offset 0", producer.id))?;
+    assert_eq!(Client::open(cluster.kafka())?.end(5, "x", producer, true)?.0, ErrorCode::ProducerFenced);
+    assert_eq!(committed(&cluster, 0)?, 0);
+    Ok(())
+}
+
+#[test]
+fn a_commit_in_a_topic_of_the_same_name_commits_nothing_in_the_restored_one() -> Result<()> {
+    let (mut cluster, producer) = start()?;
+    for is_first in [true, false] {
+        cluster.create_topic("t", 1, 1)?;
+        insist(&cluster, 0, ErrorCode::None, |client| client.add_partition("x", producer, "t", 0))?;
+        insist(&cluster, 0, ErrorCode::None, |client| Ok(client.produce_in(9, "x", producer, "t", 0, 0)?.0))?;
+        if is_first {
+            semel(&cluster, "topic delete t")?;
+            insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, false)?.0))?;
+            await_output(&cluster, "txn list", "Complete")?;
+        }
+    }
+    cluster.semel(60, &["topic", "restore", "t", "--replace"])?.ok()?;
+    cluster.stop_broker(0)?;
+    cluster.start_broker(0)?;
+    insist(&cluster, 0, ErrorCode::None, |client| Ok(client.end(3, "x", producer, true)?.0))?;
+    await_output(&cluster, "txn list", "Complete")?;
+    let words = ["consume", "t", "--from", "beginning", "-e", "--isolation", "committed"];
+    assert_eq!(cluster.semel(60, &words)?.ok()?, "");
+    Ok(())
+}

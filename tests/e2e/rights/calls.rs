@@ -21,7 +21,12 @@ use super::table::{Case, Table};
 
 /// A public method as the table names it: only those of `semel.v1` lack their package. `None` for an internal one.
 fn public(method: &str) -> Option<&str> {
-    method.strip_prefix("semel.v1.").or_else(|| method.starts_with("semel.recovery.v1.").then_some(method))
+    method.strip_prefix("semel.v1.").or_else(|| {
+        ["semel.keys.v1.", "semel.recovery.v1."]
+            .iter()
+            .any(|package| method.starts_with(package))
+            .then_some(method)
+    })
 }
 
 #[test]

@@ -75,7 +75,8 @@ impl Commits {
         let result = running.await;
         self.running = None;
         let commit = result?;
-        self.unconfirmed.extend(commit.iter().map(|(of, acknowledged)| (*of, acknowledged.last_record)));
+        self.unconfirmed
+            .extend(commit.iter().filter_map(|(of, acknowledged)| Some((*of, acknowledged.last_record?))));
         Ok(commit)
     }
 

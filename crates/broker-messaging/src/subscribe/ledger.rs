@@ -28,6 +28,8 @@ struct Progress {
     in_flight: usize,
     /// Every record below this is delivered.
     position: Option<Offset>,
+    /// A position that is to be committed without a record.
+    passed: Option<Offset>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -41,7 +43,8 @@ enum State {
 /// A partition's part of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Acknowledged {
-    pub(super) last_record: Offset,
+    /// `None` if it only passes over offsets without records.
+    pub(super) last_record: Option<Offset>,
     /// The offset for the group: beyond the last record, and beyond the markers that follow it.
     pub(super) next_offset: Offset,
     records: usize,
@@ -116,7 +119,7 @@ impl Ledger {
     pub(super) fn release(&mut self) -> bool {
         let mut has_released = false;
         for progress in self.partitions.values_mut() {
-            if progress.state == State::Revoking && progress.in_flight == 0 {
+            if progress.state == State::Revoking && progress.in_flight == 0 && progress.passed.is_none() {
                 progress.state = State::Released;
                 has_released = true;
             }
@@ -134,6 +137,17 @@ impl Ledger {
         progress.position = Some(position);
         self.credit -= 1;
         self.unacknowledged += 1;
+    }
+
+    /// Notes that no record lies between the last delivered one and `position`, so that those offsets do not count as the group's lag.
+    pub(super) fn pass(&mut self, of: TopicPartition, position: Offset) {
+        let progress = self.partitions.entry(of).or_default();
+        progress.position = Some(position);
+        if progress.unacknowledged.is_empty() {
+            let passed = Acknowledged { last_record: None, next_offset: position, records: 0 };
+            self.due.entry(of).or_insert(passed).next_offset = position;
+            progress.passed = Some(position);
+        }
     }
 
     /// Takes an acknowledgement whole or not at all. Whether it covers any record for the first time.
@@ -171,7 +185,7 @@ impl Ledger {
         let next_offset = progress.unacknowledged.front().copied().or(progress.position);
         let next_offset = next_offset.expect("a partition with a delivered record has a position");
         let records = self.due.get(&of).map_or(0, |earlier| earlier.records) + last + 1;
-        self.due.insert(of, Acknowledged { last_record, next_offset, records });
+        self.due.insert(of, Acknowledged { last_record: Some(last_record), next_offset, records });
     }
 
     /// All that was acknowledged since the last commit began.
@@ -182,7 +196,9 @@ impl Ledger {
     /// Frees the credit of a commit that has succeeded.
     pub(super) fn committed(&mut self, commit: &Commit) {
         for (of, acknowledged) in commit {
-            self.partitions.entry(*of).or_default().in_flight -= acknowledged.records;
+            let progress = self.partitions.entry(*of).or_default();
+            progress.in_flight -= acknowledged.records;
+            progress.passed.take_if(|passed| *passed <= acknowledged.next_offset);
             self.credit += acknowledged.records;
         }
     }
@@ -241,7 +257,7 @@ mod tests {
         assert_eq!(ack(&mut ledger, &[12], false), Err(AckError::NotDelivered(0)));
         assert_eq!(ack(&mut ledger, &[], false), Err(AckError::Empty));
         assert_eq!(ledger.acknowledge(&[(partition(1), Offset(0))], false), Err(AckError::NotDelivered(0)));
-        assert_eq!(ledger.begin_commit().unwrap()[&partition(0)].last_record, Offset(11));
+        assert_eq!(ledger.begin_commit().unwrap()[&partition(0)].last_record, Some(Offset(11)));
     }
 
     #[test]

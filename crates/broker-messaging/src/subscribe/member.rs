@@ -8,7 +8,7 @@ use std::{
 
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::CoordinatorKind;
-use semel_model::{Offset, TopicPartition};
+use semel_model::{Offset, PartitionIndex, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, group_service_client::GroupServiceClient};
 use tokio::time::Instant;
 
@@ -91,11 +91,22 @@ impl Member {
 
     /// The group's offset, once no open transaction can change it.
     pub(super) async fn committed_offset(&self, of: TopicPartition) -> Result<Option<Offset>, Error> {
+        self.fetch_offset(of, true).await
+    }
+
+    /// Whether a partition was added after the group had begun to read its topic.
+    pub(super) async fn is_added(&self, of: TopicPartition) -> Result<bool, Error> {
+        // The offset of a partition that was always there tells how many there were.
+        self.fetch_offset(TopicPartition { partition: PartitionIndex(0), ..of }, false).await?;
+        Ok(self.subscription.is_added(of))
+    }
+
+    async fn fetch_offset(&self, of: TopicPartition, require_stable: bool) -> Result<Option<Offset>, Error> {
         let (call, group_id) = (&self.call, &self.subscription.group_id);
         let request = &v1::FetchOffsetsRequest {
             group_id: group_id.clone(),
             partitions: self.subscription.assignment(std::iter::once(of)).partitions,
-            require_stable: true,
+            require_stable,
         };
         let fetch = |channel| async {
             GroupServiceClient::new(channel).fetch_offsets(call.request(request.clone())).await
@@ -103,7 +114,10 @@ impl Member {
         let attempt = || async {
             match call.at_coordinator(CoordinatorKind::Group, group_id, fetch).await?.offsets.pop() {
                 Some(v1::GroupOffset { error: Some(error), .. }) => Err(error),
-                Some(committed) => Ok((committed.offset >= 0).then_some(Offset(committed.offset))),
+                Some(committed) => {
+                    self.subscription.read_metadata(of.topic, &committed.metadata);
+                    Ok((committed.offset >= 0).then_some(Offset(committed.offset)))
+                }
                 None => {
                     Err(Error::new(ErrorCode::UnknownServerError, "the coordinator left a partition out"))
                 }
@@ -132,7 +146,8 @@ impl Member {
             let why = "an earlier commit of this stream may still be on its way";
             return Err(Error::new(ErrorCode::StaleMemberEpoch, why));
         }
-        let (partitions, deadline) = (place(&self.call, outputs).await?, Instant::now() + REQUEST_TIMEOUT);
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let partitions = place(&self.call, outputs, deadline).await?;
         transact(&self.call, &partitions, Some(&request), deadline, &Effects::default()).await.map(drop)
     }
 
@@ -157,6 +172,7 @@ impl Member {
             partition: of.partition.get(),
             offset: offset.get(),
             leader_epoch: -1,
+            metadata: self.subscription.metadata(of.topic),
             ..Default::default()
         });
         v1::CommitOffsetsRequest {

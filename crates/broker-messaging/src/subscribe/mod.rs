@@ -191,7 +191,7 @@ impl Session {
                     self.take_request(request.map_err(End::Interrupted)?.ok_or(End::Closed)?)?;
                 }
                 room = responses.reserve(), if has_news => room.map_err(|_| End::Closed)?.send(Ok(self.response())),
-                fetched = self.readers.fetch() => fetched.map_err(|error| End::Interrupted(status(error)))?,
+                fetched = self.readers.fetch(&mut self.ledger) => fetched.map_err(|error| End::Interrupted(status(error)))?,
                 commit = self.commits.finish() => {
                     self.ledger.committed(&commit.map_err(|error| End::Failed(status(error)))?);
                     self.release();

@@ -53,7 +53,7 @@ pub(super) struct Reader {
     has_fetched: bool,
 }
 
-/// Fetched records that wait for credit; at least one.
+/// Fetched records that wait for credit. It has none if only holes, markers and aborted records were left in the partition.
 pub(super) struct Page {
     pub(super) records: VecDeque<v1::Record>,
     pub(super) fetched_at: Instant,
@@ -131,7 +131,7 @@ impl Reader {
             let end = Offset(response.next_offset).max(offset);
             self.is_behind = offset < end && end.get() < response.last_stable_offset;
             let records = response.records.unwrap_or_default().records;
-            if records.is_empty() {
+            if records.is_empty() && (end == offset || self.is_behind) {
                 offset = end;
                 continue;
             }
@@ -183,7 +183,9 @@ impl Reader {
         let member = &self.source.member;
         match member.committed_offset(self.partition).await? {
             Some(offset) => Ok(offset),
-            None if member.subscription.start == Position::Earliest => {
+            None if member.subscription.start == Position::Earliest
+                || member.is_added(self.partition).await? =>
+            {
                 self.list_offset(Position::Earliest).await
             }
             None => self.start().await,

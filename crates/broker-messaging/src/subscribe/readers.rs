@@ -65,10 +65,16 @@ impl Readers {
     }
 
     /// Waits for one more page. Safe to cancel.
-    pub(super) async fn fetch(&mut self) -> Result<(), Error> {
+    pub(super) async fn fetch(&mut self, ledger: &mut Ledger) -> Result<(), Error> {
         while let Some(fetched) = self.fetches.next().await {
             if let Ok(page) = fetched {
-                self.pages.push_back(page?);
+                let page = page?;
+                if page.records.is_empty() {
+                    ledger.pass(page.reader.partition, page.position());
+                    self.resume(page.into_reader());
+                } else {
+                    self.pages.push_back(page);
+                }
                 return Ok(());
             }
         }

@@ -1,6 +1,11 @@
 //! A stream's first request, checked.
 
-use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
+use std::{
+    collections::BTreeMap,
+    ops::RangeInclusive,
+    sync::atomic::{AtomicI32, Ordering},
+    time::Duration,
+};
 
 use semel_acl::{Operation, Resource};
 use semel_metadata::ClusterImage;
@@ -13,6 +18,8 @@ use crate::{
     placement::unknown_topic,
 };
 
+/// Begins the metadata of the offsets of a group that starts at the latest, which goes on with its number of first partitions.
+const FIRST_PARTITIONS: &str = "semel.partitions=";
 const GROUP_ID_BYTES_MAX: usize = 1024;
 const IN_FLIGHT: i32 = 1000;
 const IN_FLIGHT_RANGE: RangeInclusive<i32> = 1..=100_000;
@@ -27,6 +34,8 @@ pub(super) struct Subscription {
     pub(super) ack_timeout: Duration,
     ids: BTreeMap<String, TopicId>,
     names: BTreeMap<TopicId, String>,
+    /// How many partitions each topic had when the group began to read it, as far as that is known.
+    first_partitions: BTreeMap<TopicId, AtomicI32>,
 }
 
 impl Subscription {
@@ -50,10 +59,11 @@ impl Subscription {
         let has_all =
             |image: &ClusterImage| request.topics.iter().all(|name| image.topic_by_name(name).is_some());
         let image = call.image_with(has_all).await;
-        let mut ids = BTreeMap::new();
+        let (mut ids, mut first_partitions) = (BTreeMap::new(), BTreeMap::new());
         for name in request.topics {
-            let id = image.topic_by_name(&name).ok_or_else(|| unknown_topic(&name))?.id;
-            ids.insert(name, id);
+            let topic = image.topic_by_name(&name).ok_or_else(|| unknown_topic(&name))?;
+            first_partitions.insert(topic.id, topic.partition_count().into());
+            ids.insert(name, topic.id);
         }
         Ok(Self {
             group_id: request.group_id,
@@ -62,6 +72,7 @@ impl Subscription {
             ack_timeout: Duration::from_millis(ack_timeout.into()),
             names: ids.iter().map(|(name, id)| (*id, name.clone())).collect(),
             ids,
+            first_partitions,
         })
     }
 
@@ -71,6 +82,25 @@ impl Subscription {
         let image = call.node.image();
         let deleted = self.ids.iter().find(|(_, id)| image.topic(**id).is_none());
         deleted.map_or(Ok(()), |(name, _)| Err(not_found(format!("topic {name} was deleted"))))
+    }
+
+    pub(super) fn is_added(&self, of: TopicPartition) -> bool {
+        self.first_partitions
+            .get(&of.topic)
+            .is_some_and(|count| of.partition.get() >= count.load(Ordering::Relaxed))
+    }
+
+    /// What is committed with each offset in a topic, for the group's later streams.
+    pub(super) fn metadata(&self, topic: TopicId) -> String {
+        let count = self.first_partitions.get(&topic).filter(|_| self.start == Position::Latest);
+        count.map(|count| format!("{FIRST_PARTITIONS}{}", count.load(Ordering::Relaxed))).unwrap_or_default()
+    }
+
+    pub(super) fn read_metadata(&self, topic: TopicId, metadata: &str) {
+        let told = metadata.strip_prefix(FIRST_PARTITIONS).and_then(|count| count.parse().ok());
+        if let Some((count, told)) = self.first_partitions.get(&topic).zip(told) {
+            count.fetch_min(told, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn topics(&self) -> Vec<String> {

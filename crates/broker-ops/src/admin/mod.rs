@@ -20,7 +20,7 @@ use semel_service::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{access::Access, context::RequestContext, quotas::Quotas};
+use crate::{access::Access, context::RequestContext, peers::Peers, quotas::Quotas};
 
 /// After a change is committed, how long to wait for it to be in force on this broker too.
 const APPLY_WAIT: Duration = Duration::from_secs(5);
@@ -30,11 +30,17 @@ pub struct Admin {
     membership: Arc<Membership>,
     access: Arc<Access>,
     quotas: Arc<Quotas>,
+    peers: Arc<Peers>,
 }
 
 impl Admin {
-    pub(crate) const fn new(membership: Arc<Membership>, access: Arc<Access>, quotas: Arc<Quotas>) -> Self {
-        Self { membership, access, quotas }
+    pub(crate) const fn new(
+        membership: Arc<Membership>,
+        access: Arc<Access>,
+        quotas: Arc<Quotas>,
+        peers: Arc<Peers>,
+    ) -> Self {
+        Self { membership, access, quotas, peers }
     }
 
     /// Calls the active controller in the client's name.

@@ -195,6 +195,15 @@ impl Admin {
         Ok(response)
     }
 
+    /// Kafka's protocol has no warnings, so the first attempt is refused.
+    async fn take_key_warning(&self, topic: semel_model::TopicId) -> bool {
+        let request =
+            &internal::TakeKeyWarningRequest { topic_id: semel_proto::metadata::topic_id_bytes(topic) };
+        let answers =
+            self.peers.ask_all(|mut peer| async move { peer.take_key_warning(request.clone()).await });
+        answers.await.iter().any(|answer| answer.is_due)
+    }
+
     /// Each topic has its own result.
     pub async fn create_partitions(
         &self,
@@ -204,8 +213,27 @@ impl Admin {
     ) -> Result<internal::CreatePartitionsResponse, Failure> {
         let (image, rights, is_real) =
             (self.membership.metadata.image(), self.access.of(context), !request.validate_only);
+        let mut warned = Vec::new();
+        for asked in &request.topics {
+            if let Some(topic) = image.topic_by_name(&asked.name)
+                && asked.count > topic.partition_count()
+                && rights.permits(Operation::Alter, Resource::topic(&asked.name))
+                && crate::Cluster::new(self.membership.clone()).checks_idempotency_keys(&image, topic)
+                && self.take_key_warning(topic.id).await
+            {
+                warned.push(topic.name.as_str());
+            }
+        }
         let admit = |topic: &internal::create_partitions_request::Topic| {
             rights.require(Operation::Alter, Resource::topic(&topic.name))?;
+            if warned.contains(&topic.name.as_str()) {
+                let why = format!(
+                    "Kafka clients send idempotency keys to {:?}. With more partitions, a record that they repeat from before may be \
+                     stored twice. To add partitions all the same, repeat this request within 10 minutes",
+                    topic.name
+                );
+                return Err(Failure::new(ErrorCode::PolicyViolation, why));
+            }
             // Which shard holds a key follows from their number.
             if CoordinatorKind::of_topic(&topic.name).is_some() {
                 return Err(not_by_clients(&topic.name).into());

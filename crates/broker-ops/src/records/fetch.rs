@@ -2,9 +2,11 @@
 
 use semel_acl::Operation;
 use semel_service::access::Denied;
-use std::{cmp::Reverse, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-use semel_broker_replicas::{Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Watermarks};
+use semel_broker_replicas::{
+    AtHoles, Failure, Isolation, Partition, Read, ReadSpec, ServedBy, Splice, Watermarks,
+};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::{sync::Notify, time::Instant};
@@ -54,10 +56,15 @@ pub struct Fetch {
     rights: TopicRights,
     options: FetchOptions,
     targets: Vec<(Result<Arc<Partition>, Failure>, FetchPosition)>,
+    /// `None`: batches are sent as they are stored.
+    at_holes: Option<AtHoles>,
+    /// Of the results that were given last.
+    splices: parking_lot::Mutex<BTreeMap<usize, Splice>>,
 }
 
 /// One look at all partitions.
 struct Attempt {
+    splices: BTreeMap<usize, Splice>,
     results: Vec<Result<Fetched, Failure>>,
     /// Whether waiting would be for nothing: there is enough, a partition has an error or a better replica, or more bytes lie behind
     /// those found, since a read ends with its segment.
@@ -77,7 +84,15 @@ impl Records {
         options.max_bytes = options.max_bytes.min(settings.fetch_bytes_max);
         options.rack.take_if(|_| !settings.rack_aware_reads);
         let rights = TopicRights::new(self.access.of(context), Operation::Read);
-        Fetch { records: self.clone(), context: context.clone(), rights, options, targets: Vec::new() }
+        Fetch {
+            records: self.clone(),
+            context: context.clone(),
+            rights,
+            options,
+            targets: Vec::new(),
+            at_holes: None,
+            splices: Default::default(),
+        }
     }
 
     /// The replica in a reader's rack that it had better ask: in sync, with everything up to the offset, and of those the one
@@ -98,6 +113,19 @@ impl Fetch {
     /// Adds a partition. One that is not here has its error as its result.
     pub fn add(&mut self, topic: TopicRef<'_>, index: i32, position: FetchPosition) {
         self.targets.push((self.records.checked(&mut self.rights, topic, index), position));
+    }
+
+    /// Leaves batches without records out. The caller must then send the [splices](Self::take_splices).
+    #[doc(hidden)]
+    pub const fn hide_holes(&mut self, at_holes: AtHoles) {
+        self.at_holes = Some(at_holes);
+    }
+
+    /// What is sent in place of slices, by their places among the last results.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_splices(&self) -> BTreeMap<usize, Splice> {
+        std::mem::take(&mut self.splices.lock())
     }
 
     /// Errors: of the first partition that is not here.
@@ -168,6 +196,7 @@ impl Fetch {
                 self.records.quotas.note_use(&self.context, &partition.topic, None);
             }
         }
+        *self.splices.lock() = attempt.splices;
         attempt.results
     }
 
@@ -179,7 +208,8 @@ impl Fetch {
         let mut changed =
             (!rights.is_unchanged(&self.rights.rights)).then(|| TopicRights::new(rights, Operation::Read));
         let _timed = self.records.quotas.time(&self.context);
-        let results = self.targets.iter().map(|(partition, position)| {
+        let mut splices = BTreeMap::new();
+        let results = self.targets.iter().enumerate().map(|(index, (partition, position))| {
             let spec = ReadSpec {
                 offset: position.offset,
                 max_bytes: position.max_bytes.min(max_bytes.saturating_sub(bytes)),
@@ -194,7 +224,9 @@ impl Fetch {
                     .as_mut()
                     .map_or(Ok(()), |rights| rights.require(partition))
                     .map_err(Denied::unnamed)?;
-                self.read_one(partition, &spec)
+                let (fetched, splice) = self.read_one(partition, &spec)?;
+                splices.extend(splice.map(|splice| (index, splice)));
+                Ok(fetched)
             });
             match &result {
                 Ok(Fetched { read, preferred_replica }) => {
@@ -208,15 +240,24 @@ impl Fetch {
             }
             result
         });
-        Attempt { results: results.collect(), is_complete: at_once || bytes >= min_bytes, needs_read_index }
+        Attempt {
+            results: results.collect(),
+            splices,
+            is_complete: at_once || bytes >= min_bytes,
+            needs_read_index,
+        }
     }
 
-    fn read_one(&self, partition: &Partition, spec: &ReadSpec) -> Result<Fetched, Failure> {
+    fn read_one(&self, partition: &Partition, spec: &ReadSpec) -> Result<(Fetched, Option<Splice>), Failure> {
         let rack = self.options.rack.as_deref();
         let preferred_replica =
             rack.and_then(|rack| self.records.preferred_replica(partition, spec.offset, rack));
         if preferred_replica.is_none() {
-            return Ok(Fetched { read: partition.read(spec)?, preferred_replica });
+            let (read, splice) = match self.at_holes {
+                Some(at_holes) => partition.read_around_holes(spec, at_holes)?,
+                None => (partition.read(spec)?, None),
+            };
+            return Ok((Fetched { read, preferred_replica }, splice));
         }
         let Watermarks { log_start_offset, last_stable_offset, high_watermark, .. } = partition.watermarks();
         let read = Read {
@@ -227,6 +268,6 @@ impl Fetch {
             log_start_offset,
             aborted: Vec::new(),
         };
-        Ok(Fetched { read, preferred_replica })
+        Ok((Fetched { read, preferred_replica }, None))
     }
 }

@@ -2,8 +2,10 @@
 
 mod confirm;
 pub(crate) mod fetch;
+mod final_holes;
 mod inspect;
 pub(crate) mod markers;
+mod moved_keys;
 pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod visible;
@@ -19,8 +21,8 @@ use semel_env::Clock;
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 
 use crate::{
-    access::Access, context::RequestContext, coordinators::Coordinators, producer_ids::ProducerIds,
-    quotas::Quotas,
+    access::Access, context::RequestContext, coordinators::Coordinators, peers::Peers,
+    producer_ids::ProducerIds, quotas::Quotas,
 };
 
 /// A topic as a request names it.
@@ -40,6 +42,7 @@ pub struct Records {
     quotas: Arc<Quotas>,
     access: Arc<Access>,
     producer_ids: ProducerIds,
+    pub(crate) peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
 }
 
@@ -54,7 +57,8 @@ impl Records {
     ) -> Self {
         let producer_ids =
             ProducerIds::new(membership.id, membership.controller.clone(), membership.registration.clone());
-        Self { membership, partitions, coordinators, quotas, access, producer_ids, clock }
+        let peers = Arc::new(Peers::new(membership.clone()));
+        Self { peers, membership, partitions, coordinators, quotas, access, producer_ids, clock }
     }
 
     /// The partition that a client names, if it may do `operation` to the topic.

@@ -3,7 +3,10 @@
 //! producer sends behind it.
 
 use semel_acl::{Operation, Resource};
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use bytes::Bytes;
 use semel_broker_membership::Membership;
@@ -18,9 +21,13 @@ use semel_service::{access::Rights, metrics::Histogram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
-use crate::context::RequestContext;
+use crate::context::{Origin, RequestContext};
 
 pub use semel_broker_replicas::Stored as Receipt;
+
+/// Counts the batches that were appended and answered with an error. Their producers know as little as after a broken connection, so
+/// with each one every connection counts as a new one.
+static UNACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
 
 /// One produce request. When it is dropped, the transaction's coordinator is asked about all its new partitions in one call.
 pub struct Produce<'a> {
@@ -29,6 +36,7 @@ pub struct Produce<'a> {
     rights: TopicRights,
     /// Whether a batch's header has a say in its admission.
     is_watched: bool,
+    is_librdkafka: bool,
     acks: Acks,
     transaction: Option<Arc<Claim>>,
     demands: Demands,
@@ -77,6 +85,7 @@ impl Records {
         Produce {
             is_watched: rights.is_limited() || self.quotas.has_any(),
             rights: TopicRights::new(rights, Operation::Write),
+            is_librdkafka: false,
             records: self,
             context,
             acks,
@@ -136,23 +145,35 @@ impl Produce<'_> {
         self
     }
 
-    /// Checks a batch and appends it. `batch` gets the broker's time, and is called only for a partition that clients may write.
+    /// Its client sends unanswered batches again when it raises its epoch.
+    #[doc(hidden)]
+    pub const fn note_librdkafka(&mut self) {
+        self.is_librdkafka = true;
+    }
+
+    /// Checks a batch and appends it. `batch` gets the broker's time, and is called only for a topic that the client may write.
     pub fn append(
         &mut self,
         topic: TopicRef<'_>,
         index: i32,
         batch: impl FnOnce(Timestamp) -> Result<Bytes, Failure>,
     ) -> Result<PendingAppend, Failure> {
-        let partition = self.records.checked(&mut self.rights, topic, index)?;
+        let partition = match self.records.checked(&mut self.rights, topic, index) {
+            Err(failure) if failure.code != ErrorCode::TopicAuthorizationFailed => {
+                let header = batch(self.now).ok().and_then(|batch| BatchHeader::parse(&batch).ok());
+                self.note_refusal(header, &failure);
+                return Err(failure);
+            }
+            found => found?,
+        };
         if partition.topic.is_internal() {
             let why = format!("clients can't write to the internal topic {}", partition.topic);
             return Err(Failure::new(ErrorCode::InvalidTopicException, why));
         }
         let batch = batch(self.now)?;
         // One that does not parse is refused with its reason below.
-        if self.is_watched
-            && let Ok(header) = BatchHeader::parse(&batch)
-        {
+        let header = BatchHeader::parse(&batch).ok();
+        if let Some(header) = header.filter(|_| self.is_watched) {
             if header.attributes.is_transactional() {
                 require_transaction(
                     &self.rights.rights,
@@ -167,11 +188,29 @@ impl Produce<'_> {
             );
             if header.is_idempotent() && quotas.is_new_producer(self.context, id) {
                 // After a restart or a change of leaders, producers that have run for long are new to this broker.
-                quotas.admit_producer(self.context, id, !partition.knows_producer(id))?;
+                quotas
+                    .admit_producer(self.context, id, !partition.knows_producer(id))
+                    .inspect_err(|failure| self.note_refusal(Some(header), failure))?;
             }
         }
-        let mut append =
-            partition.append(batch, self.acks, self.transaction.as_ref(), self.demands, self.now)?;
+        let connection = match self.context.origin {
+            Origin::Kafka { connection, .. } => {
+                Some((connection ^ UNACKNOWLEDGED.load(Ordering::Relaxed).reverse_bits(), self.is_librdkafka))
+            }
+            _ => None,
+        };
+        let append = partition.append_from(
+            connection,
+            batch,
+            self.acks,
+            self.transaction.as_ref(),
+            self.demands,
+            self.now,
+        );
+        if let Err(failure) | Ok(Append::Done(Appended { answer: Err(failure), .. })) = &append {
+            self.note_refusal(header, failure);
+        }
+        let mut append = append?;
         if let Append::Waiting { asked, .. } = &mut append {
             self.unverified.extend(asked.take());
         }
@@ -179,6 +218,20 @@ impl Produce<'_> {
         let membership = (!is_stored).then(|| self.records.membership.clone());
         let histogram = self.records.partitions.metrics().produce_seconds.clone();
         Ok(PendingAppend { append, membership, timer: LatencyTimer { histogram, began: self.began } })
+    }
+
+    /// See [`RefusedProducers`](semel_broker_replicas::RefusedProducers).
+    fn note_refusal(&self, header: Option<BatchHeader>, failure: &Failure) {
+        let Some(id) = header.filter(BatchHeader::is_idempotent).map(|header| header.producer_id) else {
+            return;
+        };
+        let (refused, now) = (&self.records.partitions.metrics().refused, self.records.clock.monotonic());
+        if failure.code.retriable() {
+            refused.note_early(id, now);
+        }
+        if failure.reason.is_some() {
+            refused.note_rejected(id, now);
+        }
     }
 }
 
@@ -233,8 +286,10 @@ impl PendingAck {
         let _timer = self.timer;
         let Appended { answer, ack, unconfirmed } = self.appended;
         if let Some(ack) = ack
-            && !ack.acknowledged_by(deadline).await?
+            && let waited @ (Ok(false) | Err(_)) = ack.acknowledged_by(deadline).await
         {
+            UNACKNOWLEDGED.fetch_add(1, Ordering::Relaxed);
+            waited?;
             let why = match answer {
                 Ok(receipt) => {
                     format!("appended at offset {}, but not acknowledged in time", receipt.base_offset)

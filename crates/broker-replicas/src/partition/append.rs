@@ -173,29 +173,65 @@ impl Partition {
         demands: Demands,
         now: Timestamp,
     ) -> Result<Append, Failure> {
+        self.append_from(None, records, acks, claim, demands, now)
+    }
+
+    /// As [`append`](Self::append). A Kafka client has a `connection`, and is librdkafka or not: see
+    /// [`semel_store::Store::produce_for_kafka`].
+    #[doc(hidden)]
+    pub fn append_from(
+        self: &Arc<Self>,
+        connection: Option<(u64, bool)>,
+        records: Bytes,
+        acks: Acks,
+        claim: Option<&Arc<Claim>>,
+        demands: Demands,
+        now: Timestamp,
+    ) -> Result<Append, Failure> {
         let settings = self.settings.load();
         let Inspected { batch, keys, placement, .. } = inspected(records, &settings, now)?;
         let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
         let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
         let batch = prepared(batch, &settings, now)?;
         let mut state = self.lock();
-        let State { store, verifications, .. } = &mut *state;
-        let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(batch.header.producer_id);
+        let State { store, verifications, moved_keys, .. } = &mut *state;
+        let (producer_id, refused) = (batch.header.producer_id, &self.metrics.refused);
+        let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(producer_id);
         // One that does not lead says that instead, so that the client looks for the leader.
         if is_new && store.replica.role() == semel_partition::RoleKind::Leader {
+            // Its earlier batches may also have gone to another leader.
+            let may_lack_batches =
+                store.replica.leader_epoch() > LeaderEpoch::FIRST || refused.was_early(producer_id);
+            if may_lack_batches && verifications.may_have_overtaken(&batch.header) {
+                let why = format!(
+                    "producer {producer_id} is new here: it must send its first unacknowledged batch again"
+                );
+                return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
+            }
             self.metrics.producers.admit()?;
         }
+        if connection.is_some() && conditions.keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
+            moved_keys.kafka_key_at = Some(self.clock.monotonic());
+        }
         let mut waits = None;
-        let taken = store.produce(
-            verifications,
-            Produced { batch, acks, claim: claim.cloned(), now, conditions },
-            || {
-                let (waiter, outcome) = oneshot::channel();
-                waits = Some(outcome);
-                waiter
-            },
-            &mut |store, to| Ok(self.write(store, to)?),
-        );
+        let waiter = || {
+            let (waiter, outcome) = oneshot::channel();
+            waits = Some(outcome);
+            waiter
+        };
+        let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
+            moved_keys.admit(to.keys)?;
+            Ok(self.write(store, to)?)
+        };
+        let produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
+        let taken = match connection {
+            Some((connection, is_librdkafka)) => {
+                let may_resend =
+                    || is_librdkafka || refused.was_rejected(producer_id, self.clock.monotonic());
+                store.produce_for_kafka(verifications, produced, (connection, &may_resend), waiter, put)
+            }
+            None => store.produce(verifications, produced, waiter, put),
+        };
         let outcome = match taken {
             Ok(Taken::Done(appended)) => Ok(appended),
             Ok(Taken::Waits(asked)) => {
@@ -223,8 +259,11 @@ impl Partition {
     fn settle(self: &Arc<Self>, asked: &Asked, answer: Result<(), Failure>) -> Option<Asked> {
         let settings = self.settings.load();
         let mut state = self.lock();
-        let State { store, verifications, .. } = &mut *state;
-        let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| Ok(self.write(store, to)?);
+        let State { store, verifications, moved_keys, .. } = &mut *state;
+        let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
+            moved_keys.admit(to.keys)?;
+            Ok(self.write(store, to)?)
+        };
         let Verified { ended, next } =
             store.verified(verifications, &asked.asked, answer.map_err(NotAppended::from), put);
         for (waiter, acks, outcome) in ended {

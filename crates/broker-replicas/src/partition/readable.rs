@@ -57,7 +57,11 @@ impl Partition {
                     count.next = count.next.max(slice.next_offset);
                     break;
                 };
-                count.add(&header.map_err(|error| storage_failure(&error))?.1, end, &aborted);
+                let mut batch = header.map_err(|error| storage_failure(&error))?;
+                if !self.has_records_from(&slice, &batch, from)? {
+                    batch.1.record_count = 0;
+                }
+                count.add(&batch.1, end, &aborted);
             }
         }
         Ok(count.finish(end))

@@ -28,7 +28,7 @@ const RECENT: Duration = Duration::from_secs(30);
 /// Where the appends begin that are recent.
 #[derive(Debug)]
 pub(super) struct RecentAppends {
-    start: Offset,
+    pub(super) start: Offset,
     /// The log's end at a later time.
     next: (Offset, Duration),
 }
@@ -63,7 +63,8 @@ impl LowestFetch {
 impl Partition {
     /// To be called every few seconds.
     pub(crate) fn age_appends(&self, now: Duration) {
-        let State { recent, store, .. } = &mut *self.lock_untimed();
+        let State { recent, store, moved_keys, .. } = &mut *self.lock_untimed();
+        moved_keys.fenced.age(now);
         recent.age(store.log.log_end_offset(), now);
     }
 

@@ -25,12 +25,14 @@ struct Row {
     /// The producer whose open transaction holds the last stable offset, and the transaction's first offset.
     blocker: Option<(i64, i64)>,
     member: Option<String>,
+    /// Only holes, markers and aborted records lie between the committed offset and the end.
+    has_read_all: bool,
 }
 
 impl Row {
     /// What a read_committed consumer can still read.
     fn lag(&self) -> Option<i64> {
-        Some((self.end?.get() - self.committed?.get()).max(0))
+        Some(if self.has_read_all { 0 } else { (self.end?.get() - self.committed?.get()).max(0) })
     }
 
     /// What it cannot read before a transaction ends.
@@ -173,6 +175,7 @@ async fn rows(
             high_watermark: None,
             blocker: None,
             member: None,
+            has_read_all: false,
         };
         change(rows.entry((topic.to_owned(), partition)).or_insert_with(fresh));
     };
@@ -203,6 +206,20 @@ async fn rows(
         {
             let open = seen.producers.iter().filter_map(|one| Some((one.producer_id, one.open_from_offset?)));
             row.blocker = open.min_by_key(|(_, first_offset)| *first_offset);
+        }
+    }
+    let lagging: Vec<_> = rows.iter_mut().filter(|row| row.lag() > Some(0)).collect();
+    let query = |row: &&mut Row| v1::PartitionQuery {
+        topic: row.topic.clone(),
+        partition: row.partition.get(),
+        count_from: row.committed.map(Offset::get).into_iter().collect(),
+    };
+    let queries: Vec<_> = lagging.iter().map(query).collect();
+    if !queries.is_empty() {
+        for (row, seen) in
+            lagging.into_iter().zip(cluster.inspector().partitions(&queries).await.unwrap_or_default())
+        {
+            row.has_read_all = seen.readable.first().is_some_and(|count| count.records == 0);
         }
     }
     rows

@@ -383,7 +383,7 @@ impl<T: Clone> Lane<T> {
             None => trouble.meaning() == Meaning::TooLarge,
             // One failed record ends the transaction.
             Some(_) if mode == Mode::Transactional => false,
-            Some(Refusal::KeyReused | Refusal::KeyInvalid) => true,
+            Some(Refusal::KeyReused | Refusal::KeyInvalid | Refusal::KeyMoved) => true,
             Some(Refusal::KeysOff) => batch.keyed.count() < batch.count,
             Some(Refusal::KeyPending | Refusal::KeysFull | Refusal::UnexpectedOffset) => false,
         }

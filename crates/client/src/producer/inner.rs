@@ -50,6 +50,7 @@ pub(super) const GONE: u64 = u64::MAX;
 pub(super) struct State {
     pub(super) core: Core,
     topics: BTreeMap<Arc<str>, Topic>,
+    pub(super) unmoved: BTreeMap<Arc<str>, super::moved_keys::Unmoved>,
     pub(super) closed: bool,
 }
 
@@ -94,7 +95,12 @@ impl Inner {
             core_config,
             transactional_id,
             metrics: Metrics::new(),
-            state: Mutex::new(State { core, topics: BTreeMap::new(), closed: false }),
+            state: Mutex::new(State {
+                core,
+                topics: BTreeMap::new(),
+                unmoved: BTreeMap::new(),
+                closed: false,
+            }),
             wake: Notify::new(),
             room: Notify::new(),
             turn: tokio::sync::Mutex::default(),
@@ -128,8 +134,7 @@ impl Inner {
         let wanted = match (&self.config.partitioning, record.partition) {
             (Partitioning::Custom(rule), None) => {
                 // The caller's code runs without the lock.
-                let Some(view) = self.state().topics.get(record.topic).map(|topic| Arc::clone(&topic.view))
-                else {
+                let Some(view) = self.view(record.topic) else {
                     return Ok(Placement::Unknown);
                 };
                 rule.partition(record, &view)
@@ -139,7 +144,7 @@ impl Inner {
         let timestamp = record.timestamp.unwrap_or_else(|| self.cluster.clock().now());
         let now = self.now();
         let mut state = self.state();
-        let State { core, topics, closed } = &mut *state;
+        let State { core, topics, closed, .. } = &mut *state;
         if *closed {
             return Err(Error::Closed);
         }
@@ -232,6 +237,10 @@ impl Inner {
             topic.view = Arc::clone(view);
             topic.lanes.resize(view.partitions.len(), None);
         }
+    }
+
+    pub(super) fn view(&self, topic: &str) -> Option<Arc<TopicView>> {
+        self.state().topics.get(topic).map(|topic| Arc::clone(&topic.view))
     }
 
     pub(super) fn topics(&self) -> Vec<Arc<TopicView>> {

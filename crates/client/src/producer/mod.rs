@@ -15,6 +15,7 @@ mod inner;
 mod interceptor;
 mod keeper;
 mod link;
+mod moved_keys;
 mod receipt;
 mod record;
 mod sender;
@@ -164,7 +165,8 @@ impl Producer {
     /// # }
     /// ```
     pub async fn send(&self, mut record: ProducerRecord<'_>) -> Result<Receipt, Error> {
-        match self.offer(&mut record, Keys::Optional)? {
+        self.intercept(&mut record);
+        match self.inner().place(&record, Keys::Optional, false)? {
             Placement::Placed(receipt) => Ok(receipt),
             Placement::Full | Placement::Unknown => {
                 Box::pin(self.inner().place_slowly(&record, Keys::Optional)).await
@@ -200,7 +202,9 @@ impl Producer {
         idempotency::set_key(&mut record, idempotency_key.as_ref())?;
         let topic = record.topic;
         self.inner().cluster.require_keys_and_conditions(|| format!("send a record to {topic}")).await?;
-        match self.offer(&mut record, Keys::Required)? {
+        self.intercept(&mut record);
+        self.inner().place_by_key(&mut record).await?;
+        match self.inner().place(&record, Keys::Required, false)? {
             Placement::Placed(receipt) => Ok(receipt),
             Placement::Full | Placement::Unknown => {
                 Box::pin(self.inner().place_slowly(&record, Keys::Required)).await
@@ -208,15 +212,12 @@ impl Producer {
         }
     }
 
-    /// The part of a send that never waits. A future of its own would cost each record two more copies.
     #[inline]
-    fn offer(&self, record: &mut ProducerRecord<'_>, keys: Keys) -> Result<Placement, Error> {
-        let inner = self.inner();
-        for interceptor in &inner.config.interceptors {
+    fn intercept(&self, record: &mut ProducerRecord<'_>) {
+        for interceptor in &self.inner().config.interceptors {
             interceptor.on_send(record);
         }
         telemetry::carry_trace(record);
-        inner.place(record, keys, false)
     }
 
     /// The same with a call back instead of a receipt. `told` runs in the producer's own task: it must not block. If it panics,

@@ -158,7 +158,7 @@ function addPartitions(name) {
   const warning = h("div", { hidden: true });
   void checksKeys(name).then((checks) => {
     if (!checks) return;
-    const consequence = "Most will go to a partition that does not know them, so a repeat of an earlier record is stored again.";
+    const consequence = "Most will move to another partition, so a Kafka client's repeat of an earlier record is stored again.";
     replace(warning, notice("warn", "This topic checks idempotency keys.", consequence));
     warning.hidden = false;
   });

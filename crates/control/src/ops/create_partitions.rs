@@ -1,7 +1,7 @@
 //! More partitions for topics.
 
-use semel_metadata::CoordinatorKind;
-use semel_model::MetadataIndex;
+use semel_metadata::{CoordinatorKind, Record};
+use semel_model::{MetadataIndex, PartitionIndex, TopicPartition};
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
@@ -120,5 +120,15 @@ fn widen(
     };
     budget.place(changes.image(), name, &placed)?;
     push_partitions(changes, id, now, placed);
+    note_added(changes, TopicPartition { topic: id, partition: PartitionIndex(now as i32) });
     Ok(())
+}
+
+/// Idempotency keys that were stored before `partition` came are where their hashes put them among fewer partitions.
+pub(crate) fn note_added(changes: &mut Changes<'_>, partition: TopicPartition) {
+    if changes.image().has_recoveries() {
+        let mut recovery = changes.image().recovery(partition).cloned().unwrap_or_default();
+        recovery.added_at = Some(changes.now());
+        changes.push(Record::PartitionRecovery { partition, recovery });
+    }
 }

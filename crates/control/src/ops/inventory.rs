@@ -19,7 +19,7 @@ use crate::{
     election::{Draft, settle_one},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::coordinators::settle_all,
+    ops::{coordinators::settle_all, create_partitions::note_added},
     recovery::unlocated,
 };
 
@@ -207,6 +207,8 @@ fn add_partition(changes: &mut Changes<'_>, id: TopicPartition, broker: BrokerId
         elr: [].into(),
     };
     unlocated(changes.image(), id, state).into_iter().for_each(|record| changes.push(record));
+    // Nobody knows which of them were added together.
+    note_added(changes, id);
 }
 
 pub(crate) fn is_restored(image: &ClusterImage, id: TopicPartition) -> bool {

@@ -28,7 +28,7 @@ use crate::{ClusterImage, Partition, version};
 pub const EPOCHS_MAX: usize = 16;
 
 /// What the metadata keeps of a partition from the loss of its leader until all its replicas are in sync again, while one is
-/// damaged, while it is lowered to one, and after a forced election.
+/// damaged, while it is lowered to one, and after a forced election, its topic's restore or its own addition to the topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRecovery {
     /// While it has no leader: each broker's latest report. See [`ClusterImage::log_reports`].
@@ -44,6 +44,11 @@ pub struct PartitionRecovery {
     pub forced_epoch: Option<LeaderEpoch>,
     /// When that loss was accepted, by the controller's clock.
     pub forced_at: Option<Timestamp>,
+    /// When its topic was deleted, for the last times that it was restored, by the leader epoch that ended then. It has missed the markers
+    /// of the time between.
+    pub deleted_at: BTreeMap<LeaderEpoch, Timestamp>,
+    /// On the first of the partitions that were added to a topic together: when.
+    pub added_at: Option<Timestamp>,
     /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.
     pub restored: bool,
     /// The replicas that have reported damaged batches. One leads, or is all that a reassignment leaves, only if none in sync is intact.
@@ -261,6 +266,14 @@ impl ClusterImage {
         } else {
             self.recoveries.remove(&id);
         }
+    }
+
+    /// The numbers of partitions that a topic has had, each with the time when more were added.
+    #[doc(hidden)]
+    pub fn former_partition_counts(&self, topic: TopicId) -> impl Iterator<Item = (i32, Timestamp)> {
+        let first = TopicPartition { topic, partition: semel_model::PartitionIndex(1) };
+        let of_topic = self.recoveries.range(first..).take_while(move |(id, _)| id.topic == topic);
+        of_topic.filter_map(|(id, recovery)| Some((id.partition.0, recovery.added_at?)))
     }
 
     pub(crate) fn end_recoveries_of(&mut self, topic: TopicId) {

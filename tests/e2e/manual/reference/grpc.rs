@@ -10,7 +10,8 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The packages `semel.v1` and, for `RecoveryService`, `semel.recovery.v1`. Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
+The packages `semel.v1`, `semel.keys.v1` for `KeyService`, and `semel.recovery.v1` for `RecoveryService`.
+Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
 [clients.md](../clients.md#grpc) points to examples.";
 
@@ -30,7 +31,7 @@ const MEMBER: i32 = 2;
 #[test]
 fn is_current_and_everything_has_a_comment() -> Result<()> {
     let mut files = FileDescriptorSet::decode(semel_proto::DESCRIPTORS)?.file;
-    files.retain(|file| ["semel.v1", "semel.recovery.v1"].contains(&file.package()));
+    files.retain(|file| ["semel.v1", "semel.keys.v1", "semel.recovery.v1"].contains(&file.package()));
     files.sort_by_key(|file| (file.service.is_empty(), file.name.clone()));
     let (mut page, mut bare) = (Markdown::new("gRPC reference", INTRODUCTION), Vec::new());
     let services = files.iter().flat_map(|file| &file.service);
@@ -58,7 +59,11 @@ fn children<'a, T>(parent: &[i32], field: i32, items: &'a [T]) -> Vec<(Vec<i32>,
 }
 
 fn type_link(name: &str) -> String {
-    link(name.trim_start_matches(".semel.v1.").trim_start_matches(".semel.recovery.v1."))
+    link(
+        name.trim_start_matches(".semel.v1.")
+            .trim_start_matches(".semel.keys.v1.")
+            .trim_start_matches(".semel.recovery.v1."),
+    )
 }
 
 fn type_of(field: &FieldDescriptorProto) -> String {

@@ -1,0 +1,95 @@
+//! `semel.keys.v1.KeyService` for producers, and `OnceService` for other brokers.
+
+use std::sync::Arc;
+
+use semel_broker_ops::{Failure, Operations, QuotaKind};
+use semel_kafka_wire::ErrorCode;
+use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+use semel_proto::{
+    internal::v1::{self as pb, once_service_server::OnceService},
+    keys_v1::{PlaceKeysRequest, PlaceKeysResponse, key_service_server::KeyService},
+};
+use tokio::sync::Semaphore;
+use tonic::{Request, Response, Status};
+
+use crate::{context::split, gate::Gate};
+
+const KEYS_MAX: usize = 100_000;
+/// Calls that walk logs at a time; others wait.
+const WALKS_MAX: usize = 4;
+
+pub(crate) struct OnceApi {
+    gate: Arc<Gate<Operations>>,
+    walks: Arc<Semaphore>,
+}
+
+impl OnceApi {
+    pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
+        Self { gate, walks: Arc::new(Semaphore::new(WALKS_MAX)) }
+    }
+}
+
+#[tonic::async_trait]
+impl KeyService for OnceApi {
+    async fn place_keys(
+        &self,
+        request: Request<PlaceKeysRequest>,
+    ) -> Result<Response<PlaceKeysResponse>, Status> {
+        let ((context, request), ops) = (split(request), self.gate.get()?);
+        if request.keys.len() > KEYS_MAX {
+            return Err(
+                Failure::new(ErrorCode::InvalidRequest, format!("name at most {KEYS_MAX} keys")).into()
+            );
+        }
+        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
+        Ok(Response::new(ops.records.place_keys(&context, &request.topic, &request.keys).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl OnceService for OnceApi {
+    async fn find_keys(
+        &self,
+        request: Request<pb::FindKeysRequest>,
+    ) -> Result<Response<pb::FindKeysResponse>, Status> {
+        let request = request.into_inner();
+        let id = partition_id(&request.topic_id, request.partition)?;
+        let digests = request.keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
+        let found = self.gate.get()?.records.find_keys(id, digests, request.fence).await?;
+        Ok(Response::new(pb::FindKeysResponse { found }))
+    }
+
+    async fn skip_holes(
+        &self,
+        request: Request<pb::SkipHolesRequest>,
+    ) -> Result<Response<pb::SkipHolesResponse>, Status> {
+        let (ops, permit) = (self.gate.get()?, self.walks.clone().acquire_owned().await);
+        let offsets = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let offsets = request.get_ref().positions.iter().map(|at| {
+                Ok(ops
+                    .records
+                    .skip_final_holes(partition_id(&at.topic_id, at.partition)?, Offset(at.offset))
+                    .get())
+            });
+            offsets.collect::<Result<_, Status>>()
+        });
+        let offsets = offsets.await.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(pb::SkipHolesResponse { offsets }))
+    }
+
+    async fn take_key_warning(
+        &self,
+        request: Request<pb::TakeKeyWarningRequest>,
+    ) -> Result<Response<pb::TakeKeyWarningResponse>, Status> {
+        let topic = partition_id(&request.get_ref().topic_id, 0)?.topic;
+        Ok(Response::new(pb::TakeKeyWarningResponse {
+            is_due: self.gate.get()?.records.take_key_warning(topic),
+        }))
+    }
+}
+
+fn partition_id(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Status> {
+    let topic = topic_id.try_into().map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))?;
+    Ok(TopicPartition { topic: TopicId::from_bytes(topic), partition: PartitionIndex(partition) })
+}

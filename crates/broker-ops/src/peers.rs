@@ -1,0 +1,68 @@
+//! Calls to the `OnceService` of brokers, this one included.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use semel_broker_membership::Membership;
+use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
+use semel_model::BrokerId;
+use semel_proto::internal::v1::once_service_client::OnceServiceClient;
+use semel_service::grpc::{Channel, ChannelConfig, channel};
+use tonic::{Response, Status};
+
+type Client = OnceServiceClient<Channel>;
+
+/// For a call whose answer can be done without.
+pub(crate) const BRIEF: Duration = Duration::from_secs(1);
+
+pub(crate) struct Peers {
+    membership: Arc<Membership>,
+    channels: Mutex<BTreeMap<BrokerId, (Arc<str>, Channel)>>,
+}
+
+impl Peers {
+    pub(crate) fn new(membership: Arc<Membership>) -> Self {
+        Self { membership, channels: Mutex::default() }
+    }
+
+    /// One attempt. Errors: LEADER_NOT_AVAILABLE, which clients retry.
+    pub(crate) async fn ask<T, F>(
+        &self,
+        broker: BrokerId,
+        within: Duration,
+        call: impl FnOnce(Client) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let failed =
+            |why: &str| Failure::new(ErrorCode::LeaderNotAvailable, format!("broker {broker}: {why}"));
+        let client = self.client(broker).ok_or_else(|| failed("its address is not known"))?;
+        let response =
+            tokio::time::timeout(within, call(client)).await.map_err(|_| failed("no answer in time"))?;
+        response.map(Response::into_inner).map_err(|status| failed(status.message()))
+    }
+
+    /// The answers of the brokers that run and answer soon.
+    pub(crate) async fn ask_all<T, F>(&self, call: impl Fn(Client) -> F) -> Vec<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let image = self.membership.metadata.image();
+        let calls: Vec<_> =
+            image.brokers().filter(|one| one.is_alive()).map(|one| self.ask(one.id, BRIEF, &call)).collect();
+        join_all(calls).await.into_iter().flatten().collect()
+    }
+
+    fn client(&self, broker: BrokerId) -> Option<Client> {
+        let (image, mut channels) = (self.membership.metadata.image(), self.channels.lock());
+        let address = &image.broker(broker)?.grpc_address;
+        if channels.get(&broker).is_none_or(|(known, _)| known != address) {
+            channels.retain(|id, _| image.broker(*id).is_some());
+            channels.insert(broker, (address.clone(), channel(address, &ChannelConfig::default()).ok()?));
+        }
+        channels.get(&broker).map(|(_, channel)| Client::new(channel.clone()))
+    }
+}
