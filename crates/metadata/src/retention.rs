@@ -29,6 +29,15 @@ fn names() -> [&'static str; COUNT] {
     ]
 }
 
+/// The settings with which a topic loses no record.
+fn unlimited() -> [(&'static str, &'static str); 3] {
+    [
+        (RETENTION_MS.name(), "-1"),
+        (RETENTION_BYTES.name(), "-1"),
+        (MIN_COMPACTION_LAG_MS.name(), "9223372036854775807"),
+    ]
+}
+
 /// Its text has a line for each topic: its id and the fields of [`Noted`], with tabs between them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Retentions(BTreeMap<TopicId, Noted>);
@@ -54,11 +63,14 @@ impl Retentions {
         is_new
     }
 
-    /// For a topic whose last settings no broker remembers: they may have kept everything.
+    /// For a topic whose last settings this broker has lost: they may have kept everything.
     pub fn assume_unlimited(&mut self, topic: TopicId, settings: &Effective) {
-        let is_limit = |name| [RETENTION_MS.name(), RETENTION_BYTES.name()].contains(&name);
+        let text = |name| settings.text(name).unwrap_or_default();
+        let matters =
+            |name| name != MIN_COMPACTION_LAG_MS.name() || text(CLEANUP_POLICY.name()).contains("compact");
         let values = names().map(|name| {
-            if is_limit(name) { "-1" } else { settings.text(name).unwrap_or_default() }.to_owned()
+            let unlimited = unlimited().into_iter().find(|(of, _)| *of == name && matters(name));
+            unlimited.map_or(text(name), |(_, value)| value).to_owned()
         });
         self.0.entry(topic).or_insert(Noted { index: MetadataIndex::ZERO, leadership: 0, values });
     }
@@ -81,11 +93,7 @@ impl Retentions {
         if restore.is_none_or(|restore| self.since(topic).is_none_or(|since| since >= restore.index)) {
             return Vec::new();
         }
-        vec![
-            (RETENTION_MS.name(), "-1"),
-            (RETENTION_BYTES.name(), "-1"),
-            (MIN_COMPACTION_LAG_MS.name(), "9223372036854775807"),
-        ]
+        unlimited().into()
     }
 
     /// The topics that it knows.

@@ -19,10 +19,7 @@ impl Partitions {
         let (settings, mut retentions) = (resolve(&topic.configs), self.retentions.lock());
         let mut configs = topic.configs.clone();
         if image.history().awaits_inventory(self.me) {
-            if self.has_forgotten
-                && !topic.name.is_internal()
-                && topic.partitions.iter().all(|state| *state.replicas == [self.me])
-            {
+            if self.has_forgotten && !topic.name.is_internal() {
                 retentions.assume_unlimited(topic.id, &settings);
             }
             for (name, value) in retentions.lost(topic.id, &settings, image) {
