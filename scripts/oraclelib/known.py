@@ -264,6 +264,10 @@ RULES: dict[str, list[Rule]] = {
         Rule("ShareFetch", r"Responses(\.Partitions\.(Records|AcquiredRecords))?", both(
             has("MaxBytes", 0, -1), lambda found, _: found.kafka == ABSENT), diverges=True),
     ],
+    "a ShareFetch that would get only markers": [
+        Rule("ShareFetch", r"Responses(\.Partitions(\.(Records|AcquiredRecords))?)?",
+             both(lambda found, _: bool(found.semel == ABSENT), after("EndTxn", lambda step: not step.failed)), diverges=True),
+    ],
     "a ShareFetch that has its `MaxRecords`": [
         Rule("ShareFetch", r"Responses\.Partitions\.(Records|AcquiredRecords)", lambda found, _: found.semel == ABSENT
              and found.step.body.get("ShareAcquireMode") != 1 and is_full(found.responses[1], found.step.body), diverges=True),

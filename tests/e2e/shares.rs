@@ -197,7 +197,7 @@ fn a_partition_that_is_added_is_read_from_its_start() -> Result<()> {
 }
 
 #[test]
-fn a_group_that_reads_committed_records_gets_no_others() -> Result<()> {
+fn semel_gives_a_group_that_reads_committed_records_no_others() -> Result<()> {
     let (mut node, mut client) = node(&[("share.isolation.level", "read_committed")])?;
     for (id, commits) in [("first", false), ("second", true), ("third", false)] {
         let producer = client.init_transactions(id)?;
@@ -207,9 +207,18 @@ fn a_group_that_reads_committed_records_gets_no_others() -> Result<()> {
         client.await_stable("t", 0)?;
     }
     write(&mut client, 1)?;
-    let taken = Worker::join("a", node.kafka())?.take(9)?;
+    let mut worker = Worker::join("a", node.kafka())?;
+    let taken = worker.take(9)?;
     // Markers are at the odd offsets.
     ensure!(taken == [1, 2, 3, 5, 6].map(|at| (at, 1)), "{taken:?}");
+
+    // A marker is not handed out alone.
+    let producer = client.init_transactions("fourth")?;
+    ensure!(client.produce_in(12, "fourth", producer, "t", 0, 0)?.0 == E::None);
+    ensure!(client.end(5, "fourth", producer, false)?.0 == E::None);
+    client.await_stable("t", 0)?;
+    write(&mut client, 1)?;
+    assert_eq!(worker.take(1)?, [(9, 1)]);
     node.stop()
 }
 

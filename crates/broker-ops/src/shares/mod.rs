@@ -242,10 +242,17 @@ impl Shared {
                 slice.headers().map_while(|found| found.map_err(|error| failure = Some(error)).ok());
             let batches = headers.map(|(position, header)| {
                 let (first, last, producer) = (header.base_offset, header.last_offset(), header.producer_id);
-                seen.push((first, last, position, position + header.size_in_bytes() as u64));
+                let has_records = header.record_count > 0 && !header.attributes.is_control();
                 let next_abort = aborted.range((producer, first)..).next();
                 let is_aborted = header.attributes.is_transactional()
                     && next_abort.is_some_and(|((of, _), begun)| *of == producer && *begun <= first);
+                seen.push((
+                    first,
+                    last,
+                    position,
+                    position + header.size_in_bytes() as u64,
+                    has_records && !is_aborted,
+                ));
                 // As in Kafka, markers are handed out too: members acknowledge them as gaps.
                 let is_for_members =
                     header.record_count > 0 && (header.attributes.is_control() || !is_aborted);
@@ -257,6 +264,17 @@ impl Shared {
             self.work.notify_one();
             if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
                 seen.retain(|(begin, end, ..)| *end >= first.first && *begin <= last.last);
+                // librdkafka acknowledges no gaps of a response without records, and the group would stall behind them.
+                let done = acquired.iter().map(|one| Acknowledgement {
+                    first: one.first,
+                    last: one.last,
+                    verdict: semel_share::Verdict::Done,
+                });
+                if !seen.iter().any(|(.., has_records)| *has_records)
+                    && queue.acknowledge(member, now, &done.collect::<Vec<_>>()).is_ok()
+                {
+                    continue;
+                }
                 let (position, end) = (seen[0].2, seen[seen.len() - 1].3);
                 let len = u32::try_from(end - position).unwrap_or(slice.len);
                 return Ok(Some(Taken { acquired, batches: Slice { position, len, ..slice.clone() } }));
