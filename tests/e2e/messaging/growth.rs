@@ -73,11 +73,17 @@ fn a_group_that_began_at_the_latest_reads_added_partitions_from_their_start() ->
     let mut stream = subscribe()?;
     await_offset(&node, 1)?;
     stream.close()?;
+    // A reset leaves no metadata, and the next stream acknowledges nothing.
+    stubs.commit("g", "t", 0)?;
+    let mut stream = subscribe()?;
+    stream.until_records(1)?;
+    stream.close()?;
     grow(&node, 2)?;
     stubs.publish(vec![PublishRecord { partition: Some(1), ..record("t", "new") }], false)?;
     let mut stream = subscribe()?;
-    stream.until_records(1)?;
-    assert_eq!(stream.values(), ["new"]);
+    stream.until_records(2)?;
+    ensure!(stream.values().contains(&"new".to_owned()));
+    stream.records.iter().for_each(|record| stream.ack(record, Vec::new()));
 
     // It also commits its way over an aborted record and its marker.
     let mut client = Client::open(node.kafka())?;
