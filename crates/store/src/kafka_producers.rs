@@ -69,19 +69,24 @@ impl<D: Disk> Store<D> {
             Placement::Anywhere => may_resend(),
             Placement::Nowhere => false,
         };
+        let mut first = None;
         for stored in self.replica.unanswered_batches(header, connection).into_iter().filter(is_possible) {
             if let Ok(Verdict::Append { .. }) =
                 self.replica.check_append(header, &AppendContext::client(produced.acks))
-                && self.is_stored_as(produced, &stored)?
+                && let Some(records) = self.records_if_stored_as(produced, &stored)?
             {
-                return Ok(Some(stored));
+                if first.is_some() && records > 0 {
+                    // This producer does send equal batches, and a second copy is better than a lost one.
+                    return Ok(None);
+                }
+                first.get_or_insert(stored);
             }
         }
-        Ok(None)
+        Ok(first)
     }
 
-    /// Whether the batch would have got that header. The log is not asked: compaction may have removed the records.
-    fn is_stored_as(&self, produced: &Produced, stored: &Unanswered) -> Result<bool, Refusal> {
+    /// How many records the batch has stored, if it would have got that header. The log is not asked: compaction may have removed them.
+    fn records_if_stored_as(&self, produced: &Produced, stored: &Unanswered) -> Result<Option<i32>, Refusal> {
         let (_, dropped) = self.first_answer(produced, stored.base_offset)?;
         let mut batch = self.without(&produced.batch, &dropped)?.into_owned();
         if batch.header.attributes.timestamp_type() == semel_record::TimestampType::LogAppendTime {
@@ -92,11 +97,8 @@ impl<D: Disk> Store<D> {
             .header;
         let is_alike = (header.crc, header.max_timestamp) == (stored.crc, stored.max_timestamp);
         // The checksum does not cover the dropped records, whose keys may now come with other content.
-        Ok(is_alike
-            && (dropped.is_empty()
-                || !matches!(
-                    self.deduplicate(produced),
-                    Err(Refusal::Rejected(Rejection::KeyReused { .. }))
-                )))
+        let is_reused =
+            || matches!(self.deduplicate(produced), Err(Refusal::Rejected(Rejection::KeyReused { .. })));
+        Ok((is_alike && (dropped.is_empty() || !is_reused())).then_some(header.record_count))
     }
 }

@@ -73,11 +73,13 @@ fn semel_knows_unanswered_batches_under_the_epoch_after_a_refusal() -> Result<()
         assert_eq!([writer.produce(&conditional)?, writer.produce(&plain)?], ["0", "1"]);
     }
     assert_eq!([writer.produce(&plain)?, writer.read()?], ["9", "0=a 1=b 2=c 9=b 10=c"]);
+    writer.raise_epoch(4, true)?;
+    assert_eq!(writer.produce(&plain)?, "11", "it has sent that batch twice on purpose");
 
     let mut other = writer.another()?;
     other.produce(&plain)?;
     other.raise_epoch(1, true)?;
-    assert_eq!(other.produce(&plain)?, "13", "without a refusal, another client's new epoch has new records");
+    assert_eq!(other.produce(&plain)?, "15", "without a refusal, another client's new epoch has new records");
     node.stop()
 }
 
