@@ -26,6 +26,12 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
     let brokers: Vec<BrokerId> = source.brokers().into_iter().collect();
     let mut elections = ForcedElections::default();
     source.dirs.iter().filter_map(|dir| dir.retention(&RealDisk)).for_each(|text| elections.merge(&text));
+    // A last partition whose folder is gone would otherwise shrink its topic, and move the keys of the others.
+    let mut last_listed = BTreeMap::new();
+    for (name, log) in source.dirs.iter().flat_map(|dir| dir.listed(&RealDisk)) {
+        let last = last_listed.entry(log.topic_id).or_insert(0);
+        *last = name.partition.get().max(*last);
+    }
     for (name, replicas) in topics {
         let id = topic_id(&replicas)?;
         ensure!(
@@ -33,7 +39,15 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             "{name} has the id of another topic: was a directory copied or renamed?"
         );
         plan.push(&Record::TopicCreated { name: name.clone(), id });
-        let count = add_partitions(id, name, &replicas, &brokers, &elections, plan)?;
+        let count = add_partitions(
+            id,
+            name,
+            last_listed.get(&Some(id)).copied().unwrap_or(0),
+            &replicas,
+            &brokers,
+            &elections,
+            plan,
+        )?;
         if CoordinatorKind::of_topic(name.as_str()).is_some() {
             for (key, value) in [("cleanup.policy", "compact"), ("segment.bytes", "104857600")] {
                 let resource = ConfigResource::Topic(name.clone());
@@ -88,6 +102,7 @@ fn topic_id(replicas: &[&Replica]) -> Result<TopicId> {
 fn add_partitions(
     id: TopicId,
     name: &TopicName,
+    last_listed: i32,
     replicas: &[&Replica],
     brokers: &[BrokerId],
     elections: &ForcedElections,
@@ -97,7 +112,7 @@ fn add_partitions(
     for replica in replicas {
         partitions.entry(replica.at.name.partition.get()).or_default().push(replica);
     }
-    let last = partitions.last_key_value().map_or(0, |(index, _)| *index);
+    let last = partitions.last_key_value().map_or(0, |(index, _)| *index).max(last_listed);
     ensure!(last < PARTITIONS_MAX, "{name} cannot have a partition {last}");
     let factor = partitions.values().map(Vec::len).max().unwrap_or(1);
     for index in 0..=last {

@@ -76,21 +76,31 @@ impl Survey {
             partitions: Vec::new(),
             others: Vec::new(),
         };
+        let listed = survey.listed(disk);
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             match PartitionName::parse(&entry.name).filter(|_| entry.name != KAFKA_METADATA) {
                 Some(name) => {
                     let path = path.join(&entry.name);
-                    survey.partitions.push(PartitionDir {
-                        name,
-                        topic_id: read_topic_id(disk, &path)?,
-                        path,
-                    });
+                    let topic_id = match listed.get(&name).and_then(|log| log.topic_id) {
+                        None => read_topic_id(disk, &path)?,
+                        checked => checked,
+                    };
+                    survey.partitions.push(PartitionDir { name, topic_id, path });
                 }
                 None => survey.others.push(entry.name.clone()),
             }
         }
         survey.is_brokers |= !survey.partitions.is_empty();
         Ok(survey)
+    }
+
+    /// The logs in its manifest, if it has one that Kafka has not left behind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn listed<D: Disk>(&self, disk: &D) -> crate::manifest::ListedLogs {
+        let manifest =
+            (!self.is_kafkas).then(|| crate::manifest::Manifest::read(disk, &self.path).ok().flatten());
+        manifest.flatten().map(|manifest| manifest.logs).unwrap_or_default()
     }
 
     /// As [`LogDir::retention`](crate::LogDir::retention).

@@ -501,3 +501,22 @@ fn retention_waits_for_a_broker_that_may_know_a_later_setting() -> Result<()> {
     ensure!(start <= 1, "the log starts at {start}");
     Ok(())
 }
+
+#[test]
+fn a_rebuild_believes_the_manifest_about_topic_ids_and_partitions() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    for (topic, partitions) in [("t", 1), ("wide", 2)] {
+        cluster.create_topic(topic, partitions, 1)?;
+        append(&cluster, topic, 0, "a")?;
+    }
+    cluster.stop_broker(0)?;
+    fs::write(cluster.path("b1/t-0/partition.metadata"), "version: 0\ntopic_id: K_qVINhHQVKJ1a7O1QDZEg")?;
+    super::rebuild(&mut cluster, &["b1"])?;
+    await_values(&cluster, "t", 0, "a")?;
+
+    cluster.stop_broker(0)?;
+    ["b1/wide-1", "rebuilt"].iter().try_for_each(|name| fs::remove_dir_all(cluster.path(name)))?;
+    let refusal = format!("{:?}", super::rebuild(&mut cluster, &["b1"]));
+    ensure!(refusal.contains("--accept-loss"), "{refusal}");
+    Ok(())
+}

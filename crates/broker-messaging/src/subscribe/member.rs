@@ -91,16 +91,7 @@ impl Member {
 
     /// The group's offset, once no open transaction can change it.
     pub(super) async fn committed_offset(&self, of: TopicPartition) -> Result<Option<Offset>, Error> {
-        let committed = self.fetch_offset(of, true).await?;
-        let (offset, metadata) = (
-            (committed.offset >= 0).then_some(Offset(committed.offset)),
-            self.subscription.metadata(of.topic),
-        );
-        if let Some(offset) = offset.filter(|_| !metadata.is_empty() && metadata != committed.metadata) {
-            // Somebody else has committed it, and the next acknowledgement may come after the next partition.
-            self.commit(vec![(of, offset)], Vec::new()).await?;
-        }
-        Ok(offset)
+        self.fetch_offset(of, true).await
     }
 
     /// Whether a partition was added after the group had begun to read its topic.
@@ -110,7 +101,7 @@ impl Member {
         Ok(self.subscription.is_added(of))
     }
 
-    async fn fetch_offset(&self, of: TopicPartition, require_stable: bool) -> Result<v1::GroupOffset, Error> {
+    async fn fetch_offset(&self, of: TopicPartition, require_stable: bool) -> Result<Option<Offset>, Error> {
         let (call, group_id) = (&self.call, &self.subscription.group_id);
         let request = &v1::FetchOffsetsRequest {
             group_id: group_id.clone(),
@@ -125,7 +116,7 @@ impl Member {
                 Some(v1::GroupOffset { error: Some(error), .. }) => Err(error),
                 Some(committed) => {
                     self.subscription.read_metadata(of.topic, &committed.metadata);
-                    Ok(committed)
+                    Ok((committed.offset >= 0).then_some(Offset(committed.offset)))
                 }
                 None => {
                     Err(Error::new(ErrorCode::UnknownServerError, "the coordinator left a partition out"))
