@@ -114,9 +114,10 @@ impl Member {
         let attempt = || async {
             match call.at_coordinator(CoordinatorKind::Group, group_id, fetch).await?.offsets.pop() {
                 Some(v1::GroupOffset { error: Some(error), .. }) => Err(error),
+                Some(committed) if committed.offset < 0 => Ok(None),
                 Some(committed) => {
-                    self.subscription.read_metadata(of.topic, &committed.metadata);
-                    Ok((committed.offset >= 0).then_some(Offset(committed.offset)))
+                    self.subscription.read_metadata(of.topic, &committed.metadata, &call.node.image());
+                    Ok(Some(Offset(committed.offset)))
                 }
                 None => {
                     Err(Error::new(ErrorCode::UnknownServerError, "the coordinator left a partition out"))

@@ -96,8 +96,10 @@ impl Subscription {
         count.map(|count| format!("{FIRST_PARTITIONS}{}", count.load(Ordering::Relaxed))).unwrap_or_default()
     }
 
-    pub(super) fn read_metadata(&self, topic: TopicId, metadata: &str) {
+    pub(super) fn read_metadata(&self, topic: TopicId, metadata: &str, image: &ClusterImage) {
         let told = metadata.strip_prefix(FIRST_PARTITIONS).and_then(|count| count.parse().ok());
+        // Somebody else has committed it, and the group may be older than any partition that was added.
+        let told = told.or_else(|| Some(image.former_partition_counts(topic).next()?.0));
         if let Some((count, told)) = self.first_partitions.get(&topic).zip(told) {
             count.fetch_min(told, Ordering::Relaxed);
         }
