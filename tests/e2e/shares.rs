@@ -309,3 +309,23 @@ fn java_tools_read_describe_and_reset() -> Result<()> {
     ensure!(read()? == "job\n".repeat(7));
     node.stop()
 }
+
+#[test]
+fn semel_passes_over_more_holes_than_a_group_may_lock() -> Result<()> {
+    let mut node = Dev::start()?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[("semel.idempotency.keys", "true")])?;
+    let mut client = Client::open(node.kafka())?;
+    client.set_configs(32, GROUP, &[("share.auto.offset.reset", "earliest")])?;
+    let record = |key: &'static [u8]| ((None, Some(&b"job"[..])), vec![("idempotency-key", Some(key))]);
+    for records in [vec![record(b"a")], [vec![record(b"a"); 4500], vec![record(b"b")]].concat()] {
+        ensure!(
+            client.produce_batch(9, None, "t", 0, &Batch::with_headers(clock::unix_ms(), &records))?.0
+                == E::None
+        );
+    }
+    client.delete_before("t", 0, 1)?;
+    let mut worker = Worker::join("a", node.kafka())?;
+    let first = wait::until("records", wire::LIMIT, || Ok(worker.ask(&[], 500)?.acquired_records.pop()))?;
+    assert_eq!(first.last_offset, 4501);
+    node.stop()
+}

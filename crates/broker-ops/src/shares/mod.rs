@@ -251,7 +251,7 @@ impl Shared {
                     last,
                     position,
                     position + header.size_in_bytes() as u64,
-                    has_records && !is_aborted,
+                    (has_records && !is_aborted).then_some((position, header)),
                 ));
                 // As in Kafka, markers are handed out too: members acknowledge them as gaps.
                 let is_for_members =
@@ -270,7 +270,10 @@ impl Shared {
                     last: one.last,
                     verdict: semel_share::Verdict::Done,
                 });
-                if !seen.iter().any(|(.., has_records)| *has_records)
+                let is_acquired =
+                    |offset| acquired.iter().any(|one| (one.first..=one.last).contains(&offset));
+                let mut with_records = seen.iter().filter_map(|(.., batch)| batch.as_ref());
+                if !with_records.any(|batch| self.partition.has_record_at(&slice, batch, is_acquired))
                     && queue.acknowledge(member, now, &done.collect::<Vec<_>>()).is_ok()
                 {
                     continue;

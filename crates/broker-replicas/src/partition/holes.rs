@@ -10,7 +10,9 @@ use bytes::Bytes;
 use semel_env::DiskFile as _;
 use semel_kafka_wire::ErrorCode;
 use semel_model::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use semel_record::{Batch, BatchHeader, EndTransactionMarker, Outcome, control::end_txn_marker};
+use semel_record::{
+    Batch, BatchHeader, DecodeLimits, EndTransactionMarker, Outcome, RecordView, control::end_txn_marker,
+};
 
 use super::{Aborted, Isolation, Partition, Read, ReadSpec, ServedBy, Slice, storage_failure};
 use crate::{failure::Failure, wakeups::blocking};
@@ -234,7 +236,30 @@ impl Partition {
     }
 
     /// The batch without the holes behind its last record; as it is if its records cannot be read.
-    fn trimmed(&self, slice: &Slice, (position, header): &Kept) -> Result<Batch, Failure> {
+    fn trimmed(&self, slice: &Slice, batch: &Kept) -> Result<Batch, Failure> {
+        self.decode(slice, batch, |batch, limits| batch.trimmed(limits).unwrap_or(batch))
+    }
+
+    /// Whether a batch that has one of the `wanted` offsets has a record at one, or cannot be read.
+    #[doc(hidden)]
+    pub fn has_record_at(&self, slice: &Slice, batch: &Kept, wanted: impl Fn(Offset) -> bool) -> bool {
+        let has_none = |batch: Batch, limits: &DecodeLimits| {
+            let is_other =
+                |view: RecordView<'_>| !wanted(batch.header.base_offset.plus(view.offset_delta.into()));
+            batch.verify_crc().is_ok()
+                && batch
+                    .payload(limits)
+                    .is_ok_and(|payload| payload.views().all(|view| view.is_ok_and(is_other)))
+        };
+        !has_holes(&batch.1) || self.decode(slice, batch, has_none) != Ok(true)
+    }
+
+    fn decode<T>(
+        &self,
+        slice: &Slice,
+        (position, header): &Kept,
+        look: impl FnOnce(Batch, &DecodeLimits) -> T,
+    ) -> Result<T, Failure> {
         let limits = self.settings.load().limits(self.clock.now()).decode;
         blocking(|| {
             let bytes = slice
@@ -244,7 +269,7 @@ impl Partition {
             let batch = Batch::parse(bytes.into()).map_err(|_| {
                 Failure::new(ErrorCode::KafkaStorageError, "the log changed while it was read")
             })?;
-            Ok(batch.trimmed(&limits).unwrap_or(batch))
+            Ok(look(batch, &limits))
         })
     }
 }
