@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result, bail, ensure};
 use semel_env::RealDisk;
 use semel_metadata::{ConfigResource, CoordinatorKind, Record, recovery::ForcedElections};
-use semel_model::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::{
     in_sync::complete,
@@ -26,12 +26,7 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
     let brokers: Vec<BrokerId> = source.brokers().into_iter().collect();
     let mut elections = ForcedElections::default();
     source.dirs.iter().filter_map(|dir| dir.retention(&RealDisk)).for_each(|text| elections.merge(&text));
-    // A last partition whose folder is gone would otherwise shrink its topic, and move the keys of the others.
-    let mut last_listed = BTreeMap::new();
-    for (name, log) in source.dirs.iter().flat_map(|dir| dir.listed(&RealDisk)) {
-        let last = last_listed.entry(log.topic_id).or_insert(0);
-        *last = name.partition.get().max(*last);
-    }
+    let committed = committed_by_manifests(source, &elections);
     for (name, replicas) in topics {
         let id = topic_id(&replicas)?;
         ensure!(
@@ -42,7 +37,7 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         let count = add_partitions(
             id,
             name,
-            last_listed.get(&Some(id)).copied().unwrap_or(0),
+            committed.get(&id).unwrap_or(&BTreeMap::new()),
             &replicas,
             &brokers,
             &elections,
@@ -78,6 +73,24 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
     Ok(())
 }
 
+/// The highest high watermark of each partition that a manifest lists, but for what an unclean election has given up.
+fn committed_by_manifests(
+    source: &Source,
+    elections: &ForcedElections,
+) -> BTreeMap<TopicId, BTreeMap<i32, Offset>> {
+    let mut committed = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (name, log) in source.dirs.iter().flat_map(|dir| dir.listed(&RealDisk)) {
+        let Some(topic) = log.topic_id else { continue };
+        let end = committed.entry(topic).or_default().entry(name.partition.get()).or_insert(Offset::ZERO);
+        if log.tip.map(|tip| tip.leader_epoch)
+            >= elections.epoch_of(TopicPartition { topic, partition: name.partition })
+        {
+            *end = log.high_watermark.max(*end);
+        }
+    }
+    committed
+}
+
 /// Errors: the logs do not tell it, or differ.
 fn topic_id(replicas: &[&Replica]) -> Result<TopicId> {
     let mut ids = BTreeMap::new();
@@ -102,7 +115,7 @@ fn topic_id(replicas: &[&Replica]) -> Result<TopicId> {
 fn add_partitions(
     id: TopicId,
     name: &TopicName,
-    last_listed: i32,
+    committed: &BTreeMap<i32, Offset>,
     replicas: &[&Replica],
     brokers: &[BrokerId],
     elections: &ForcedElections,
@@ -112,7 +125,15 @@ fn add_partitions(
     for replica in replicas {
         partitions.entry(replica.at.name.partition.get()).or_default().push(replica);
     }
-    let last = partitions.last_key_value().map_or(0, |(index, _)| *index).max(last_listed);
+    // A last partition whose folder is gone must not shrink its topic, which would move the keys of the others.
+    let last = partitions.keys().chain(committed.keys()).copied().max().unwrap_or(0);
+    let is_short = |(index, found): &(&i32, &Vec<&Replica>)| {
+        found.iter().all(|one| Some(&one.tail.tip.end_offset) < committed.get(index))
+    };
+    if let Some(short) = some_of(partitions.iter().filter(is_short).map(|(index, _)| index)) {
+        plan.losses
+            .push(format!("no directory has all committed records of these partitions of {name}: {short}"));
+    }
     ensure!(last < PARTITIONS_MAX, "{name} cannot have a partition {last}");
     let factor = partitions.values().map(Vec::len).max().unwrap_or(1);
     for index in 0..=last {

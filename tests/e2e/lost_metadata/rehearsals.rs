@@ -520,3 +520,26 @@ fn a_rebuild_believes_the_manifest_about_topic_ids_and_partitions() -> Result<()
     ensure!(refusal.contains("--accept-loss"), "{refusal}");
     Ok(())
 }
+
+#[test]
+fn a_restore_reports_that_the_only_copy_of_an_added_partition_is_lost() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    cluster.create_topic("t", 1, 1)?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    semel(&cluster, "topic add-partitions t --total 2")?;
+    append(&cluster, "t", 1, "a")?;
+    cluster.stop_broker(0)?;
+    fs::remove_file(cluster.path("b1/t-1/00000000000000000000.log"))?;
+    let refusal = format!("{:?}", super::rebuild(&mut cluster, &["b1"]));
+    ensure!(refusal.contains("--accept-loss"), "{refusal}");
+
+    fs::remove_dir_all(cluster.path("b1/t-1"))?;
+    fs::create_dir(cluster.path("c1"))?;
+    fs::copy(&backup, cluster.path("c1/raft.log"))?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_nodes(&cluster.nodes())?;
+    wait::until("the loss", LIMIT, || {
+        Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("would lose 1 ").then_some(()))
+    })
+}

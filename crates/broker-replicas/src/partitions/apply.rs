@@ -107,7 +107,9 @@ impl Partitions {
                 state.is_some_and(|state| state.replicas.contains(&self.me))
             };
             let unopened: Vec<_> = self.found.lock().extract_if(.., |name, _| is_assigned(name)).collect();
-            self.found.lock().retain(|_, found| !found.log.history.is_missing);
+            self.found
+                .lock()
+                .retain(|name, found| !found.log.history.is_missing || self.stand_in(name, found, after));
             self.drop_strays(after);
             self.found.lock().extend(unopened);
             let keyed: Vec<_> = self.all().into_iter().filter(|partition| partition.has_keys()).collect();

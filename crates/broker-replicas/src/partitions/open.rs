@@ -203,6 +203,10 @@ impl Partitions {
         })?;
 
         if is_back {
+            // What was noted when it was set aside is later than any truncation.
+            if let Completeness::Incomplete { high_watermark, .. } = &mut store.replica.completeness {
+                *high_watermark = log.high_watermark.max(*high_watermark);
+            }
             store.replica.doubt_open_transactions();
             self.restored.lock().remove(&id);
         }

@@ -199,6 +199,25 @@ impl Partitions {
         Ok(())
     }
 
+    /// Makes an empty log in place of a missing one that restored metadata has yet to hear of, so that its loss shows. Returns whether it did.
+    pub(super) fn stand_in(
+        &self,
+        name: &PartitionName,
+        FoundLog { directory, log }: &mut FoundLog,
+        image: &ClusterImage,
+    ) -> bool {
+        let Some(topic) = log.topic_id.filter(|topic| image.topic(*topic).is_some()) else { return false };
+        let is_made = image.history().awaits_inventory(self.me)
+            && log.high_watermark > Offset::ZERO
+            && directory.dir.can_take_partition_back(name, topic).is_ok_and(|is_aside| !is_aside)
+            && directory.dir.create_partition(name, topic).is_ok();
+        if is_made {
+            // Its high watermark is then noted, and its opening finds how much is lost.
+            log.history = ClosedLog::NEW.history;
+        }
+        is_made
+    }
+
     /// Deals with the logs that were found at the start and that the metadata has not given to this broker.
     pub(super) fn drop_strays(&self, image: &ClusterImage) {
         let found = std::mem::take(&mut *self.found.lock());
