@@ -56,6 +56,16 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             }
         }
     }
+    // After a crash a manifest may still list what was deleted.
+    let (image, listed) =
+        (plan.image(), source.dirs.iter().filter(|dir| dir.is_clean).flat_map(|dir| dir.listed(&RealDisk)));
+    let gone = listed.filter(|(_, log)| {
+        log.high_watermark > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
+    });
+    if let Some(gone) = some_of(gone.map(|(name, _)| name.topic)) {
+        plan.losses
+            .push(format!("these topics had logs when their brokers stopped, and have none now: {gone}"));
+    }
     for mut record in elections.missing_in(&plan.image()) {
         // A replica that has been down since gives up what the election did.
         if let Record::PartitionRecovery { recovery, .. } = &mut record {

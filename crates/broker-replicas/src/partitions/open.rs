@@ -202,6 +202,13 @@ impl Partitions {
             }
         })?;
 
+        // Restored metadata has no ISR to vouch for another replica, so all that was on stable storage here may have been committed.
+        if let (Completeness::Incomplete { high_watermark, .. }, Some(lost)) =
+            (&mut store.replica.completeness, recovery.lost)
+            && image.recovery(id).is_some_and(|recovery| recovery.restored)
+        {
+            *high_watermark = lost.end.max(*high_watermark);
+        }
         if is_back {
             // What was noted when it was set aside is later than any truncation.
             if let Completeness::Incomplete { high_watermark, .. } = &mut store.replica.completeness {
