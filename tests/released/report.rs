@@ -91,6 +91,11 @@ fn log(site: &Site, topic: &str, partition: i32) -> Result<Vec<String>> {
             next = last + 1;
             // The cleaner may go on, and changes no key's latest value.
             if topic == "balances" {
+                // A fetch may show a marker in place of removed records.
+                const CONTROL: i16 = 0x20;
+                if batch.attributes & CONTROL != 0 {
+                    continue;
+                }
                 let keys = batch.records().map(|(key, value)| (key.to_vec(), (first, crc32c::crc32c(value))));
                 latest.extend(keys);
             } else {
