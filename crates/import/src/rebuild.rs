@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use semel_env::RealDisk;
+use semel_log::ListedLog;
 use semel_metadata::{ConfigResource, CoordinatorKind, Record, recovery::ForcedElections};
-use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use semel_model::{
+    BrokerId, Completeness, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
+};
 
 use crate::{
     in_sync::complete,
@@ -56,11 +59,16 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             }
         }
     }
-    // After a crash a manifest may still list what was deleted.
-    let (image, listed) =
-        (plan.image(), source.dirs.iter().filter(|dir| dir.is_clean).flat_map(|dir| dir.listed(&RealDisk)));
-    let gone = listed.filter(|(_, log)| {
-        log.high_watermark > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
+    let image = plan.image();
+    let gone = source.dirs.iter().flat_map(|dir| {
+        // After a crash a manifest may still list a log that was renamed to be deleted.
+        let is_renamed = |prefix: String| dir.others.iter().any(|other| other.starts_with(&prefix));
+        dir.listed(&RealDisk)
+            .into_iter()
+            .filter(move |(name, _)| dir.is_clean || !is_renamed(format!("{name}.")))
+    });
+    let gone = gone.filter(|(_, log)| {
+        known_committed(log) > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
     });
     if let Some(gone) = some_of(gone.map(|(name, _)| name.topic)) {
         plan.losses
@@ -92,13 +100,25 @@ fn committed_by_manifests(
     for (name, log) in source.dirs.iter().flat_map(|dir| dir.listed(&RealDisk)) {
         let Some(topic) = log.topic_id else { continue };
         let end = committed.entry(topic).or_default().entry(name.partition.get()).or_insert(Offset::ZERO);
-        if log.tip.map(|tip| tip.leader_epoch)
+        let tip = match log.completeness {
+            Completeness::Incomplete { tip, .. } => tip.or(log.tip),
+            _ => log.tip,
+        };
+        if tip.map(|tip| tip.leader_epoch)
             >= elections.epoch_of(TopicPartition { topic, partition: name.partition })
         {
-            *end = log.high_watermark.max(*end);
+            *end = known_committed(&log).max(*end);
         }
     }
     committed
+}
+
+/// Also where the log has been found to lack it.
+fn known_committed(log: &ListedLog) -> Offset {
+    match log.completeness {
+        Completeness::Incomplete { high_watermark, .. } => high_watermark.max(log.high_watermark),
+        _ => log.high_watermark,
+    }
 }
 
 /// Errors: the logs do not tell it, or differ.

@@ -192,9 +192,11 @@ impl ClosedLog {
     /// What has to be remembered of it while it is set aside.
     #[doc(hidden)]
     #[must_use]
-    pub const fn end_to_note(&self) -> NotedEnd {
+    pub fn end_to_note(&self) -> NotedEnd {
         match self.history.completeness {
-            Completeness::Incomplete { .. } => NotedEnd::Lost,
+            Completeness::Incomplete { high_watermark, .. } => {
+                NotedEnd::Lost(high_watermark.max(self.high_watermark))
+            }
             _ => NotedEnd::At(self.high_watermark),
         }
     }
@@ -205,7 +207,9 @@ impl ClosedLog {
     pub fn with_noted(mut self, end: Option<NotedEnd>) -> Self {
         match end {
             None => {}
-            Some(NotedEnd::Lost) => self.history.completeness = Self::LOST.history.completeness,
+            Some(NotedEnd::Lost(high_watermark)) => {
+                self.history.completeness = Completeness::Incomplete { high_watermark, tip: None };
+            }
             Some(NotedEnd::At(end)) => {
                 self.high_watermark = end;
                 // Where it ends now says nothing of where it ended.

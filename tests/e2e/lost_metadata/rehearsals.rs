@@ -543,3 +543,31 @@ fn a_restore_reports_that_the_only_copy_of_an_added_partition_is_lost() -> Resul
         Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("would lose 1 ").then_some(()))
     })
 }
+
+#[test]
+fn a_loss_that_a_broker_has_found_outlasts_the_metadata() -> Result<()> {
+    let mut cluster = Cluster::of(1, 1, &[])?;
+    cluster.create_topic("t", 1, 1)?;
+    let backup = cluster.path("backup.log");
+    fs::copy(cluster.path("c1/raft.log"), &backup)?;
+    semel(&cluster, "topic add-partitions t --total 2")?;
+    append(&cluster, "t", 1, "a")?;
+    let await_loss = |cluster: &Cluster| {
+        wait::until("the loss", LIMIT, || {
+            Ok(cluster.semel(60, &["cluster", "health"])?.stdout.contains("would lose 1 ").then_some(()))
+        })
+    };
+    cluster.stop_broker(0)?;
+    fs::remove_dir_all(cluster.path("b1/t-1"))?;
+    cluster.start_broker(0)?;
+    await_loss(&cluster)?;
+    cluster.stop_broker(0)?;
+    let refusal = format!("{:?}", super::rebuild(&mut cluster, &["b1"]));
+    ensure!(refusal.contains("--accept-loss"), "{refusal}");
+
+    fs::create_dir(cluster.path("c1"))?;
+    fs::copy(&backup, cluster.path("c1/raft.log"))?;
+    recover(&cluster, 1, &["--accept-loss"])?.ok()?;
+    cluster.start_nodes(&cluster.nodes())?;
+    await_loss(&cluster)
+}

@@ -1,7 +1,7 @@
 //! What the logs had that are [set aside](crate::aside), which the manifest does not list. It is kept outside their directories, so
 //! that one is noticed which comes back shorter, or not at all.
 //!
-//! [`FILE`] is checksummed text. Each line has a topic id, a partition, and an offset or `lost`.
+//! [`FILE`] is checksummed text. Each line has a topic id, a partition, and a high watermark, after `lost:` if the log lacks records.
 
 use std::{collections::BTreeMap, fmt::Write as _, path::Path};
 
@@ -18,8 +18,8 @@ const FILE: &str = "semel-ends";
 pub enum NotedEnd {
     /// Its high watermark.
     At(Offset),
-    /// Less than it had acknowledged.
-    Lost,
+    /// Less than it had acknowledged, and what it knew as committed.
+    Lost(Offset),
 }
 
 #[derive(Debug)]
@@ -34,7 +34,8 @@ impl Ends {
         let parse = |line: &str| {
             let [topic, partition, end] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
             let (topic, partition) = (TopicId::parse(topic)?, PartitionIndex(partition.parse().ok()?));
-            let end = end.parse().map_or(NotedEnd::Lost, |end| NotedEnd::At(Offset(end)));
+            let known = end.strip_prefix("lost:").and_then(|end| end.parse().ok()).unwrap_or(0);
+            let end = end.parse().map_or(NotedEnd::Lost(Offset(known)), |end| NotedEnd::At(Offset(end)));
             Some((TopicPartition { topic, partition }, end))
         };
         let text = checkpoint::read_checked(disk, &dir.join(FILE)).unwrap_or_default();
@@ -50,7 +51,7 @@ impl Ends {
         for (TopicPartition { topic, partition }, end) in &self.by_partition {
             let _ = match end {
                 NotedEnd::At(end) => writeln!(text, "{topic} {partition} {end}"),
-                NotedEnd::Lost => writeln!(text, "{topic} {partition} lost"),
+                NotedEnd::Lost(end) => writeln!(text, "{topic} {partition} lost:{end}"),
             };
         }
         checkpoint::write_checked(disk, &dir.join(FILE), &text).inspect(|()| self.is_stored = true)
