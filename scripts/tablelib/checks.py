@@ -39,8 +39,7 @@ class Checker:
             expected = snapshot.high_watermark if first_open is None else max(first_open, snapshot.log_start_offset)
             if snapshot.last_stable_offset > max(expected, log.start):
                 raise CheckError(f"{log} is stable to offset {snapshot.last_stable_offset}, but a transaction is open from {first_open}")
-            is_settled = snapshot.last_stable_offset >= expected or snapshot.last_stable_offset in log.unmarked.values()
-            if is_settled and snapshot.high_watermark >= log.end():
+            if snapshot.last_stable_offset >= expected and snapshot.high_watermark >= log.end():
                 break
         return snapshot
 

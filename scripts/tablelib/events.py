@@ -79,7 +79,6 @@ def withdraw(work: Workload) -> None:
         work.write(producer, log)
     # This waits for markers. One that raced with the deletion could arrive or not.
     work.check()
-    log.is_deleted = True
     work.logs.remove(log)
     work.deleted.append(log)
 
@@ -88,12 +87,8 @@ def restore(work: Workload, log: Log, *flags: str) -> None:
     work.check()
     work.servers.restore(log, *flags)
     topics.await_id(work.client, log.topic, log.topic_id)
-    log.is_deleted = False
     work.deleted.remove(log)
     work.logs.append(log)
-    # The abort may wait for the producer's present transaction, if that has a topic of the same name.
-    busy = {producer.transactional_id for producer in work.producers if any(other.topic == log.topic for other in producer.pending)}
-    log.unmarked = {owner: offset for owner, offset in log.unmarked.items() if owner in busy}
     for producer in work.producers:
-        if log in producer.pending or producer.transactional_id in log.unmarked:
+        if log in producer.pending:
             producer.barred.add(log)

@@ -51,7 +51,7 @@ def renew_slow_transaction(work: Workload) -> None:
 
 def await_pass(work: Workload) -> None:
     """Waits for a pass over each compacted log that no open transaction holds back. Only a write closes a segment."""
-    logs = [log for log in work.logs if topics.POLICIES[log.topic] == "compact" and log.first_open() is None and not log.unmarked]
+    logs = [log for log in work.logs if topics.POLICIES[log.topic] == "compact" and log.first_open() is None]
     waiting = {*map(str, logs), f"{topics.TRANSACTIONS}-0"}
     if work.offsets.log.first_open() is None:
         waiting.add(str(work.offsets.log))

@@ -35,9 +35,6 @@ class Log:
     # The highest log start offset that was seen, and the highest that DeleteRecords has asked for.
     start: int = 0
     deleted_to: int = 0
-    is_deleted: bool = False
-    # By transactional id, the first offset of a transaction that ended while the topic was deleted, and that may still lack its marker.
-    unmarked: dict[str | None, int] = field(default_factory=dict)
 
     def __str__(self) -> str:
         return f"{self.topic}-{self.index}"

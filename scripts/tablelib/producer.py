@@ -77,13 +77,7 @@ class Producer:
             self.pending.setdefault(log, []).append(write)
 
     def settle(self, state: str) -> None:
-        """A transaction that ends while a topic is deleted is aborted in that topic (docs/recovery.md)."""
-        for log in self.barred:
-            if not log.is_deleted:
-                log.unmarked.pop(self.transactional_id, None)
-        for log, writes in self.pending.items():
-            if log.is_deleted:
-                log.unmarked[self.transactional_id] = writes[0].record.offset
+        for writes in self.pending.values():
             for write in writes:
-                write.outcome = "committed" if state == "CompleteCommit" and not log.is_deleted else "aborted"
+                write.outcome = "committed" if state == "CompleteCommit" else "aborted"
         self.state, self.pending, self.barred = state, {}, set()

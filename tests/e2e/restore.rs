@@ -145,11 +145,43 @@ fn the_next_transaction_does_not_commit_an_aborted_one() -> Result<()> {
                 .await?,
         )
     })?;
-    let refusal = site
-        .ask(&leader("t", 0), |client| client.produce_in(12, "x", next, "t", 0, 0))
-        .err()
-        .context("a refusal")?;
-    ensure!(refusal.to_string().contains("InvalidTxnState"), "{refusal}");
+    match site.ask(&leader("t", 0), |client| client.produce_in(12, "x", next, "t", 0, 0)) {
+        // The deferred marker has come first.
+        Ok(offset) => assert_eq!(offset, 6),
+        Err(refusal) => ensure!(refusal.to_string().contains("InvalidTxnState"), "{refusal}"),
+    }
+    site.ask(&coordinator, |client| client.end(5, "x", next, true))?;
+    site.run("produce t", "e\n")?.ok()?;
+    let all = wait::until("the transactions' ends", LIMIT, || {
+        Ok(Some(read(&site)?).filter(|all| all.ends_with("=e,")))
+    })?;
+    ensure!(!all.contains("4="), "{all}");
+    Ok(())
+}
+
+/// Its producer's next transaction, in a new topic of the same name, ends the other way.
+#[test]
+fn a_transaction_ends_in_a_restored_topic_as_it_did_elsewhere() -> Result<()> {
+    for commit in [true, false] {
+        let mut site = start(Shape::Node, "600000")?;
+        let (producer, coordinator) = (begin_transaction(&site)?, Place::Transactions("x".into()));
+        site.semel("topic delete t")?;
+        site.ask(&coordinator, |client| client.end(3, "x", producer, commit))?;
+        site.create_topic("t", 1, "")?;
+        site.ask(&leader("t", 0), |client| client.produce_in(12, "x", producer, "t", 0, 0))?;
+        site.kill()?;
+        site.start()?;
+        site.semel("topic restore t --replace")?;
+        site.ask(&coordinator, |client| client.end(3, "x", producer, !commit))?;
+        for is_committed in [commit, !commit] {
+            site.run("produce t", "e\n")?.ok()?;
+            let all = wait::until("the transaction's end", LIMIT, || {
+                Ok(Some(read(&site)?).filter(|all| all.ends_with("=e,")))
+            })?;
+            assert_eq!(all.contains("in a transaction"), is_committed, "{all}");
+            site.semel("topic restore t --replace")?;
+        }
+    }
     Ok(())
 }
 

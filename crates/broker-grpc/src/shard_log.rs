@@ -121,7 +121,9 @@ impl ShardLogApi {
                         leader_epoch: LeaderEpoch(abort.leader_epoch),
                         end_offset: Offset(abort.end_offset),
                     });
-                    let ending = Ending { leader_epoch: leader_epochs.next(), last_abort, ..ending };
+                    let deleted_in = topic.deleted_in.get(&index).copied().map(LeaderEpoch);
+                    let ending =
+                        Ending { leader_epoch: leader_epochs.next(), last_abort, deleted_in, ..ending };
                     // All are appended before the first is waited for: one sync serves them.
                     let written = self.gate.write(|ops| {
                         ops.records.write_marker(&context, TopicRef::Id(id.topic), index, &ending)
@@ -177,5 +179,6 @@ fn ending(marker: &pb::write_markers_request::Marker) -> Result<Ending, Failure>
         started: (marker.transaction_start > 0).then_some(Timestamp(marker.transaction_start)),
         leader_epoch: None,
         last_abort: None,
+        deleted_in: None,
     })
 }

@@ -280,6 +280,7 @@ pub(crate) async fn write_txn_markers(
             started: None,
             leader_epoch: None,
             last_abort: None,
+            deleted_in: None,
         };
         let mut topics = Vec::with_capacity(marker.topics.len());
         for topic in marker.topics {

@@ -14,6 +14,9 @@ use crate::{
     time, txn,
 };
 
+/// How long a coordinator is given to write a commit that the deleted topic has missed.
+const COMMITS_WITHIN: std::time::Duration = std::time::Duration::from_secs(4);
+
 /// What `restore` takes.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
@@ -123,7 +126,11 @@ pub(crate) async fn abort_orphans(
     even_unlisted: bool,
 ) -> Result<Vec<txn::Open>, Failure> {
     let mut aborted = Vec::new();
-    let hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
+    let mut hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
+    if even_unlisted && hanging.iter().any(|(_, id)| id.is_none()) {
+        tokio::time::sleep(COMMITS_WITHIN).await;
+        hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
+    }
     for (one, _) in hanging.into_iter().filter(|(_, id)| even_unlisted || id.is_some()) {
         let partition = PartitionIndex(one.partition);
         if let Err(error) =

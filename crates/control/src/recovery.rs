@@ -163,13 +163,13 @@ fn partitions(image: &ClusterImage) -> impl Iterator<Item = (TopicPartition, &Pa
 
 /// The records of a partition that is not led before its logs are found and compared.
 pub(crate) fn unlocated(image: &ClusterImage, id: TopicPartition, state: Partition) -> [Record; 2] {
-    let PartitionRecovery { forced_epoch, forced_at, deleted_at, added_at, .. } =
+    let PartitionRecovery { forced_epoch, forced_at, deleted_in, added_at, .. } =
         image.recovery(id).cloned().unwrap_or_default();
     let recovery = PartitionRecovery {
         restored: true,
         forced_epoch,
         forced_at,
-        deleted_at,
+        deleted_in,
         added_at,
         ..PartitionRecovery::default()
     };

@@ -24,7 +24,7 @@ pub(crate) fn to_record(id: TopicPartition, recovery: &PartitionRecovery) -> pb:
         unverified_epoch: recovery.unverified_epoch.map(LeaderEpoch::get),
         forced_epoch: recovery.forced_epoch.map(LeaderEpoch::get),
         forced_at_ms: recovery.forced_at.map(Timestamp::get),
-        deleted_at_ms: recovery.deleted_at.iter().map(|(epoch, time)| (epoch.0, time.0)).collect(),
+        deleted_in: recovery.deleted_in.map(LeaderEpoch::get),
         added_at_ms: recovery.added_at.map(Timestamp::get),
         restored: recovery.restored,
         damaged: recovery.damaged.iter().map(|broker| broker.0).collect(),
@@ -51,11 +51,7 @@ pub(crate) fn from_record(record: pb::PartitionRecovery) -> Result<Record, Malfo
             unverified_epoch: record.unverified_epoch.map(LeaderEpoch),
             forced_epoch: record.forced_epoch.map(LeaderEpoch),
             forced_at: record.forced_at_ms.map(Timestamp),
-            deleted_at: record
-                .deleted_at_ms
-                .into_iter()
-                .map(|(epoch, time)| (LeaderEpoch(epoch), Timestamp(time)))
-                .collect(),
+            deleted_in: record.deleted_in.map(LeaderEpoch),
             added_at: record.added_at_ms.map(Timestamp),
             restored: record.restored,
             damaged: record.damaged.into_iter().map(BrokerId).collect(),

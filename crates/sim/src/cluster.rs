@@ -25,6 +25,7 @@ use crate::{
     coordinator::Coordinator,
     history::History,
     message::Datagram,
+    nemesis::Fault,
     random::Random,
     settings::Settings,
     truth::Topics,
@@ -72,6 +73,10 @@ impl Cluster {
             settings.add_streams(&mut random);
         }
         if aim.is_none() && flaw.is_none() && crate::has_keys(seed) {
+            if crate::has_deletions(seed) {
+                settings.coordinators = settings.coordinators.max(2);
+                settings.faults.push((Fault::DeleteTopic, Duration::from_secs(4)));
+            }
             settings.add_keys(&mut random);
         }
         if aim.is_none() && flaw.is_none() && crate::has_damage(seed) {
@@ -124,6 +129,9 @@ impl Cluster {
         self.end_faults();
         self.clients.iter_mut().for_each(Client::close);
         let heals = |cluster: &mut Self| {
+            if cluster.restore_topic() {
+                return Err("a topic is deleted".to_owned());
+            }
             cluster.elect_where_asked();
             cluster.is_well(&partitions)
         };

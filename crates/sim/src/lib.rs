@@ -168,6 +168,13 @@ pub const fn has_keys(seed: u64) -> bool {
     matches!(seed % 20, 11 | 14 | 18 | 19)
 }
 
+/// Whether the topic with [keys](has_keys) and transactions is deleted and restored in this seed.
+#[doc(hidden)]
+#[must_use]
+pub const fn has_deletions(seed: u64) -> bool {
+    seed % 20 == 18 && !has_damage(seed)
+}
+
 /// Runs a seed. With `history_lines` above 0 the last of what happened is told (of a violation, what concerns it), which costs time.
 #[must_use]
 pub fn run(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {

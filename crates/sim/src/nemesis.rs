@@ -5,9 +5,13 @@ use std::time::Duration;
 use semel_control::{
     Request,
     ops::alter_reassignments::{AlterPartitionReassignments, Reassignment},
+    ops::{
+        delete_topics::{DeleteTopics, TopicRef},
+        trash::RestoreTopic,
+    },
 };
 use semel_env::sim::SimDisk;
-use semel_model::{BrokerId, TopicPartition};
+use semel_model::{BrokerId, Millis, TopicPartition};
 
 use crate::{
     cluster::Cluster,
@@ -64,6 +68,8 @@ pub(crate) enum Fault {
     WipeController,
     /// The only controller's log is copied; or it loses its disk, and goes on from the last copy.
     RestoreBackup,
+    /// Somebody deletes a topic, or restores it.
+    DeleteTopic,
 }
 
 const ALL: usize = 23;
@@ -180,6 +186,12 @@ impl Cluster {
                 let disk = &self.brokers[broker.at() - self.controllers.len()].disk;
                 disk.fail_after(self.world.random.below(20));
             }
+            Fault::DeleteTopic => {
+                if !self.restore_topic() {
+                    let topics = vec![TopicRef::Id(self.world.truth.topics.orders)];
+                    self.ask_controllers(&Request::TrashTopics(DeleteTopics { topics }, Millis(86_400_000)));
+                }
+            }
             Fault::Reassign => self.reassign(),
             Fault::KillCoordinator => {
                 if let Some(node) = coordinator {
@@ -224,6 +236,14 @@ impl Cluster {
                 _ => {}
             },
         }
+    }
+
+    /// Asks for the restore of a deleted topic. Returns whether there is one.
+    pub(crate) fn restore_topic(&mut self) -> bool {
+        let newest = self.controllers.iter().filter_map(Controller::image).max_by_key(|image| image.index());
+        let Some(id) = newest.and_then(|image| Some(image.trash().next()?.topic.id)) else { return false };
+        self.ask_controllers(&Request::RestoreTopic(RestoreTopic { id, replace: None }));
+        true
     }
 
     fn replace_disk(&mut self, controller: NodeId, down: Duration) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_damage, has_streams, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_damage, has_deletions, has_streams, is_wide, run, run_aimed};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -54,6 +54,15 @@ fn one_broker_with_damaged_files_breaks_no_promise() {
         let outcome = run(seed, None, 0);
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.acknowledged > 0, "seed {seed} has shown nothing");
+    }
+}
+
+#[test]
+fn a_topic_that_is_deleted_and_restored_breaks_no_promise() {
+    for seed in (1..).filter(|seed| has_deletions(*seed)).take(2) {
+        let outcome = run(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
+        assert!(outcome.duplicates > 0, "seed {seed} has shown nothing");
     }
 }
 

@@ -111,6 +111,9 @@ pub struct Ending {
     /// Behind the last abort marker of this producer epoch here, if its coordinator says so.
     #[doc(hidden)]
     pub last_abort: Option<EpochEnd>,
+    /// For a marker that the topic missed while it was deleted: the last leader epoch before that. It ends no later transaction.
+    #[doc(hidden)]
+    pub deleted_in: Option<LeaderEpoch>,
 }
 
 impl<D: Disk> Store<D> {
@@ -214,7 +217,12 @@ impl<D: Disk> Store<D> {
             current_leader_epoch: ending.leader_epoch,
         };
         let verdict = self.replica.check_marker(&batch.header, &marker, &context);
-        match verdict.map_err(Refusal::Partition)? {
+        let verdict = verdict.map_err(Refusal::Partition)?;
+        let open = self.replica.open_transaction_of(ending.producer_id);
+        if ending.deleted_in.is_some_and(|epoch| open.is_none_or(|first| self.log.epoch_at(first) > epoch)) {
+            return Ok(());
+        }
+        match verdict {
             MarkerVerdict::AlreadyEnded => {}
             MarkerVerdict::Append { base_offset, leader_epoch } => {
                 let marker = Some(&marker);

@@ -56,7 +56,7 @@ impl<D: Disk> Store<D> {
             since.map_or(self.log.log_end_offset(), |entry| entry.start_offset)
         };
         let unsynced = recovery.unclean_epoch.filter(|_| self.replica.completeness == Completeness::Unsynced);
-        let restored = recovery.deleted_at.last_key_value().map(|(epoch, _)| epoch.next());
+        let restored = recovery.deleted_in.map(LeaderEpoch::next);
         if let Some(epoch) = unsynced.max(restored).max(recovery.unverified_epoch).max(recovery.forced_epoch)
         {
             self.replica.doubt_transactions_before(start_of(epoch));

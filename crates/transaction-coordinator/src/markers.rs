@@ -17,7 +17,8 @@ use semel_proto::{
 };
 use semel_txn::{
     LastAbort, Marker, MarkerResults, Request, TransactionRole,
-    placing::{Address, Place, WRITE_TIMEOUT, Writer, is_settled, place_of},
+    deferred::{Route, route},
+    placing::{Address, Place, WRITE_TIMEOUT, Writer, is_settled},
 };
 use tokio::time::Instant;
 
@@ -25,6 +26,8 @@ use crate::metrics::Metrics;
 
 /// How long the controllers may take to say whether a topic is there.
 const KNOWN_WITHIN: Duration = Duration::from_secs(5);
+/// Lets `semel topic restore` be the first to abort a transaction, so that it can name it to the operator.
+const ABORT_DELAY: Duration = Duration::from_secs(5);
 
 /// Writes the markers that are owed.
 pub(crate) struct MarkerWriter {
@@ -48,18 +51,22 @@ async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Reque
     let mut results = MarkerResults::default();
     let mut by_writer: BTreeMap<Writer, Sending> = BTreeMap::new();
     for marker in owed {
-        match place_of(&tenure.image, &marker.partition) {
-            Place::Writer(writer, Address { partition, leader_epoch }) => {
+        match route(&tenure.image, &marker) {
+            Route::Defer(at) => results.deferred.push((marker, at)),
+            Route::To(Place::Writer(writer, Address { partition, leader_epoch })) => {
                 let sending = by_writer.entry(writer).or_default();
                 sending.insert((marker.producer.id.0, partition), (marker, leader_epoch));
             }
-            Place::Nobody => {}
-            Place::UnknownTopic => results.unknown_topic.push(marker),
+            Route::To(Place::Nobody) => {}
+            Route::To(Place::UnknownTopic) => results.unknown_topic.push(marker),
         }
     }
     let written = by_writer.into_iter().map(|(writer, markers)| {
         let (tenure, metrics) = (&tenure, &metrics);
         async move {
+            if markers.values().all(|(marker, _)| marker.can_wait()) {
+                tokio::time::sleep(ABORT_DELAY).await;
+            }
             let started = Instant::now();
             let request = request_of(&markers, tenure.lease_epoch.0);
             match send(&tenure.nodes, &tenure.image, writer, request).await {
@@ -92,7 +99,7 @@ async fn gone(tenure: &Tenure, unknown: Vec<Marker>) -> Vec<Marker> {
     let Ok(image) = tokio::time::timeout(KNOWN_WITHIN, tenure.committed_image()).await else {
         return Vec::new();
     };
-    let is_gone = |marker: &Marker| matches!(place_of(&image, &marker.partition), Place::UnknownTopic);
+    let is_gone = |marker: &Marker| route(&image, marker) == Route::To(Place::UnknownTopic);
     unknown.into_iter().filter(is_gone).collect()
 }
 
@@ -103,7 +110,10 @@ type Sending = BTreeMap<(i64, TopicPartition), (Marker, LeaderEpoch)>;
 fn request_of(markers: &Sending, coordinator_epoch: i32) -> WriteMarkersRequest {
     let mut wire: Vec<WireMarker> = Vec::new();
     for ((producer_id, identity), (marker, leader_epoch)) in markers {
-        if wire.last().is_none_or(|last| last.producer_id != *producer_id) {
+        if wire
+            .last()
+            .is_none_or(|last| (last.producer_id, last.transaction_start) != (*producer_id, marker.start.0))
+        {
             wire.push(WireMarker {
                 producer_id: *producer_id,
                 producer_epoch: marker.producer.epoch.0.into(),
@@ -123,6 +133,7 @@ fn request_of(markers: &Sending, coordinator_epoch: i32) -> WriteMarkersRequest 
         if let Some(topic) = transaction.topics.last_mut() {
             topic.partitions.push(identity.partition.0);
             topic.leader_epochs.push(leader_epoch.0);
+            topic.deleted_in.extend(marker.deferral.at.map(|at| (identity.partition.0, at.leader_epoch.0)));
             if let Some(abort) =
                 marker.last_abort.filter(|abort| marker.commit && abort.topic_id == identity.topic)
             {
@@ -203,6 +214,7 @@ mod tests {
             commit: true,
             version: TransactionVersion::V2,
             last_abort: None,
+            deferral: Default::default(),
         };
         let topic = TopicId::from_bytes([1; 16]);
         let markers: Sending = [(7, 0), (7, 1), (8, 0), (8, 1), (9, 1)]

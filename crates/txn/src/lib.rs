@@ -22,6 +22,8 @@
 
 pub mod asking;
 pub mod config;
+#[doc(hidden)]
+pub mod deferred;
 pub mod error;
 pub mod guard;
 pub mod machine;

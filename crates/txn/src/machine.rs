@@ -210,6 +210,7 @@ impl StateMachine for Transactions {
             Record::Put { id, transaction } if self.by_id.get(id) == Some(transaction) => {}
             Record::Put { id, transaction } => {
                 self.owe_nothing(id);
+                self.markers.extend(transaction.deferred_markers(id));
                 if transaction.state.is_prepared() {
                     let partitions = transaction.partitions.iter();
                     self.markers.extend(partitions.map(|partition| Marker::of(id, transaction, partition)));
@@ -293,6 +294,9 @@ impl Transactions {
     /// Nothing is owed of an id's transaction any more. To be called before the transaction is changed.
     fn owe_nothing(&mut self, id: &TransactionalId) {
         self.placed_aborts.remove(id);
+        for marker in self.by_id.get(id).into_iter().flat_map(|known| known.deferred_markers(id)) {
+            self.markers.remove(&marker);
+        }
         if let (Some(owed), Some(transaction)) = (self.owed.remove(id), self.by_id.get(id)) {
             for partition in &*owed {
                 self.markers.remove(&Marker::of(id, transaction, partition));
@@ -306,7 +310,10 @@ impl Transactions {
         let totals = &mut self.totals;
         totals.ids = self.by_id.len() as u64;
         totals.open = totals.open + u64::from(is_open(after)) - u64::from(is_open(before));
-        match after.map(|transaction| transaction.state) {
+        let is_news = |after: &&Transaction| {
+            before.is_none_or(|known| (known.state, known.start) != (after.state, after.start))
+        };
+        match after.filter(is_news).map(|transaction| transaction.state) {
             Some(State::CompleteCommit) => totals.committed += 1,
             Some(State::CompleteAbort) => totals.aborted += 1,
             _ => {}
@@ -422,7 +429,8 @@ impl Transactions {
         let markers = owed.flat_map(|(id, transaction, partitions)| {
             partitions.iter().map(|partition| Marker::of(id, transaction, partition))
         });
-        if markers.collect::<OrdSet<Marker>>() != self.markers {
+        let deferred = self.by_id.iter().flat_map(|(id, known)| known.deferred_markers(id));
+        if markers.chain(deferred).collect::<OrdSet<Marker>>() != self.markers {
             return Err("the markers to write are not those that are owed".to_owned());
         }
         Ok(())

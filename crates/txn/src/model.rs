@@ -798,7 +798,7 @@ fn kafkas_flaw_without_the_guard() {
         Deliver { message: Produce { request: (1, 3), partition: 0, epoch: 0, sequence: 0, transaction: 0 }, answer_is_lost: false }
         GiveUp
         Deliver { message: End { request: (2, 2), epoch: 0, commit: true }, answer_is_lost: false }
-        Mark { marker: Marker { id: "t", partition: p-0, producer: 1/0, start: Timestamp(0), commit: true, version: V0, last_abort: None }, answer_is_lost: false }
+        Mark { marker: Marker { id: "t", partition: p-0, producer: 1/0, start: Timestamp(0), commit: true, version: V0, last_abort: None, deferral: Deferral { at: None, is_awaited: false, earlier: [] } }, answer_is_lost: false }
         Deliver { message: Add { request: (2, 3), partition: 0, epoch: 0 }, answer_is_lost: false }
         Deliver { message: End { request: (1, 4), epoch: 0, commit: true }, answer_is_lost: false }
         Deliver { message: Produce { request: (2, 4), partition: 0, epoch: 0, sequence: 1, transaction: 1 }, answer_is_lost: false }

@@ -22,7 +22,7 @@ pub enum Writer {
 
 /// A partition under one leadership. A marker must not reach the next one: its leader has not heard when the transactions
 /// began that ended before its time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Address {
     /// Which partition.
     pub partition: TopicPartition,

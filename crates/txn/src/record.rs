@@ -1,24 +1,31 @@
 //! What changes the state, and how it stands in `__transaction_state`.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use semel_kafka_wire::{
     KString, decode_body, encode_body,
     messages::{
         Message, TransactionLogKey, TransactionLogValue,
-        transaction_log::{TransactionLogAbort, TransactionLogPartitions, TransactionLogRequest},
+        transaction_log::{
+            TransactionLogAbort, TransactionLogDeferred, TransactionLogPartitions, TransactionLogRequest,
+        },
     },
 };
 use semel_model::{
     BrokerEpoch, BrokerId, LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp,
-    TopicId, TopicName,
+    TopicId, TopicName, TopicPartition,
 };
 use semel_rsm::{Entry, Malformed, Stored};
 
 use crate::{
+    deferred::Deferred,
     guard::{Connection, Sent, Unproven},
     machine::{Transactions, Wait},
+    placing::Address,
     transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
 
@@ -161,16 +168,23 @@ fn to_value(transaction: &Transaction) -> TransactionLogValue {
         connection: sent.connection.number.cast_signed(),
         request: sent.request.cast_signed(),
     });
-    let last_aborts = transaction.last_aborts.iter().map(|(partition, abort)| TransactionLogAbort {
-        topic: KString::from(partition.topic.as_str()),
-        partition: partition.index.0,
-        topic_id: abort.topic_id.0,
-        leader_epoch: abort.leader_epoch.0,
-        end_offset: abort.end_offset.0,
-        timestamp_ms: abort.time.0,
+    let deferred = transaction.deferred.iter().flat_map(|(partition, all)| {
+        all.iter().map(move |one| TransactionLogDeferred {
+            topic: KString::from(partition.topic.as_str()),
+            partition: partition.index.0,
+            topic_id: one.at.partition.topic.0,
+            leader_epoch: one.at.leader_epoch.0,
+            producer_id: one.producer.id.0,
+            producer_epoch: one.producer.epoch.0,
+            start_timestamp_ms: one.start.0,
+            committed: one.commit,
+            transaction_version: one.version.number(),
+            last_abort: one.last_abort.iter().map(|abort| to_abort((partition, abort))).collect(),
+        })
     });
     TransactionLogValue {
-        last_aborts: last_aborts.collect(),
+        last_aborts: transaction.last_aborts.iter().map(to_abort).collect(),
+        deferred: deferred.collect(),
         producer_id: transaction.producer.id.0,
         previous_producer_id: transaction.previous_producer_id.0,
         next_producer_id: transaction.next_producer_id.0,
@@ -185,6 +199,35 @@ fn to_value(transaction: &Transaction) -> TransactionLogValue {
         last_producer_epoch: transaction.last_epoch.0,
         last_request: last_request.into_iter().collect(),
     }
+}
+
+fn to_abort((partition, abort): (&Partition, &LastAbort)) -> TransactionLogAbort {
+    TransactionLogAbort {
+        topic: KString::from(partition.topic.as_str()),
+        partition: partition.index.0,
+        topic_id: abort.topic_id.0,
+        leader_epoch: abort.leader_epoch.0,
+        end_offset: abort.end_offset.0,
+        timestamp_ms: abort.time.0,
+    }
+}
+
+const fn from_abort(abort: &TransactionLogAbort) -> LastAbort {
+    LastAbort {
+        topic_id: TopicId(abort.topic_id),
+        leader_epoch: LeaderEpoch(abort.leader_epoch),
+        end_offset: Offset(abort.end_offset),
+        time: Timestamp(abort.timestamp_ms),
+    }
+}
+
+fn named(topic: &str, index: i32) -> Result<Partition, Malformed> {
+    let topic = TopicName::new(topic).map_err(|cause| malformed("value", cause))?;
+    Ok(Partition { topic, index: PartitionIndex(index) })
+}
+
+const fn version_of(number: i16) -> TransactionVersion {
+    if number >= TransactionVersion::V2.number() { TransactionVersion::V2 } else { TransactionVersion::V0 }
 }
 
 fn from_value(value: TransactionLogValue) -> Result<Transaction, Malformed> {
@@ -203,17 +246,23 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, Malformed> {
                 .map(|index| Partition { topic: topic.clone(), index: PartitionIndex(index) }),
         );
     }
-    let last_aborts = value.last_aborts.iter().map(|one| {
-        let topic = TopicName::new(&one.topic).map_err(|cause| malformed("value", cause))?;
-        let abort = LastAbort {
-            topic_id: TopicId(one.topic_id),
-            leader_epoch: LeaderEpoch(one.leader_epoch),
-            end_offset: Offset(one.end_offset),
-            time: Timestamp(one.timestamp_ms),
-        };
-        Ok((Partition { topic, index: PartitionIndex(one.partition) }, abort))
-    });
+    let last_aborts =
+        value.last_aborts.iter().map(|one| Ok((named(&one.topic, one.partition)?, from_abort(one))));
+    let mut deferred = BTreeMap::<_, Vec<_>>::new();
+    for one in &value.deferred {
+        let partition =
+            TopicPartition { topic: TopicId(one.topic_id), partition: PartitionIndex(one.partition) };
+        deferred.entry(named(&one.topic, one.partition)?).or_default().push(Deferred {
+            at: Address { partition, leader_epoch: LeaderEpoch(one.leader_epoch) },
+            producer: Producer { id: ProducerId(one.producer_id), epoch: ProducerEpoch(one.producer_epoch) },
+            start: Timestamp(one.start_timestamp_ms),
+            commit: one.committed,
+            version: version_of(one.transaction_version),
+            last_abort: one.last_abort.first().map(from_abort),
+        });
+    }
     Ok(Transaction {
+        deferred,
         last_aborts: last_aborts.collect::<Result<_, Malformed>>()?,
         producer: Producer { id: ProducerId(value.producer_id), epoch: ProducerEpoch(value.producer_epoch) },
         last_epoch: ProducerEpoch(value.last_producer_epoch),
@@ -224,11 +273,7 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, Malformed> {
         partitions,
         last_update: Timestamp(value.transaction_last_update_timestamp_ms),
         start: Timestamp(value.transaction_start_timestamp_ms),
-        version: if value.client_transaction_version >= TransactionVersion::V2.number() {
-            TransactionVersion::V2
-        } else {
-            TransactionVersion::V0
-        },
+        version: version_of(value.client_transaction_version),
         last_request: value.last_request.first().map(|sent| Sent {
             connection: Connection {
                 broker: BrokerId(sent.broker_id),

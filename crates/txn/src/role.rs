@@ -93,6 +93,6 @@ impl Role for TransactionRole {
     }
 
     fn lane(&self, image: &ClusterImage, effect: &Marker) -> u64 {
-        lane(image, &effect.partition)
+        if effect.can_wait() { u64::MAX - 1 } else { lane(image, &effect.partition) }
     }
 }

@@ -11,7 +11,7 @@ use semel_model::{
     LeaderEpoch, Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
 };
 
-use crate::guard::Sent;
+use crate::{deferred::Deferred, guard::Sent};
 
 /// A producer's name for itself over all its lives (`transactional.id`). Shared cheaply.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -237,6 +237,9 @@ pub struct Transaction {
     /// Where this epoch's last abort markers stand.
     #[doc(hidden)]
     pub last_aborts: BTreeMap<Partition, LastAbort>,
+    /// The markers that deleted topics have missed, the oldest first.
+    #[doc(hidden)]
+    pub deferred: BTreeMap<Partition, Vec<Deferred>>,
 }
 
 /// Where an abort marker stands. A partition can lose it, as in an unclean election. If all transactions have one epoch, only this tells the
@@ -274,6 +277,7 @@ impl Transaction {
             version: TransactionVersion::V0,
             last_request: None,
             last_aborts: BTreeMap::new(),
+            deferred: BTreeMap::new(),
         }
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use semel_broker_replicas::{Coordinated, Ending, Failure, Partition, Written};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
-use semel_model::{EpochEnd, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use semel_partition::{Lease, TransactionVersion};
 use semel_proto::internal::v1::{WriteMarkersRequest, write_markers_request};
 use semel_record::{Batches, Outcome};
@@ -33,13 +33,7 @@ impl Records {
         index: i32,
         ending: &Ending,
     ) -> Result<Unreplicated, Failure> {
-        let (partition, image) = (self.unleased(topic, index)?, self.membership.metadata.image());
-        // Transactions name their topics. One that began after a deletion is not that which the restored log has open from before.
-        let deletions = image.recovery(partition.id).into_iter().flat_map(|recovery| &recovery.deleted_at);
-        let missed = (deletions.rev().find(|(_, time)| ending.started > Some(**time)))
-            .map(|(epoch, _)| EpochEnd { leader_epoch: *epoch, end_offset: Offset(i64::MAX) });
-        let last_abort = ending.last_abort.into_iter().chain(missed).max_by_key(|abort| abort.leader_epoch);
-        partition.end_transaction(&Ending { last_abort, ..*ending }, self.clock.now()).map(Unreplicated)
+        self.unleased(topic, index)?.end_transaction(ending, self.clock.now()).map(Unreplicated)
     }
 
     /// Ends a transaction that its coordinator has forgotten (KIP-664): in a partition that this broker leads, or in groups' offsets,

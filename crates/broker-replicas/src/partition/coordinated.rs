@@ -161,5 +161,6 @@ fn abort_of(store: &DiskStore, producer_id: ProducerId, open_from: Offset) -> Re
         started: None,
         leader_epoch: None,
         last_abort: None,
+        deleted_in: None,
     })
 }

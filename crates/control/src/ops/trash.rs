@@ -15,9 +15,6 @@ use crate::{
     ops::create_topics::{check_name_is_free, spend},
 };
 
-/// The deletions that a restored partition remembers.
-const DELETIONS_MAX: usize = 16;
-
 /// The most topics in the trash; beyond it, or beyond the cluster's limit of partitions, the oldest are removed early.
 const TOPICS_MAX: usize = 10_000;
 
@@ -124,13 +121,10 @@ impl Control {
                 partition.isr = [first].into();
                 partition.elr = partition.elr.iter().copied().filter(|id| *id != first).collect();
             }
-            if let Some(trashed) = self.image.trashed(request.id).filter(|_| self.image.has_recoveries()) {
+            if self.image.has_recoveries() {
                 let of = TopicPartition { topic: request.id, partition: PartitionIndex(index) };
                 let mut recovery = self.image.recovery(of).cloned().unwrap_or_default();
-                if recovery.deleted_at.len() >= DELETIONS_MAX {
-                    recovery.deleted_at.pop_first();
-                }
-                recovery.deleted_at.insert(partition.leader_epoch, trashed.deleted_at);
+                recovery.deleted_in = Some(partition.leader_epoch);
                 held_back.push(Record::PartitionRecovery { partition: of, recovery });
             }
             // Whatever was under way in the earlier leadership must not count in the next.

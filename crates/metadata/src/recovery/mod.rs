@@ -44,9 +44,8 @@ pub struct PartitionRecovery {
     pub forced_epoch: Option<LeaderEpoch>,
     /// When that loss was accepted, by the controller's clock.
     pub forced_at: Option<Timestamp>,
-    /// When its topic was deleted, for the last times that it was restored, by the leader epoch that ended then. It has missed the markers
-    /// of the time between.
-    pub deleted_at: BTreeMap<LeaderEpoch, Timestamp>,
+    /// The leader epoch in which its topic was last deleted, before it was restored. It has missed the markers of the time between.
+    pub deleted_in: Option<LeaderEpoch>,
     /// On the first of the partitions that were added to a topic together: when.
     pub added_at: Option<Timestamp>,
     /// The metadata was restored from an older copy, so the ISR and the ELR are not believed. Ends with the next election.

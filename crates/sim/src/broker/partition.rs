@@ -239,7 +239,7 @@ impl Running {
         self.follow(id, state.leader, state.leader_epoch, world);
     }
 
-    /// The partition has moved to other brokers: its log goes.
+    /// The partition has moved to other brokers: its log goes. That of a topic that can be restored is only closed.
     pub(super) fn drop_partition(&mut self, id: TopicPartition, world: &mut World) {
         let Some(mut hosted) = self.partitions.remove(&id) else { return };
         world.history.note(world.now, Some(self.me), Some(id), || "is dropped".to_owned());
@@ -247,6 +247,15 @@ impl Running {
         hosted.fail_waiting(WaitError::NoLongerLeader, &mut self.answers, self.me, world);
         self.wake_readers(id, world);
         self.follow(id, None, semel_model::LeaderEpoch::NONE, world);
+        if self.controllers.session.image().trashed(id.topic).is_some() {
+            hosted.finish_flush(&self.dir, world);
+            if let Err(error) = hosted.store.close() {
+                self.trouble(&error);
+            }
+            self.found
+                .insert(hosted.name, ClosedLog { topic_id: Some(id.topic), ..hosted.store.after_failure() });
+            return;
+        }
         let name = hosted.name;
         let unique = u128::from(world.random.next());
         let doomed = self.dir.doom_partition(&name, unique).and_then(|path| self.dir.remove_doomed(&path));

@@ -16,7 +16,8 @@ use semel_store::Ending;
 use semel_txn::{
     Config, Marker, MarkerResults, Reply, Request, TransactionRole, TransactionVersion,
     asking::{Next, PATIENCE},
-    placing::{Place, WRITE_TIMEOUT, Writer, is_settled, place_of},
+    deferred::{Route, route},
+    placing::{Place, WRITE_TIMEOUT, Writer, is_settled},
 };
 
 use super::{Errand, From, Heard, Hosting, Serve};
@@ -100,11 +101,23 @@ impl Serve for TransactionRole {
         let number = world.number();
         let until = world.now + WRITE_TIMEOUT;
         let mut marking = Marking { errand, left: 0, results: MarkerResults::default(), until };
+        // In place of the shell's question to the controllers.
+        let is_current = world.images.values().all(|other| other.index() <= image.index());
         for marker in owed {
-            let (writer, address) = match place_of(&image, &marker.partition) {
-                Place::Writer(writer, address) => (writer, address),
-                // No topic is deleted here, so one that is unknown has yet to be heard of.
-                Place::Nobody | Place::UnknownTopic => continue,
+            let (writer, address) = match route(&image, &marker) {
+                Route::To(Place::Writer(writer, address)) => (writer, address),
+                Route::Defer(at) => {
+                    marking.results.deferred.push((marker, at));
+                    continue;
+                }
+                // No topic is purged here, so one that is unknown and not deleted has yet to be heard of.
+                Route::To(Place::UnknownTopic)
+                    if is_current && image.trash().any(|one| one.topic.name == marker.partition.topic) =>
+                {
+                    marking.results.unknown_topic.push(marker);
+                    continue;
+                }
+                Route::To(Place::Nobody | Place::UnknownTopic) => continue,
             };
             let to = match writer {
                 Writer::Broker(broker) => Some(world.broker(broker)),
@@ -125,6 +138,7 @@ impl Serve for TransactionRole {
                 started: (marker.start > Timestamp(0)).then_some(marker.start),
                 leader_epoch: Some(address.leader_epoch),
                 last_abort: None,
+                deleted_in: marker.deferral.at.map(|at| at.leader_epoch),
             };
             let (stream, call) = (hosting.stream(to, world), world.number());
             hosting.own.marks.insert(call, (number, marker, stream));

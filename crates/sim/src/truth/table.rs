@@ -60,6 +60,10 @@ impl Truth {
 
     /// A replica of that topic has all that was committed, and gives a read_committed reader these batches for `offsets`.
     pub(crate) fn reader_gets(&mut self, by: BrokerId, offsets: Range<Offset>, batches: &[Batch]) {
+        // A replica that starts from a snapshot goes by markers that are not replicated yet.
+        if self.table.undecided.values().flatten().any(|(offset, _)| offsets.contains(offset)) {
+            return;
+        }
         let found = batches.iter().flat_map(updates).filter(|(offset, _)| offsets.contains(offset));
         let found = table_of(found.map(|(_, update)| update));
         let expected = table_of(self.table.decided.range(offsets.clone()).map(|(_, update)| update.clone()));

@@ -45,7 +45,7 @@ async fn one<S: Shards>(
 
 fn state_of(description: &Description) -> TransactionState {
     let mut topics: Vec<TopicData> = Vec::new();
-    for partition in &description.partitions {
+    for partition in description.partitions.iter().filter(|_| description.state.is_open()) {
         let name = partition.topic.as_str();
         match topics.last_mut() {
             Some(last) if &*last.topic == name => last.partitions.push(partition.index.0),

@@ -61,7 +61,11 @@ impl Transactions {
     #[must_use]
     pub fn description(&self, id: &TransactionalId) -> Option<Description> {
         let known = self.by_id.get(id)?;
-        let partitions = self.owed.get(id).map_or_else(|| known.partitions.clone(), |owed| (**owed).clone());
+        let mut partitions =
+            self.owed.get(id).map_or_else(|| known.partitions.clone(), |owed| (**owed).clone());
+        // Whoever looks for hanging transactions in a restored topic must not abort these.
+        partitions
+            .extend(known.deferred_markers(id).filter(|marker| marker.commit).map(|marker| marker.partition));
         Some(Description {
             id: id.clone(),
             producer: known.producer,

@@ -29,6 +29,7 @@ impl Transactions {
             .filter(|(_, known)| {
                 !known.state.is_open()
                     && (ctx.now.since(known.last_update) >= self.config.expiration
+                        && known.deferred.is_empty()
                         || self.may_be_outdated(known))
             })
             .take(BATCH_MAX)

@@ -6,7 +6,9 @@ use semel_model::Timestamp;
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
+    deferred::Deferral,
     machine::{Reply, Transactions},
+    placing::Address,
     record::Record,
     transaction::{LastAbort, Partition, Producer, State, Transaction, TransactionVersion, TransactionalId},
 };
@@ -29,6 +31,9 @@ pub struct Marker {
     /// The last abort of its epoch in that partition.
     #[doc(hidden)]
     pub last_abort: Option<LastAbort>,
+    /// What it has to do with deleted topics.
+    #[doc(hidden)]
+    pub deferral: Deferral,
 }
 
 impl Marker {
@@ -41,6 +46,7 @@ impl Marker {
             commit: transaction.state == State::PrepareCommit,
             version: transaction.version,
             last_abort: transaction.last_aborts.get(partition).copied(),
+            deferral: transaction.deferral(partition),
         }
     }
 }
@@ -55,14 +61,19 @@ pub struct MarkerResults {
     /// Where those of `written` stand that abort.
     #[doc(hidden)]
     pub aborts: Vec<(Marker, LastAbort)>,
+    /// To be kept for a deleted topic. They are still owed to their partitions' names.
+    #[doc(hidden)]
+    pub deferred: Vec<(Marker, Address)>,
 }
 
 impl Transactions {
     /// Takes note, and ends transactions that nothing is owed of any more.
     pub(crate) fn marker_results(&self, ctx: &Ctx, results: MarkerResults) -> Outcome<Self> {
+        // Their other markers are written again, as by a new owner.
+        let changed = self.with_deferrals(ctx, &results);
         let mut settled: BTreeMap<TransactionalId, Vec<Partition>> = BTreeMap::new();
         for marker in results.written.into_iter().chain(results.unknown_topic) {
-            if self.is_owed(&marker) {
+            if self.is_owed(&marker) && !changed.contains_key(&marker.id) {
                 settled.entry(marker.id).or_default().push(marker.partition);
             }
         }
@@ -75,7 +86,8 @@ impl Transactions {
                     .push((marker.partition, LastAbort { time: ctx.now, ..abort }));
             }
         }
-        let mut outcome = Outcome::write(Vec::new(), Reply::Done);
+        let changed = changed.into_iter().map(|(id, transaction)| Record::Put { id, transaction });
+        let mut outcome = Outcome::write(changed.collect(), Reply::Done);
         for (id, partitions) in settled {
             let (Some(known), Some(owed)) = (self.by_id.get(&id), self.owed.get(&id)) else { continue };
             let aborts = aborts.remove(&id);
@@ -93,6 +105,29 @@ impl Transactions {
             outcome.records.push(Record::Put { id, transaction: Arc::new(transaction) });
         }
         outcome
+    }
+
+    /// The ids whose deferred markers change.
+    fn with_deferrals(
+        &self,
+        ctx: &Ctx,
+        results: &MarkerResults,
+    ) -> BTreeMap<TransactionalId, Arc<Transaction>> {
+        let mut changed = BTreeMap::new();
+        let mut change = |id: &TransactionalId, how: &dyn Fn(&mut Transaction)| {
+            if let Some(known) = self.by_id.get(id) {
+                how(Arc::make_mut(changed.entry(id.clone()).or_insert_with(|| known.clone())));
+            }
+        };
+        for (marker, at) in results.deferred.iter().filter(|(marker, _)| self.is_owed(marker)) {
+            change(&marker.id, &|transaction| transaction.defer(marker.clone(), *at));
+        }
+        for (markers, is_written) in [(&results.written, true), (&results.unknown_topic, false)] {
+            for marker in markers.iter().filter(|marker| marker.deferral.at.is_some()) {
+                change(&marker.id, &|transaction| transaction.settle(marker, is_written, ctx.now));
+            }
+        }
+        changed
     }
 
     fn is_owed(&self, marker: &Marker) -> bool {
