@@ -55,6 +55,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "broker-replicas",
         &[
+            "client-core",
             "broker-membership",
             "store",
             "partition",

@@ -104,7 +104,11 @@ impl Appender<'_> {
         sequence: Sequence,
     ) -> Result<v1::ProduceResponse, Error> {
         let transactional_id = self.call.context.granted_transactional_id.as_deref();
-        let encoded = self.encode(batch, size, sequence);
+        let mut encoded = self.encode(batch, size, sequence);
+        if !batch.iter().any(|record| record.is_pinned) {
+            encoded =
+                encoded.map(|bytes| semel_client_core::producer::mark_hashed(bytes, to.partition_count));
+        }
         let request = &v1::ProduceRequest {
             topic: to.topic.to_string(),
             partition: to.partition.partition.get(),

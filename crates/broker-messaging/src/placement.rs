@@ -52,6 +52,8 @@ pub(crate) struct NewRecord {
     pub(crate) timestamp: Timestamp,
     /// Whether it has an idempotency key that its topic must check.
     pub(crate) is_idempotent: bool,
+    /// Whether the caller has named its partition.
+    pub(crate) is_pinned: bool,
     purpose: Purpose,
 }
 
@@ -59,6 +61,8 @@ pub(crate) struct NewRecord {
 pub(crate) struct PartitionRecords {
     pub(crate) topic: TopicName,
     pub(crate) partition: TopicPartition,
+    /// Of its topic.
+    pub(crate) partition_count: usize,
     pub(crate) records: Vec<NewRecord>,
 }
 
@@ -114,7 +118,12 @@ pub(crate) async fn place(
             sticky.place(record.size(), BATCH_BYTES, led, topic.partitions.len())
         });
         let partition = TopicPartition { topic: topic.id, partition: index };
-        let empty = || PartitionRecords { topic: topic.name.clone(), partition, records: Vec::new() };
+        let empty = || PartitionRecords {
+            topic: topic.name.clone(),
+            partition,
+            partition_count: topic.partitions.len(),
+            records: Vec::new(),
+        };
         partitions.entry(partition).or_insert_with(empty).records.push(record);
     }
     Ok(partitions.into_values().collect())
@@ -192,6 +201,7 @@ impl NewRecord {
             headers,
             timestamp: record.timestamp_ms.map_or(now, Timestamp),
             is_idempotent,
+            is_pinned: record.partition.is_some(),
             purpose,
         })
     }

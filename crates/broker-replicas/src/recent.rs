@@ -11,11 +11,20 @@ pub(crate) struct Recent<T> {
     older: BTreeSet<T>,
     /// When `newer` began, on the monotonic clock.
     since: Duration,
+    /// Whether a value has gone since this was last reset.
+    pub(crate) has_forgotten: bool,
 }
 
 impl<T: Ord> Recent<T> {
     pub(crate) const fn new(lifetime: Duration, capacity: usize) -> Self {
-        Self { lifetime, capacity, newer: BTreeSet::new(), older: BTreeSet::new(), since: Duration::ZERO }
+        Self {
+            lifetime,
+            capacity,
+            newer: BTreeSet::new(),
+            older: BTreeSet::new(),
+            since: Duration::ZERO,
+            has_forgotten: false,
+        }
     }
 
     pub(crate) fn insert(&mut self, value: T, now: Duration) {
@@ -33,9 +42,11 @@ impl<T: Ord> Recent<T> {
 
     pub(crate) fn age(&mut self, now: Duration) {
         if now >= self.since + 2 * self.lifetime {
+            self.has_forgotten |= !self.newer.is_empty();
             self.newer.clear();
         }
         if now >= self.since + self.lifetime || self.newer.len() >= self.capacity {
+            self.has_forgotten |= !self.older.is_empty();
             (self.older, self.since) = (std::mem::take(&mut self.newer), now);
         }
     }

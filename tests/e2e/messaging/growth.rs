@@ -63,6 +63,36 @@ fn a_repeat_finds_its_key_after_partitions_were_added() -> Result<()> {
 }
 
 #[test]
+fn an_overtaken_attempt_is_refused_also_after_a_restart() -> Result<()> {
+    let mut node = Dev::start_with(&FEW_SHARDS)?;
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.create("t", (1, 1), &[KEYS])?;
+    assert_eq!(grow(&node, 4)?, ErrorCode::None);
+    let stored = stubs.publish((0..20).map(|order| keyed("t", order)).collect(), false)?;
+    let moved = stored.iter().take_while(|one| one.partition == 0).count().to_string();
+    node.kill()?;
+    node.launch()?;
+
+    let stubs = Stubs::new(node.addresses().grpc, None)?;
+    stubs.publish((20..40).map(|order| keyed("t", order)).collect(), false)?;
+    stubs.publish(
+        (40..60).map(|order| PublishRecord { partition: Some(0), ..keyed("t", order) }).collect(),
+        false,
+    )?;
+    let key = Some(moved.as_bytes());
+    let mut late =
+        Batch::with_headers(clock::unix_ms(), &[((None, key), vec![("idempotency-key", key)])]).encode();
+    // Placed by hash, among one partition.
+    late[12..16].copy_from_slice(&(-2_i32).to_be_bytes());
+    assert_eq!(
+        super::refusal(stubs.produce("t", 0, late), tonic::Code::Aborted)?.reason,
+        "IDEMPOTENCY_KEY_MOVED"
+    );
+    assert_eq!(stubs.values("t", 4)?.len(), 60);
+    Ok(())
+}
+
+#[test]
 fn a_group_that_began_at_the_latest_reads_added_partitions_from_their_start() -> Result<()> {
     let node = Dev::start_with(&FEW_SHARDS)?;
     let stubs = Stubs::new(node.addresses().grpc, None)?;

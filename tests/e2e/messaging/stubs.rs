@@ -97,6 +97,23 @@ impl Stubs {
         Ok(())
     }
 
+    pub(super) fn produce(
+        &self,
+        topic: &str,
+        partition: i32,
+        batch: Vec<u8>,
+    ) -> Result<v1::ProduceResponse, tonic::Status> {
+        let payload = Some(v1::produce_request::Payload::Batch(batch.into()));
+        let request = self.request(v1::ProduceRequest {
+            topic: topic.into(),
+            partition,
+            payload,
+            ..Default::default()
+        });
+        let mut log = v1::log_service_client::LogServiceClient::new(self.channel.clone());
+        Ok(RUNTIME.block_on(log.produce(request))?.into_inner())
+    }
+
     /// Gives `users/NAME` or `clients/NAME` so few bytes a second that its second large batch waits for long.
     pub(super) fn throttle(&self, entity: &str) -> Result<()> {
         let change = Change {

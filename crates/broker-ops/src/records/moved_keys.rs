@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use semel_acl::{Operation, Resource};
-use semel_broker_replicas::Failure;
+use semel_broker_replicas::{Failure, Partition};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::{
     ClusterImage, Topic,
@@ -24,8 +24,6 @@ use semel_record::idempotency::key_digest;
 use super::Records;
 use crate::context::RequestContext;
 
-/// For how long after partitions were added a record may still be stored by their former number, with room for clocks that differ.
-const STRAGGLING: Millis = Millis::from_secs(20 * 60);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The keys of one lookup, which holds the partition's lock.
 const LOOKUP_KEYS_MAX: usize = 4096;
@@ -38,8 +36,9 @@ impl Records {
         let mut counts: Vec<_> = image.former_partition_counts(topic.id).collect();
         if !counts.is_empty() {
             let (window, now) = (self.key_window(image, topic), self.clock.now());
-            counts
-                .retain(|(_, until)| window.is_some_and(|window| now.since(until.plus(STRAGGLING)) < window));
+            counts.retain(|(_, until)| {
+                window.is_some_and(|window| now.since(until.plus(Partition::STRAGGLING)) < window)
+            });
         }
         counts
     }
@@ -76,7 +75,7 @@ impl Records {
                 asked.entry(before).or_default().push(index);
             }
         }
-        let fence = former.iter().any(|(_, until)| self.clock.now() < until.plus(STRAGGLING));
+        let fence = former.iter().any(|(_, until)| self.clock.now() < until.plus(Partition::STRAGGLING));
         let mut lookups = Vec::new();
         for (&partition, indexes) in &asked {
             let leader = topic
@@ -121,7 +120,11 @@ impl Records {
             return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may lead by now"));
         }
         let partition = self.partitions.by_id(id)?;
-        let found = tokio::task::spawn_blocking(move || partition.has_keys_of(&digests, fence)).await;
+        let image = self.membership.metadata.image();
+        let found = tokio::task::spawn_blocking(move || {
+            partition.has_keys_of(&digests, if fence { Some(&image) } else { None })
+        })
+        .await;
         found.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?
     }
 

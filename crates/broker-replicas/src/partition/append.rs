@@ -220,7 +220,7 @@ impl Partition {
             waiter
         };
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
-            moved_keys.admit(to.keys)?;
+            moved_keys.admit(&to, self.id.partition)?;
             Ok(self.write(store, to)?)
         };
         let produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
@@ -261,7 +261,7 @@ impl Partition {
         let mut state = self.lock();
         let State { store, verifications, moved_keys, .. } = &mut *state;
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
-            moved_keys.admit(to.keys)?;
+            moved_keys.admit(&to, self.id.partition)?;
             Ok(self.write(store, to)?)
         };
         let Verified { ended, next } =

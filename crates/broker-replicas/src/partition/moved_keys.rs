@@ -1,17 +1,24 @@
 //! Idempotency keys whose records go to another partition, since partitions were added.
+//!
+//! A first attempt that its repeat has overtaken must not be stored here too. The leader remembers the keys that have left. One that may
+//! not know them all refuses every new key that a sender has placed here by hash, and whose hash now gives another partition.
 
 use std::time::Duration;
 
+use semel_client_core::producer::{hashed_among, partition_for_key};
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::ClusterImage;
+use semel_model::{LeaderEpoch, Millis, PartitionIndex, Timestamp};
 use semel_proto::error::reason::IDEMPOTENCY_KEY_MOVED;
-use semel_record::idempotency::KeyedRecord;
+use semel_record::{DecodeLimits, idempotency::KeyedRecord};
+use semel_store::ToWrite;
 
 use super::Partition;
 use crate::{failure::Failure, recent::Recent};
 
 /// Longer than a record that was placed before is on its way.
 const FENCE_LIFETIME: Duration = Duration::from_secs(300);
-const FENCED_MAX: usize = 16_384;
+const FENCED_MAX: usize = 65_536;
 /// For how long after a warning partitions can be added.
 const WARNING_LIFETIME: Duration = Duration::from_secs(600);
 
@@ -23,22 +30,47 @@ pub(super) struct MovedKeys {
     /// When a Kafka client last sent a key. Those do not ask where their keys are.
     pub(super) kafka_key_at: Option<Duration>,
     warned_at: Option<Duration>,
+    /// For which keys were last fenced.
+    fenced_for: Option<Growth>,
+    /// For which they may have been fenced without a trace in `fenced`.
+    missed: Option<Growth>,
+    leader_epoch: LeaderEpoch,
+}
+
+/// The last addition of partitions to a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Growth {
+    partitions: usize,
+    at: Timestamp,
 }
 
 impl MovedKeys {
     pub(super) const fn new() -> Self {
-        Self { fenced: Recent::new(FENCE_LIFETIME, FENCED_MAX), kafka_key_at: None, warned_at: None }
+        Self {
+            fenced: Recent::new(FENCE_LIFETIME, FENCED_MAX),
+            kafka_key_at: None,
+            warned_at: None,
+            fenced_for: None,
+            missed: None,
+            leader_epoch: LeaderEpoch::NONE,
+        }
     }
 
     /// For the keys that a batch is about to store.
-    pub(super) fn admit(&self, keys: Option<&[KeyedRecord]>) -> Result<(), Failure> {
-        let Some(keys) = keys.filter(|_| !self.fenced.is_empty()) else { return Ok(()) };
+    pub(super) fn admit(&self, to: &ToWrite<'_>, here: PartitionIndex) -> Result<(), Failure> {
+        let Some(keys) = to.keys else { return Ok(()) };
+        let misplaced = self.misplaced(to, here)?;
+        if self.fenced.is_empty() && misplaced.is_empty() {
+            return Ok(());
+        }
         let why = || {
             format!(
-                "{IDEMPOTENCY_KEY_MOVED}: partitions were added, and the key was sent to another; send the record again"
+                "{IDEMPOTENCY_KEY_MOVED}: partitions were added, and the key belongs to another; send the record again"
             )
         };
-        let moved = keys.iter().filter(|record| self.fenced.contains(&record.key));
+        let moved = keys.iter().filter(|record| {
+            self.fenced.contains(&record.key) || misplaced.binary_search(&record.offset_delta).is_ok()
+        });
         let records: Box<[_]> = moved.map(|record| (record.offset_delta, why())).collect();
         if records.is_empty() {
             return Ok(());
@@ -49,12 +81,48 @@ impl MovedKeys {
             ..Failure::new(ErrorCode::InvalidRecord, why())
         })
     }
+
+    fn forgotten(&self) -> Option<Growth> {
+        let evicted = self.fenced_for.filter(|_| self.fenced.has_forgotten);
+        evicted.into_iter().chain(self.missed).max_by_key(|growth| growth.partitions)
+    }
+
+    /// The offset deltas of the records whose keys may have left unnoticed.
+    fn misplaced(&self, to: &ToWrite<'_>, here: PartitionIndex) -> Result<Vec<i32>, Failure> {
+        let growth = self.forgotten().filter(|growth| to.now < growth.at.plus(Partition::STRAGGLING));
+        let Some((growth, among)) = growth.zip(hashed_among(&to.batch.header)) else { return Ok(Vec::new()) };
+        // The sender may know of a later addition.
+        let counts = [growth.partitions, growth.partitions.max(among)];
+        let payload = to.batch.payload(&DecodeLimits::default())?;
+        let misplaced = payload.views().flatten().filter(|view| {
+            let key = view.key.or_else(|| view.idempotency_key().ok()?);
+            key.is_some_and(|key| counts.iter().all(|count| partition_for_key(key, *count) != here))
+        });
+        Ok(misplaced.map(|view| view.offset_delta).collect())
+    }
 }
 
 impl Partition {
-    /// Whether this leader has each key, also in an open transaction. With `fence` it refuses the others for a while. Blocks.
+    /// For how long after partitions were added a record may still be stored by their former number, with room for clocks that differ.
     #[doc(hidden)]
-    pub fn has_keys_of(&self, digests: &[u128], fence: bool) -> Result<Vec<bool>, Failure> {
+    pub const STRAGGLING: Millis = Millis::from_secs(20 * 60);
+
+    fn growth(&self, image: &ClusterImage) -> Option<Growth> {
+        let (_, at) = image.former_partition_counts(self.id.topic).last()?;
+        Some(Growth { partitions: image.topic(self.id.topic)?.partitions.len(), at })
+    }
+
+    /// Before it takes a role: another leader may have let keys go.
+    pub(crate) fn note_missed_keys(&self, leader_epoch: LeaderEpoch, image: &ClusterImage) {
+        let keys = &mut self.lock_untimed().moved_keys;
+        if std::mem::replace(&mut keys.leader_epoch, leader_epoch) != leader_epoch {
+            keys.missed = self.growth(image);
+        }
+    }
+
+    /// Whether this leader has each key, also in an open transaction. With the current metadata as `fence` it refuses the others for a while. Blocks.
+    #[doc(hidden)]
+    pub fn has_keys_of(&self, digests: &[u128], fence: Option<&ClusterImage>) -> Result<Vec<bool>, Failure> {
         let leader_epoch = self.leadership()?;
         let keys: Vec<_> =
             digests.iter().map(|&key| KeyedRecord { offset_delta: 0, key, content: 0 }).collect();
@@ -64,7 +132,11 @@ impl Partition {
             found[original.index] = true;
         }
         let now = self.clock.monotonic();
-        for (key, _) in digests.iter().zip(&found).filter(|(_, is_found)| fence && !**is_found) {
+        let (moved, growth) = (&mut state.moved_keys, fence.and_then(|image| self.growth(image)));
+        if growth.map(|one| one.partitions) > moved.fenced_for.map(|one| one.partitions) {
+            (moved.missed, moved.fenced_for, moved.fenced.has_forgotten) = (moved.forgotten(), growth, false);
+        }
+        for (key, _) in digests.iter().zip(&found).filter(|(_, is_found)| fence.is_some() && !**is_found) {
             state.moved_keys.fenced.insert(*key, now);
         }
         drop(state);

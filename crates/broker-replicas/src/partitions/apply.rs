@@ -152,6 +152,7 @@ impl Partitions {
             }
         }
         partition.with_store(|store| store.note_lost_markers(id, image));
+        partition.note_missed_keys(state.leader_epoch, image);
         partition.take_role(state, self.clock.now());
         if let Err(error) = partition.go_on_copying(state, self.clock.now()) {
             tracing::warn!(partition = partition.name(), %error, "cannot resume copying the log");

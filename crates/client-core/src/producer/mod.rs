@@ -52,7 +52,7 @@ use semel_record::Batch;
 pub use batch::{Pack, Packed, Record};
 pub use config::{Config, Mode};
 use lane::{Lane, Route, Want};
-pub use partitioner::{Sticky, murmur2, partition_for_key};
+pub use partitioner::{Sticky, hashed_among, mark_hashed, murmur2, partition_for_key};
 use shared::Shared;
 use trouble::Meaning;
 pub use trouble::{Failure, Fate, Reason, Trouble};

@@ -1,6 +1,8 @@
 //! Which partition a record goes to.
 
+use bytes::{Bytes, BytesMut};
 use semel_model::PartitionIndex;
+use semel_record::BatchHeader;
 
 /// The 32-bit Murmur2 hash with Kafka's seed, as the Java client's default partitioner computes it.
 #[must_use]
@@ -32,6 +34,25 @@ pub fn murmur2(data: &[u8]) -> i32 {
 pub fn partition_for_key(key: &[u8], partitions: usize) -> PartitionIndex {
     let count = i32::try_from(partitions.max(1)).unwrap_or(i32::MAX);
     PartitionIndex((murmur2(key) & i32::MAX) % count)
+}
+
+/// Says in an encoded batch that its records with idempotency keys were placed by hash, among `partitions` at the most. That stands in
+/// the field for the leader epoch, which the checksum leaves out and every broker overwrites.
+#[doc(hidden)]
+#[must_use]
+pub fn mark_hashed(batch: Bytes, partitions: usize) -> Bytes {
+    let mut batch = BytesMut::from(batch);
+    if let (Some(field), Ok(partitions)) = (batch.get_mut(12..16), i32::try_from(partitions)) {
+        field.copy_from_slice(&(-1 - partitions).to_be_bytes());
+    }
+    batch.freeze()
+}
+
+/// What [`mark_hashed`] has said.
+#[doc(hidden)]
+#[must_use]
+pub fn hashed_among(header: &BatchHeader) -> Option<usize> {
+    usize::try_from(-1 - header.leader_epoch.0).ok().filter(|partitions| *partitions > 0)
 }
 
 /// Places records without a key: one partition until about a batch has gone there, then the next that has a leader

@@ -51,6 +51,8 @@ pub(super) struct State {
     pub(super) core: Core,
     topics: BTreeMap<Arc<str>, Topic>,
     pub(super) unmoved: BTreeMap<Arc<str>, super::moved_keys::Unmoved>,
+    /// By topic, among how many partitions keys were last placed by hash. `None` once the application has placed one.
+    pub(super) hashed_among: BTreeMap<Arc<str>, Option<usize>>,
     pub(super) closed: bool,
 }
 
@@ -99,6 +101,7 @@ impl Inner {
                 core,
                 topics: BTreeMap::new(),
                 unmoved: BTreeMap::new(),
+                hashed_among: BTreeMap::new(),
                 closed: false,
             }),
             wake: Notify::new(),

@@ -26,6 +26,7 @@ impl Inner {
     /// Gives the record its partition, unless it has one or a custom rule chooses.
     pub(super) async fn place_by_key(&self, record: &mut ProducerRecord<'_>) -> Result<(), Error> {
         let (None, Some(idempotency_key)) = (record.partition, key_of(&record.headers)) else {
+            self.note_placement(record.topic, None);
             return Ok(());
         };
         let view = match self.view(record.topic) {
@@ -35,9 +36,10 @@ impl Inner {
         if let crate::Partitioning::Custom(rule) = &self.config.partitioning
             && rule.partition(record, &view).is_some()
         {
+            self.note_placement(record.topic, None);
             return Ok(());
         }
-        let (key, partitions) = (record.key.as_deref().unwrap_or(idempotency_key), view.partitions.len());
+        let (key, mut partitions) = (record.key.as_deref().unwrap_or(idempotency_key), view.partitions.len());
         let unmoved =
             self.state().unmoved.get(record.topic).copied().filter(|known| known.partitions == partitions);
         let mut partition = partition_for_key(key, partitions);
@@ -46,9 +48,19 @@ impl Inner {
             self.learn(&view);
             let told = Box::pin(self.ask_for_partition(record.topic, key, partitions, unmoved.is_some()));
             partition = told.await?.unwrap_or(partition);
+            partitions = self.view(record.topic).map_or(partitions, |view| view.partitions.len());
         }
+        self.note_placement(record.topic, Some(partitions));
         record.partition = Some(partition);
         Ok(())
+    }
+
+    fn note_placement(&self, topic: &str, among: Option<usize>) {
+        let all = &mut self.state().hashed_among;
+        match all.get_mut(topic) {
+            Some(known) => *known = known.and(among),
+            None => drop(all.insert(topic.into(), among)),
+        }
     }
 
     /// `None`: the hash decides. If it did so far, an outage holds no record up: a leader refuses a key that has left it meanwhile.
