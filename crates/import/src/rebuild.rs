@@ -1,10 +1,10 @@
 //! Topics as the logs alone tell them, for a cluster of Semel whose controllers are all gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use semel_env::RealDisk;
-use semel_log::ListedLog;
+use semel_log::{ListedLog, PartitionName, survey::Survey};
 use semel_metadata::{ConfigResource, CoordinatorKind, Record, recovery::ForcedElections};
 use semel_model::{
     BrokerId, Completeness, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
@@ -60,19 +60,19 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         }
     }
     let image = plan.image();
-    let gone = source.dirs.iter().flat_map(|dir| {
-        // After a crash a manifest may still list a log that was renamed to be deleted.
-        let is_renamed = |prefix: String| dir.others.iter().any(|other| other.starts_with(&prefix));
-        dir.listed(&RealDisk)
-            .into_iter()
-            .filter(move |(name, _)| dir.is_clean || !is_renamed(format!("{name}.")))
-    });
-    let gone = gone.filter(|(_, log)| {
+    let gone = source.dirs.iter().flat_map(kept).filter(|(_, log)| {
         known_committed(log) > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
     });
     if let Some(gone) = some_of(gone.map(|(name, _)| name.topic)) {
         plan.losses
             .push(format!("these topics had logs when their brokers stopped, and have none now: {gone}"));
+    }
+    let is_imported = |log: &ListedLog| log.topic_id.is_some_and(|id| image.topic(id).is_some());
+    let unbounded = source.dirs.iter().flat_map(lost_without_end).filter(|(_, log)| is_imported(log));
+    if let Some(names) = some_of(unbounded.map(|(name, _)| name)) {
+        plan.losses.push(format!(
+            "a replica of these partitions is lost, and may have had more than the others: {names}"
+        ));
     }
     for mut record in elections.missing_in(&plan.image()) {
         // A replica that has been down since gives up what the election did.
@@ -89,6 +89,21 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
             .to_owned(),
     );
     Ok(())
+}
+
+/// The logs of a directory's manifest. After a crash that may still list one that was renamed to be deleted.
+fn kept(dir: &Survey) -> impl Iterator<Item = (PartitionName, ListedLog)> {
+    let is_renamed = |prefix: String| dir.others.iter().any(|other| other.starts_with(&prefix));
+    dir.listed(&RealDisk).into_iter().filter(move |(name, _)| dir.is_clean || !is_renamed(format!("{name}.")))
+}
+
+/// Those that have lost records after a crash, when the checkpoint does not tell how many were committed.
+fn lost_without_end(dir: &Survey) -> impl Iterator<Item = (PartitionName, ListedLog)> {
+    let found: BTreeSet<_> = dir.partitions.iter().map(|at| &at.name).collect();
+    kept(dir).filter(move |(name, log)| {
+        matches!(log.completeness, Completeness::Incomplete { tip: None, .. })
+            || !dir.is_clean && !found.contains(name)
+    })
 }
 
 /// The highest high watermark of each partition that a manifest lists, but for what an unclean election has given up.
