@@ -157,7 +157,7 @@ impl Feed {
                 let partition = self.leader.partitions.by_id(id)?;
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
                 let core = feed::Flow::new(position.flow, &at).with_keys(keys_end(position));
-                match partition.begin_flow(at.leader_epoch, tip)? {
+                match partition.begin_flow_of(self.follower, at.leader_epoch, tip)? {
                     FlowStart::Agrees => self.begin(id, core, &partition, position.take_max),
                     FlowStart::Diverges(end) => {
                         let end = Divergence {

@@ -201,6 +201,10 @@ impl Controller {
                 }
                 self.advance(world);
             }
+            // A late repetition would give a deleted topic's name to another.
+            Datagram::Ask(_, request)
+                if matches!(*request, Request::CreateTopics(_))
+                    && self.image().is_some_and(|image| image.trash().next().is_some()) => {}
             Datagram::Ask(number, request) => {
                 self.request(*request, Caller::Question(from, number), world);
             }

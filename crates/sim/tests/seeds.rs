@@ -99,6 +99,7 @@ fn known_flaws_are_found() {
 fn seeds_that_failed_pass() {
     for (seed, fault) in [
         (35, "a static member started again between the rounds of a cooperative rebalance"),
+        (458, "a follower kept uncommitted keys, as its log ended where its leader's began"),
         (506, "a broker sent a heartbeat again, and its assignment was lost"),
         (723, "a commit that was given up waited for a shard, and stood over later ones"),
         (856, "a commit that was held up undid later ones of its member"),

@@ -28,6 +28,26 @@ impl<D: Disk> Store<D> {
         Ok(self.compare(tip))
     }
 
+    /// As [`begin_flow`](Self::begin_flow), for a follower that is known.
+    #[doc(hidden)]
+    pub fn begin_flow_of(
+        &self,
+        follower: semel_model::BrokerId,
+        leader_epoch: LeaderEpoch,
+        tip: EpochEnd,
+    ) -> Result<FlowStart, Error> {
+        let start = self.begin_flow(leader_epoch, tip)?;
+        // Nothing is left to compare its last records with. If they were never committed, neither were their keys and sequences.
+        let is_unproven = tip.end_offset <= self.log.log_start_offset()
+            && (LeaderEpoch::FIRST..leader_epoch).contains(&tip.leader_epoch)
+            && self.replica.isr().is_some_and(|isr| !isr.contains(&follower));
+        Ok(if start == FlowStart::Agrees && is_unproven {
+            FlowStart::StartOver(tip.end_offset)
+        } else {
+            start
+        })
+    }
+
     /// What follows `next` in the log of the leader of `leader_epoch`: one batch at least, if there is any.
     pub fn feed(
         &mut self,

@@ -106,6 +106,20 @@ impl Partition {
         self.lock().store.begin_flow(leader_epoch, tip).map_err(|error| partition_failure(&error))
     }
 
+    /// See [`semel_store::Store::begin_flow_of`].
+    #[doc(hidden)]
+    pub fn begin_flow_of(
+        &self,
+        follower: BrokerId,
+        leader_epoch: LeaderEpoch,
+        tip: EpochEnd,
+    ) -> Result<FlowStart, Failure> {
+        self.lock()
+            .store
+            .begin_flow_of(follower, leader_epoch, tip)
+            .map_err(|error| partition_failure(&error))
+    }
+
     /// A follower says where it is. True if the in-sync replicas should change. Errors: as [`begin_flow`](Self::begin_flow).
     pub fn follower_is_at(
         &self,

@@ -336,6 +336,19 @@ impl Hosted {
             self.compared.min(self.store.replica.log_end_offset()).max(self.store.log.log_start_offset());
         let high_watermark = self.store.replica.high_watermark();
         while self.compared < high_watermark {
+            // A journal that is replayed behind a cut leaves a gap. The replica knows of it, and the shell repairs it.
+            if world.truth.has_damage
+                && let Some(gap) = self
+                    .store
+                    .log
+                    .corrupt_ranges()
+                    .iter()
+                    .find(|gap| (gap.start..gap.end).contains(&self.compared))
+                && gap.end <= world.truth.end(id)
+            {
+                self.compared = gap.end;
+                continue;
+            }
             let read = self.store.log.read(self.compared, 1 << 20, high_watermark, true);
             let read = read.map_err(|error| error.to_string()).and_then(|slice| {
                 let bytes = slice.read().map_err(|error| error.to_string())?;
