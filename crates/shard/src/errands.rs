@@ -160,6 +160,10 @@ impl<E: Ord + Clone> Errands<E> {
                 let pause = BACKOFF.delay(tries + 1);
                 self.failed.insert(effect.clone(), (tries + 1, now + pause));
                 self.resting.insert((now + pause, effect));
+            } else {
+                // It may be owed again before the next look, which must take it for a new one.
+                self.owed.remove(&effect);
+                self.failed.remove(&effect);
             }
         }
     }
@@ -198,6 +202,14 @@ mod tests {
         assert_eq!(errands.due(ms(23), owed(&[1, 2, 3, 11]), INDEX, lane), [(4, vec![2])]);
         errands.performed(4, 0, ms(30), &owed(&[2, 3]));
         assert_eq!(errands.next_at(), Some(ms(70)), "twice as long");
+    }
+
+    #[test]
+    fn what_is_settled_and_owed_again_between_two_looks_is_done_again() {
+        let (mut errands, owed, now) = (Errands::new(), OrdSet::unit(1), Duration::ZERO);
+        assert_eq!(errands.due(now, owed.clone(), INDEX, |_| 0), [(0, vec![1])]);
+        errands.performed(0, 0, now, &OrdSet::new());
+        assert_eq!(errands.due(now, owed, INDEX, |_| 0), [(1, vec![1])]);
     }
 
     #[test]

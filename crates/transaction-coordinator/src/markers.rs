@@ -172,7 +172,7 @@ fn standing(mut markers: Sending, response: &WriteMarkersResponse) -> MarkerResu
         let identity = TopicPartition { topic: TopicId::from_bytes(topic), partition };
         let Some((marker, leader_epoch)) = markers.remove(&(result.producer_id, identity)) else { continue };
         let code = i16::try_from(result.error_code).ok().and_then(ErrorCode::from_code);
-        if code == Some(ErrorCode::InvalidProducerEpoch) {
+        if code == Some(ErrorCode::InvalidProducerEpoch) && marker.deferral.at.is_none() {
             tracing::warn!(partition = %marker.partition, producer = %marker.producer, "transaction marker skipped: the partition has a newer producer epoch");
         }
         if code == Some(ErrorCode::None) && !marker.commit {
