@@ -55,7 +55,12 @@ impl OnceService for OnceApi {
         let request = request.into_inner();
         let id = partition_id(&request.topic_id, request.partition)?;
         let digests = request.keys.as_chunks().0.iter().copied().map(u128::from_be_bytes).collect();
-        let found = self.gate.get()?.records.find_keys(id, digests, request.fence).await?;
+        let found = self
+            .gate
+            .get()?
+            .records
+            .find_keys(id, digests, request.fence.then_some(request.partition_count as usize))
+            .await?;
         Ok(Response::new(pb::FindKeysResponse { found }))
     }
 

@@ -61,7 +61,7 @@ pub(crate) struct NewRecord {
 pub(crate) struct PartitionRecords {
     pub(crate) topic: TopicName,
     pub(crate) partition: TopicPartition,
-    /// Of its topic.
+    /// Of its topic, before they were placed.
     pub(crate) partition_count: usize,
     pub(crate) records: Vec<NewRecord>,
 }
@@ -105,13 +105,11 @@ pub(crate) async fn place(
             record.settle_key_header().map_err(|error| blame(record.index, error))?;
         }
     }
-    let image = if follow_moved_keys(call, &image, &mut records, deadline).await? {
-        call.node.image()
-    } else {
-        image
-    };
+    let earlier = image;
+    let later = follow_moved_keys(call, &earlier, &mut records, deadline).await?.then(|| call.node.image());
+    let image = later.as_ref().unwrap_or(&earlier);
     for record in records {
-        let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
+        let topic = record.topic_in(image).map_err(|error| blame(record.index, error))?;
         let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
             let (sticky, led) =
                 sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
@@ -121,7 +119,7 @@ pub(crate) async fn place(
         let empty = || PartitionRecords {
             topic: topic.name.clone(),
             partition,
-            partition_count: topic.partitions.len(),
+            partition_count: earlier.topic(topic.id).unwrap_or(topic).partitions.len(),
             records: Vec::new(),
         };
         partitions.entry(partition).or_insert_with(empty).records.push(record);

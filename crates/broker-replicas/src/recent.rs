@@ -36,6 +36,10 @@ impl<T: Ord> Recent<T> {
         self.newer.contains(value) || self.older.contains(value)
     }
 
+    pub(crate) fn has_any(&self, values: std::ops::RangeInclusive<T>) -> bool {
+        [&self.newer, &self.older].iter().any(|set| set.range(values.start()..=values.end()).next().is_some())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.newer.is_empty() && self.older.is_empty()
     }

@@ -1,6 +1,7 @@
 //! Topics that get more partitions, and groups that meet dropped duplicates.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use semel_client_core::producer::partition_for_key;
 use semel_kafka_wire::{ErrorCode, messages as m};
 use semel_proto::v1::{PublishRecord, PublishResult, Subscription, subscription::Start};
 use semel_tests::batch::Batch;
@@ -69,7 +70,11 @@ fn an_overtaken_attempt_is_refused_also_after_a_restart() -> Result<()> {
     stubs.create("t", (1, 1), &[KEYS])?;
     assert_eq!(grow(&node, 4)?, ErrorCode::None);
     let stored = stubs.publish((0..20).map(|order| keyed("t", order)).collect(), false)?;
-    let moved = stored.iter().take_while(|one| one.partition == 0).count().to_string();
+    // With five partitions, this key's hash leads to the first one again.
+    let is_back = |order: usize| partition_for_key(order.to_string().as_bytes(), 5).get() == 0;
+    let moved =
+        (0..20).find(|order| stored[*order].partition != 0 && is_back(*order)).context("a key")?.to_string();
+    assert_eq!(grow(&node, 5)?, ErrorCode::None);
     node.kill()?;
     node.launch()?;
 
@@ -88,7 +93,7 @@ fn an_overtaken_attempt_is_refused_also_after_a_restart() -> Result<()> {
         super::refusal(stubs.produce("t", 0, late), tonic::Code::Aborted)?.reason,
         "IDEMPOTENCY_KEY_MOVED"
     );
-    assert_eq!(stubs.values("t", 4)?.len(), 60);
+    assert_eq!(stubs.values("t", 5)?.len(), 60);
     Ok(())
 }
 

@@ -92,7 +92,13 @@ impl Records {
                     .iter()
                     .flat_map(|index| key_digest(&keys[*index].idempotency_key).to_be_bytes())
                     .collect();
-                let request = FindKeysRequest { topic_id: topic_id_bytes(topic.id), partition, keys, fence };
+                let request = FindKeysRequest {
+                    topic_id: topic_id_bytes(topic.id),
+                    partition,
+                    keys,
+                    fence,
+                    partition_count,
+                };
                 let found = self
                     .peers
                     .ask(leader, LOOKUP_TIMEOUT, |mut peer| async move { peer.find_keys(request).await });
@@ -113,16 +119,16 @@ impl Records {
         &self,
         id: TopicPartition,
         digests: Vec<u128>,
-        fence: bool,
+        fence: Option<usize>,
     ) -> Result<Vec<bool>, Failure> {
         // A leader that was replaced lacks the latest keys.
-        if fence && !self.membership.reach_read_index().await {
+        if fence.is_some() && !self.membership.reach_read_index().await {
             return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may lead by now"));
         }
         let partition = self.partitions.by_id(id)?;
         let image = self.membership.metadata.image();
         let found = tokio::task::spawn_blocking(move || {
-            partition.has_keys_of(&digests, if fence { Some(&image) } else { None })
+            partition.has_keys_of(&digests, fence.map(|partitions| (&*image, partitions)))
         })
         .await;
         found.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?

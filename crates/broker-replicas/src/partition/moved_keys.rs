@@ -1,7 +1,7 @@
 //! Idempotency keys whose records go to another partition, since partitions were added.
 //!
 //! A first attempt that its repeat has overtaken must not be stored here too. The leader remembers the keys that have left. One that may
-//! not know them all refuses every new key that a sender has placed here by hash, and whose hash now gives another partition.
+//! not know them all refuses every new key that a sender has placed here by hash, and whose hash has given another partition since.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ const WARNING_LIFETIME: Duration = Duration::from_secs(600);
 #[derive(Debug)]
 pub(super) struct MovedKeys {
     /// Keys that a sender has not found here, and has taken elsewhere. An earlier attempt that arrives later would be a second copy.
-    pub(super) fenced: Recent<u128>,
+    /// Each has the number of partitions of that time: with more of them, the hash may lead here again.
+    pub(super) fenced: Recent<(u128, usize)>,
     /// When a Kafka client last sent a key. Those do not ask where their keys are.
     pub(super) kafka_key_at: Option<Duration>,
     warned_at: Option<Duration>,
@@ -37,10 +38,12 @@ pub(super) struct MovedKeys {
     leader_epoch: LeaderEpoch,
 }
 
-/// The last addition of partitions to a topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The additions of partitions to a topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Growth {
-    partitions: usize,
+    /// The number of partitions after each.
+    counts: Vec<usize>,
+    /// When the last one was.
     at: Timestamp,
 }
 
@@ -68,8 +71,10 @@ impl MovedKeys {
                 "{IDEMPOTENCY_KEY_MOVED}: partitions were added, and the key belongs to another; send the record again"
             )
         };
+        let among = hashed_among(&to.batch.header).unwrap_or(0);
         let moved = keys.iter().filter(|record| {
-            self.fenced.contains(&record.key) || misplaced.binary_search(&record.offset_delta).is_ok()
+            self.fenced.has_any((record.key, among)..=(record.key, usize::MAX))
+                || misplaced.binary_search(&record.offset_delta).is_ok()
         });
         let records: Box<[_]> = moved.map(|record| (record.offset_delta, why())).collect();
         if records.is_empty() {
@@ -82,21 +87,19 @@ impl MovedKeys {
         })
     }
 
-    fn forgotten(&self) -> Option<Growth> {
-        let evicted = self.fenced_for.filter(|_| self.fenced.has_forgotten);
-        evicted.into_iter().chain(self.missed).max_by_key(|growth| growth.partitions)
+    fn forgotten(&self) -> Option<&Growth> {
+        self.fenced_for.as_ref().filter(|_| self.fenced.has_forgotten).max(self.missed.as_ref())
     }
 
     /// The offset deltas of the records whose keys may have left unnoticed.
     fn misplaced(&self, to: &ToWrite<'_>, here: PartitionIndex) -> Result<Vec<i32>, Failure> {
         let growth = self.forgotten().filter(|growth| to.now < growth.at.plus(Partition::STRAGGLING));
         let Some((growth, among)) = growth.zip(hashed_among(&to.batch.header)) else { return Ok(Vec::new()) };
-        // The sender may know of a later addition.
-        let counts = [growth.partitions, growth.partitions.max(among)];
+        let counts = &growth.counts[growth.counts.partition_point(|count| *count < among)..];
         let payload = to.batch.payload(&DecodeLimits::default())?;
         let misplaced = payload.views().flatten().filter(|view| {
             let key = view.key.or_else(|| view.idempotency_key().ok()?);
-            key.is_some_and(|key| counts.iter().all(|count| partition_for_key(key, *count) != here))
+            key.is_some_and(|key| counts.iter().any(|count| partition_for_key(key, *count) != here))
         });
         Ok(misplaced.map(|view| view.offset_delta).collect())
     }
@@ -109,7 +112,8 @@ impl Partition {
 
     fn growth(&self, image: &ClusterImage) -> Option<Growth> {
         let (_, at) = image.former_partition_counts(self.id.topic).last()?;
-        Some(Growth { partitions: image.topic(self.id.topic)?.partitions.len(), at })
+        let former = image.former_partition_counts(self.id.topic).skip(1).map(|(count, _)| count as usize);
+        Some(Growth { counts: former.chain([image.topic(self.id.topic)?.partitions.len()]).collect(), at })
     }
 
     /// Before it takes a role: another leader may have let keys go.
@@ -120,9 +124,14 @@ impl Partition {
         }
     }
 
-    /// Whether this leader has each key, also in an open transaction. With the current metadata as `fence` it refuses the others for a while. Blocks.
+    /// Whether this leader has each key, also in an open transaction. With `fence`, which has the current metadata and the
+    /// number of partitions that the sender goes by, it refuses the others for a while. Blocks.
     #[doc(hidden)]
-    pub fn has_keys_of(&self, digests: &[u128], fence: Option<&ClusterImage>) -> Result<Vec<bool>, Failure> {
+    pub fn has_keys_of(
+        &self,
+        digests: &[u128],
+        fence: Option<(&ClusterImage, usize)>,
+    ) -> Result<Vec<bool>, Failure> {
         let leader_epoch = self.leadership()?;
         let keys: Vec<_> =
             digests.iter().map(|&key| KeyedRecord { offset_delta: 0, key, content: 0 }).collect();
@@ -132,12 +141,14 @@ impl Partition {
             found[original.index] = true;
         }
         let now = self.clock.monotonic();
-        let (moved, growth) = (&mut state.moved_keys, fence.and_then(|image| self.growth(image)));
-        if growth.map(|one| one.partitions) > moved.fenced_for.map(|one| one.partitions) {
-            (moved.missed, moved.fenced_for, moved.fenced.has_forgotten) = (moved.forgotten(), growth, false);
+        let (moved, growth) = (&mut state.moved_keys, fence.and_then(|(image, _)| self.growth(image)));
+        let partitions = fence.map_or(0, |(_, partitions)| partitions);
+        if growth > moved.fenced_for {
+            (moved.missed, moved.fenced_for, moved.fenced.has_forgotten) =
+                (moved.forgotten().cloned(), growth, false);
         }
         for (key, _) in digests.iter().zip(&found).filter(|(_, is_found)| fence.is_some() && !**is_found) {
-            state.moved_keys.fenced.insert(*key, now);
+            state.moved_keys.fenced.insert((*key, partitions), now);
         }
         drop(state);
         self.leads(leader_epoch)?;

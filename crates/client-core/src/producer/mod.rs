@@ -454,6 +454,13 @@ impl<T: Clone> Producer<T> {
         self.shared.next_ticket()
     }
 
+    /// What [`Producer::flush`] would return.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_ticket(&self) -> u64 {
+        self.shared.next_ticket()
+    }
+
     /// See [`Producer::flush`].
     #[must_use]
     pub fn oldest_undecided(&self) -> u64 {

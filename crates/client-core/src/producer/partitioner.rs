@@ -36,7 +36,7 @@ pub fn partition_for_key(key: &[u8], partitions: usize) -> PartitionIndex {
     PartitionIndex((murmur2(key) & i32::MAX) % count)
 }
 
-/// Says in an encoded batch that its records with idempotency keys were placed by hash, among `partitions` at the most. That stands in
+/// Says in an encoded batch that its records with idempotency keys were placed by hash, among `partitions` or more. That stands in
 /// the field for the leader epoch, which the checksum leaves out and every broker overwrites.
 #[doc(hidden)]
 #[must_use]

@@ -51,8 +51,7 @@ pub(super) struct State {
     pub(super) core: Core,
     topics: BTreeMap<Arc<str>, Topic>,
     pub(super) unmoved: BTreeMap<Arc<str>, super::moved_keys::Unmoved>,
-    /// By topic, among how many partitions keys were last placed by hash. `None` once the application has placed one.
-    pub(super) hashed_among: BTreeMap<Arc<str>, Option<usize>>,
+    pub(super) hashed: BTreeMap<Arc<str>, super::moved_keys::Hashed>,
     pub(super) closed: bool,
 }
 
@@ -101,7 +100,7 @@ impl Inner {
                 core,
                 topics: BTreeMap::new(),
                 unmoved: BTreeMap::new(),
-                hashed_among: BTreeMap::new(),
+                hashed: BTreeMap::new(),
                 closed: false,
             }),
             wake: Notify::new(),

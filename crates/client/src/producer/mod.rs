@@ -203,7 +203,7 @@ impl Producer {
         let topic = record.topic;
         self.inner().cluster.require_keys_and_conditions(|| format!("send a record to {topic}")).await?;
         self.intercept(&mut record);
-        self.inner().place_by_key(&mut record).await?;
+        let _placing = self.inner().place_by_key(&mut record).await?;
         match self.inner().place(&record, Keys::Required, false)? {
             Placement::Placed(receipt) => Ok(receipt),
             Placement::Full | Placement::Unknown => {

@@ -157,7 +157,7 @@ impl Sender {
     fn send(&mut self, now: Duration, request: Request) {
         let Request { number, link: id, address, topic, partition, batch } = request;
         let require_idempotency_keys = self.keyed.remove(&number);
-        let batch = match require_idempotency_keys.then(|| *self.inner.state().hashed_among.get(&*topic)?) {
+        let batch = match require_idempotency_keys.then(|| self.inner.hashed_among(&topic)) {
             Some(Some(partitions)) => semel_client_core::producer::mark_hashed(batch, partitions),
             _ => batch,
         };
