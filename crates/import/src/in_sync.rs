@@ -22,6 +22,14 @@ pub(crate) fn complete<'a>(replicas: &[&'a Replica]) -> Vec<&'a Replica> {
     replicas.iter().filter(has_it).filter(|one| Some(end(one)) == latest).copied().collect()
 }
 
+/// Whether `one` ends with records that `leader` lacks. Only epochs and offsets speak against them, and a batch's checksum covers neither.
+pub(crate) fn diverges(one: &Replica, leader: &Replica) -> bool {
+    let tip = one.tail.tip;
+    let theirs = leader.tail.epoch_before(tip.end_offset);
+    tip.end_offset > leader.tail.tip.end_offset
+        || tip.leader_epoch.min(theirs).get() >= 0 && tip.leader_epoch != theirs
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -34,7 +42,7 @@ mod tests {
     use super::*;
 
     /// Each log as the leadership of each record, with its high watermark.
-    fn complete_of(logs: &[(&[i32], i64)]) -> Vec<i32> {
+    fn replicas_of(logs: &[(&[i32], i64)]) -> Vec<Replica> {
         let replica = |((epochs, high_watermark), broker): (&(&[i32], i64), i32)| {
             let dir = tempfile::tempdir().unwrap();
             let batch = |(epoch, offset): (&i32, i64)| {
@@ -57,7 +65,20 @@ mod tests {
                 high_watermark: Offset(*high_watermark),
             }
         };
-        let replicas: Vec<_> = logs.iter().zip(1..).map(replica).collect();
+        logs.iter().zip(1..).map(replica).collect()
+    }
+
+    #[test]
+    fn only_a_prefix_of_the_leaders_log_does_not_diverge() {
+        let all = replicas_of(&[(&[0, 0, 8], 0), (&[], 0), (&[0, 0], 0), (&[0, 1], 0), (&[0, 0, 0, 0], 0)]);
+        assert_eq!(
+            all.iter().map(|one| diverges(one, &all[0])).collect::<Vec<_>>(),
+            [false, false, false, true, true]
+        );
+    }
+
+    fn complete_of(logs: &[(&[i32], i64)]) -> Vec<i32> {
+        let replicas = replicas_of(logs);
         complete(&replicas.iter().collect::<Vec<_>>()).iter().map(|one| one.broker.get()).collect()
     }
 

@@ -11,7 +11,7 @@ use semel_model::{
 };
 
 use crate::{
-    in_sync::complete,
+    in_sync::{complete, diverges},
     plan::{Plan, leaderless, some_of},
     source::{Replica, Source},
 };
@@ -64,8 +64,9 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         known_committed(log) > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
     });
     if let Some(gone) = some_of(gone.map(|(name, _)| name.topic)) {
-        plan.losses
-            .push(format!("these topics had logs when their brokers stopped, and have none now: {gone}"));
+        plan.losses.push(format!(
+            "topics of these names had logs when their brokers stopped, and have none now: {gone}"
+        ));
     }
     let is_imported = |log: &ListedLog| log.topic_id.is_some_and(|id| image.topic(id).is_some());
     let unbounded = source.dirs.iter().flat_map(lost_without_end).filter(|(_, log)| is_imported(log));
@@ -181,6 +182,7 @@ fn add_partitions(
     }
     ensure!(last < PARTITIONS_MAX, "{name} cannot have a partition {last}");
     let factor = partitions.values().map(Vec::len).max().unwrap_or(1);
+    let mut diverging = Vec::new();
     for index in 0..=last {
         let found = partitions.get(&index).map_or(&[][..], Vec::as_slice);
         let mut holders: Vec<BrokerId> = found.iter().map(|one| one.broker).collect();
@@ -188,8 +190,12 @@ fn add_partitions(
         // What was written since an unclean election may be committed, though no checkpoint says so yet.
         let is_later = |one: &&Replica| Some(one.tail.tip.leader_epoch) >= elections.epoch_of(partition);
         let later: Vec<_> = found.iter().copied().filter(is_later).collect();
-        let mut isr: Vec<BrokerId> =
-            complete(if later.is_empty() { found } else { &later }).iter().map(|one| one.broker).collect();
+        let candidates = if later.is_empty() { found } else { &later };
+        let leaders = complete(candidates);
+        let others =
+            candidates.iter().filter(|one| leaders.first().is_some_and(|leader| diverges(one, leader)));
+        diverging.extend(others.map(|one| format!("{name}-{index} of broker {}", one.broker)));
+        let mut isr: Vec<BrokerId> = leaders.iter().map(|one| one.broker).collect();
         if found.is_empty() {
             holders = brokers.iter().copied().take(factor).collect();
             isr.clone_from(&holders);
@@ -198,6 +204,11 @@ fn add_partitions(
         let turn = index.unsigned_abs() as usize % holders.len().max(1);
         holders.rotate_left(turn);
         plan.push(&Record::PartitionState(leaderless(partition, &holders, &isr, LeaderEpoch::FIRST, found)));
+    }
+    if let Some(logs) = some_of(diverging.into_iter()) {
+        plan.losses.push(format!(
+            "these logs end with records that the new leader lacks, and that seem uncommitted; check them with `semel log read`: {logs}"
+        ));
     }
     if let Some(missing) = some_of((0..=last).filter(|index| !partitions.contains_key(index))) {
         plan.losses

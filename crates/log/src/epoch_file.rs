@@ -69,12 +69,7 @@ impl EpochFile {
         names: &BTreeSet<String>,
     ) -> Result<(Self, StoredEpochs), StorageError> {
         let text = read_lossy(disk, &dir.join(LEADER_EPOCHS))?;
-        let seals: Vec<u32> = names
-            .iter()
-            .filter_map(|name| {
-                u32::from_str_radix(name.strip_prefix(SEAL)?.strip_prefix("epochs-")?, 16).ok()
-            })
-            .collect();
+        let seals: Vec<u32> = names.iter().filter_map(|name| parse_seal(name)).collect();
         let matching = text.as_deref().map(checksum).filter(|checksum| seals.contains(checksum));
         let seal = matching.or(seals.first().copied());
         for other in seals.iter().filter(|other| Some(**other) != seal) {
@@ -150,6 +145,16 @@ impl EpochWrite {
         }
         Ok(())
     }
+}
+
+/// Whether the file's `text` is none that the seals among its directory's `names` speak of.
+pub(crate) fn breaks_seal(text: &str, names: impl Iterator<Item = String>) -> bool {
+    let seals: Vec<u32> = names.filter_map(|name| parse_seal(&name)).collect();
+    !seals.is_empty() && !seals.contains(&checksum(text))
+}
+
+fn parse_seal(name: &str) -> Option<u32> {
+    u32::from_str_radix(name.strip_prefix(SEAL)?.strip_prefix("epochs-")?, 16).ok()
 }
 
 fn lock(written: &Mutex<Written>) -> MutexGuard<'_, Written> {

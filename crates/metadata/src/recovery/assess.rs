@@ -228,6 +228,14 @@ fn committed_lacking(log: &ReplicaLog, other: &ReplicaLog) -> i64 {
         Completeness::Incomplete { high_watermark, .. } => high_watermark.max(other.high_watermark),
         Completeness::Complete | Completeness::Unverified | Completeness::Unsynced => other.high_watermark,
     };
+    // The epochs of records that it has lost are unknown to it, but its tip is not.
+    if let Completeness::Incomplete { tip: Some(tip), .. } = other.completeness
+        && tip.leader_epoch != LeaderEpoch::NONE
+        && committed <= tip.end_offset
+        && contains(log, tip)
+    {
+        return 0;
+    }
     let has_until = if same_until >= other.log_end_offset() { log.log_end_offset() } else { same_until };
     committed.since(has_until).max(0)
 }
