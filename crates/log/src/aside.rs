@@ -287,6 +287,29 @@ pub(crate) fn aside_name(name: &PartitionName, topic_id: TopicId, ending: &str) 
     with_room(name.topic.as_str(), &format!("-{}.{id:032x}{ending}", name.partition))
 }
 
+/// Whether a directory that says `found` is another topic's than the manifest lists, and not only damaged.
+pub(crate) fn is_foreign(found: TopicId, listed: TopicId) -> bool {
+    found.to_bytes().iter().zip(listed.to_bytes()).filter(|(one, other)| *one != other).count() > 8
+}
+
+/// As [`LogDir::set_partition_aside`], before `dir` is open.
+pub(crate) fn set_foreign_aside<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    name: &PartitionName,
+    topic_id: TopicId,
+) -> Result<PathBuf, StorageError> {
+    let from = dir.join(name.to_string());
+    let mut paths =
+        (0..STRAYS_MAX).map(|number| dir.join(aside_name(name, topic_id, &format!(".{number}{STRAY}"))));
+    let to = paths.find(|to| disk.read_dir(to).is_err());
+    let to = to.ok_or_else(|| {
+        StorageError::invalid("set aside", &from, "too many logs of this partition were set aside before")
+    })?;
+    disk.rename(&from, &to).and_then(|()| disk.sync_dir(dir)).doing("set aside", &from)?;
+    Ok(to)
+}
+
 pub(crate) fn count_strays(entries: &[DirEntry]) -> usize {
     entries.iter().filter(|entry| entry.is_dir && entry.name.ends_with(STRAY)).count()
 }

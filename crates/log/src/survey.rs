@@ -83,7 +83,10 @@ impl Survey {
                     let path = path.join(&entry.name);
                     let topic_id = match listed.get(&name).and_then(|log| log.topic_id) {
                         None => read_topic_id(disk, &path)?,
-                        checked => checked,
+                        Some(listed) => {
+                            let found = read_topic_id(disk, &path).ok().flatten();
+                            found.filter(|found| crate::aside::is_foreign(*found, listed)).or(Some(listed))
+                        }
                     };
                     survey.partitions.push(PartitionDir { name, topic_id, path });
                 }
@@ -187,7 +190,9 @@ impl Tail {
             let why = "Kafka ended in the middle of a compaction: start it, and stop it in order";
             return Err(StorageError::invalid("use", dir, why));
         }
-        let epochs = checkpoint::read_text(disk, &dir.join(LEADER_EPOCHS))?;
+        let (epochs, names) =
+            (crate::partition::read_lossy(disk, &dir.join(LEADER_EPOCHS))?, files(disk, dir)?);
+        let epochs = epochs.filter(|text| !crate::epoch_file::breaks_seal(text, names));
         let epochs = epochs.and_then(|text| LeaderEpochs::parse(&text).ok()).unwrap_or_default();
         let mut tail = Self {
             tip: EpochEnd { leader_epoch: LeaderEpoch::NONE, end_offset: Offset::ZERO },

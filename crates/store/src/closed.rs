@@ -252,11 +252,24 @@ impl ClosedLog {
         // A checkpoint from before a truncation names offsets that may hold other records now.
         let truncated_to = log.truncated_to().filter(|_| !self.known.clean);
         let high_watermark = truncated_to.map_or(self.high_watermark, |end| end.min(self.high_watermark));
+        let tip = self.history.tip.filter(|_| self.history.is_tip_final);
+        // A segment with offsets beyond all that the log has had is another's. It must not make this the most complete replica.
+        let foreign = recovery
+            .corrupt
+            .iter()
+            .find(|range| is_start_exact && tip.is_some_and(|tip| range.end > tip.end_offset));
+        if let Some(range) = foreign {
+            let kept = log.truncate_and_keep(range.start, now);
+            tracing::error!(partition = %opening.name, ?kept, "the last segment is not the one that was closed, so it is set aside");
+            if kept.is_err() {
+                log.mark_failed();
+            }
+        }
         let evidence = Evidence {
             earlier: self.history.completeness,
-            tip: self.history.tip.filter(|_| self.history.is_tip_final),
+            tip,
             high_watermark,
-            has_lost_end: recovery.lost.is_some(),
+            has_lost_end: recovery.lost.is_some() || foreign.is_some(),
             is_doubted: self.history.is_doubted,
             durability: opening.replica.durability,
             log_end_offset: log.log_end_offset(),

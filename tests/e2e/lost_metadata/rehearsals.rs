@@ -510,7 +510,9 @@ fn a_rebuild_believes_the_manifest_about_topic_ids_and_partitions() -> Result<()
         append(&cluster, topic, 0, "a")?;
     }
     cluster.stop_broker(0)?;
-    fs::write(cluster.path("b1/t-0/partition.metadata"), "version: 0\ntopic_id: K_qVINhHQVKJ1a7O1QDZEg")?;
+    let mut damaged = fs::read(cluster.path("b1/t-0/partition.metadata"))?;
+    damaged[30] = if damaged[30] == b'B' { b'C' } else { b'B' };
+    fs::write(cluster.path("b1/t-0/partition.metadata"), damaged)?;
     super::rebuild(&mut cluster, &["b1"])?;
     await_values(&cluster, "t", 0, "a")?;
 
@@ -570,4 +572,32 @@ fn a_loss_that_a_broker_has_found_outlasts_the_metadata() -> Result<()> {
     recover(&cluster, 1, &["--accept-loss"])?.ok()?;
     cluster.start_nodes(&cluster.nodes())?;
     await_loss(&cluster)
+}
+
+#[test]
+fn files_of_an_earlier_topic_of_the_same_name_are_not_served() -> Result<()> {
+    const SEGMENT: &str = "00000000000000000000.log";
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    let mut earlier = Vec::new();
+    for (topic, values, files) in
+        [("d", &["x"][..], &[SEGMENT, "partition.metadata"][..]), ("s", &["x", "y"], &[SEGMENT])]
+    {
+        semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
+        values.iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
+        for path in files.iter().map(|file| cluster.path(&format!("b1/{topic}-0/{file}"))) {
+            earlier.push((fs::read(&path)?, path));
+        }
+        semel(&cluster, &format!("topic delete {topic}"))?;
+        semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
+        append(&cluster, topic, 0, "a")?;
+    }
+    cluster.stop_broker(0)?;
+    earlier.into_iter().try_for_each(|(bytes, path)| fs::write(path, bytes))?;
+    cluster.start_broker(0)?;
+    for topic in ["d", "s"] {
+        cluster.await_in_sync(topic, 2)?;
+        cluster.await_same_bytes(topic, 0)?;
+        await_values(&cluster, topic, 0, "a")?;
+    }
+    Ok(())
 }

@@ -62,8 +62,10 @@ impl Group {
             }
             None => {
                 let mut topics: Vec<(Arc<str>, Vec<FetchedOffset>)> = Vec::new();
-                for (key, offset) in
-                    self.offsets.of_group(&request.group_id).filter(|(_, offset)| !self.is_hidden(offset))
+                for (key, offset) in self
+                    .offsets
+                    .of_group(&request.group_id)
+                    .filter(|(key, offset)| self.is_served(key, offset))
                 {
                     let fetched = self.fetched(key, Some(offset), request.require_stable);
                     match topics.last_mut() {
@@ -86,7 +88,7 @@ impl Group {
         let offset = if require_stable && self.offsets.is_undecided(key) {
             Err(Error::UnstableOffsetCommit)
         } else {
-            Ok(offset.filter(|offset| !self.is_hidden(offset)).cloned())
+            Ok(offset.filter(|offset| self.is_served(key, offset)).cloned())
         };
         FetchedOffset { partition: key.partition, offset }
     }

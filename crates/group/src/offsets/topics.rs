@@ -93,8 +93,16 @@ impl Group {
         if is_done { outcome } else { outcome.timing(TimerOp::Set(Timer::Topics, NEXT_TURN)) }
     }
 
+    /// Restored metadata may give a name back to an earlier topic, and the later one's offsets are only forgotten after [`GRACE`].
+    pub(crate) fn is_served(&self, key: &PartitionKey, offset: &CommittedOffset) -> bool {
+        let is_of_another = self.image.history().restore().is_some()
+            && !offset.topic_id.is_zero()
+            && self.image.topic_by_name(&key.topic).is_some_and(|topic| topic.id != offset.topic_id);
+        !is_of_another && !self.is_hidden(offset)
+    }
+
     /// Whether an offset is of a deleted topic that can be restored.
-    pub(crate) fn is_hidden(&self, offset: &CommittedOffset) -> bool {
+    fn is_hidden(&self, offset: &CommittedOffset) -> bool {
         self.image.trashed(offset.topic_id).is_some()
     }
 

@@ -181,6 +181,15 @@ pub(super) fn open_by_manifest<D: Disk>(
         let (Some(topic_id), path) = (log.topic_id, dir.join(name.to_string())) else { continue };
         match read_topic_id(disk, &path) {
             Ok(Some(found)) if found == topic_id => {}
+            Ok(Some(found)) if crate::aside::is_foreign(found, topic_id) => {
+                let to = crate::aside::set_foreign_aside(disk, dir, name, found)?;
+                tracing::error!(
+                    partition = %name, %found, expected = %topic_id, to = %to.display(),
+                    "partition.metadata names another topic, so the directory is set aside"
+                );
+                has_new_loss |= !log.completeness.is_incomplete();
+                log.mark_incomplete(opened.clean);
+            }
             Err(error) if error.lacks_descriptors() => return Err(error),
             // Without its topic id the replay passes over it, and whatever is left is set aside when the log is opened.
             _ if is_gone(disk, &path, log)? => {

@@ -192,6 +192,19 @@ impl<D: Disk> Opening<D> {
         {
             self.note_corrupt(OffsetRange { start: base_offset, end });
         }
+        // Nothing was appended since, so a file with other whole batches up to that end or beyond is not this log's.
+        let is_replaced = self.seals.of(base_offset).is_some_and(|seal| {
+            self.known.recovery_point == Some(seal.end_offset) && end >= seal.end_offset && size != seal.size
+        });
+        if is_replaced
+            && !unclean
+            && end > base_offset
+            && self.corrupt.iter().all(|range| range.end <= base_offset)
+        {
+            // Else a scrub would find it intact.
+            tally.digest = Some(self.seals.of(base_offset).and_then(|seal| seal.batches).unwrap_or_default());
+            self.note_corrupt(OffsetRange { start: base_offset, end });
+        }
         let (stored_index, stored_times) = scanned.stored;
         // A log that was closed properly ends its time index with an entry of its own.
         let last = tally.time_entry(times.last().copied());
