@@ -86,6 +86,11 @@ impl fmt::Display for Undelivered {
         let Self { topic, partition, attempts, address, timeout, .. } = self;
         write!(f, "cannot append to {topic}-{partition}")?;
         match self.reason {
+            Reason::Refused
+                if self.cause.as_ref().is_some_and(|cause| cause.reason == Refusal::KeyMoved.name()) =>
+            {
+                write!(f, ": {address} refuses it")?;
+            }
             Reason::Refused => write!(f, ": {address} refuses it, and trying again won't help")?,
             Reason::RetriesExhausted => {
                 write!(
