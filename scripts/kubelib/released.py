@@ -8,7 +8,7 @@ from typing import Any
 from . import chart
 from .tools import ROOT, fail
 
-RELEASED: pathlib.Path = ROOT / "tests/released/c12d60a/helm"
+RELEASES: list[pathlib.Path] = [ROOT / "tests/released" / commit / "helm" for commit in ("c12d60a", "831b725")]
 
 
 def values_of(schema: dict[str, Any], root: dict[str, Any], path: str = "") -> Iterator[str]:
@@ -36,18 +36,19 @@ def objects_in(rendered: str) -> Iterator[str]:
             yield f"{kind[1]} {name[1]}"
 
 
-def offered() -> set[str]:
+def offered(release: pathlib.Path) -> set[str]:
     """What today's chart offers, in the lines of offered.txt."""
     schema = json.loads((chart.CHART / "values.schema.json").read_text())
     lines = set(values_of(schema, schema))
-    for values in sorted((RELEASED / "values").glob("*.yaml")):
+    for values in sorted((release / "values").glob("*.yaml")):
         lines.update(f"{values.name} renders {one}" for one in objects_in(chart.render(values)))
     return lines
 
 
 def check() -> None:
     """Ends the run if something that was released is gone."""
-    promised = (RELEASED / "offered.txt").read_text().splitlines()
-    if missing := sorted(set(promised) - offered()):
-        fail("released in the chart, and gone:\n" + "\n".join(missing))
-    print(f"kube: chart: {len(promised)} released values and objects are still there")
+    for release in RELEASES:
+        promised = (release / "offered.txt").read_text().splitlines()
+        if missing := sorted(set(promised) - offered(release)):
+            fail("released in the chart, and gone:\n" + "\n".join(missing))
+        print(f"kube: chart: {len(promised)} values and objects of {release.parent.name} are still there")

@@ -18,10 +18,10 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// The released commit's, as `scripts/tools released` builds them.
+    /// A released commit's, as `scripts/tools released` builds them.
     #[must_use]
-    pub fn released() -> Self {
-        Self { dir: Some(tools::root().join(".tools/released/bin")), ..Self::default() }
+    pub fn released(commit: &str) -> Self {
+        Self { dir: Some(tools::root().join(".tools/released").join(commit)), ..Self::default() }
     }
 
     /// With this soft and hard limit of open files.

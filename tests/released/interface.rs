@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use semel_tests::cluster::Node;
+use semel_tests::node::{Dev, Process, free_port};
 use semel_tests::programs::Programs;
 use semel_tests::site::{Shape, Site};
 use semel_tests::{http, tools, wait};
@@ -115,10 +116,39 @@ const TOUR: &[(&str, &str)] = &[
     ("cluster watch -c 1", ""),
     ("cluster rebalance --dry-run", ""),
     ("topic delete dead", ""),
+    ("topic deleted", ""),
+    ("topic restore dead", ""),
+    ("topic delete dead --dry-run", ""),
+    ("topic delete dead", ""),
+    ("topic purge dead", ""),
+    ("topic create keyed -p 1 --set semel.idempotency.keys=true", ""),
+    ("produce keyed --idempotency-key k", "v\n"),
+    ("produce keyed -p 0 --expect-offset 1", "w\n"),
+    ("config set retention.ms=1d --topic keyed", ""),
+    ("config get retention.ms --topic keyed", ""),
+    ("config list --topic keyed --verbose", ""),
+    ("config unset retention.ms --topic keyed", ""),
+    ("quota set --user billing --produce 10MB", ""),
+    ("quota list", ""),
+    ("quota unset --user billing", ""),
+    ("group delete no-members", ""),
+    ("whoami", ""),
+    ("cluster upgrade --dry-run", ""),
+];
+
+/// On a node with an authorizer.
+const TOUR_OF_ACLS: &[&str] = &[
+    "acl add alice read --topic orders",
+    "acl grant shop --producer --topic orders",
+    "acl list",
+    "acl explain alice read --topic orders",
+    "acl remove alice read --topic orders",
 ];
 
 /// With broker 3 stopped, so that a move to it lasts.
 const TOUR_WITHOUT_A_BROKER: &[&str] = &[
+    "cluster health",
+    "explain topic keyed",
     "topic reassign one -p 0 --replicas 3",
     "topic reassignments",
     "cluster remove-controller 3",
@@ -167,12 +197,40 @@ fn json_names_metrics_and_routes_are_still_there() -> Result<()> {
         read_json(&site, words, "", &mut json)?;
     }
     // These count brokers from 0, as the chart and `semel dev` do.
-    let mut node = Site::planned(Shape::Node, Programs::default(), &[])?;
+    let mut node = Site::planned(Shape::Node, Programs::default(), crate::stored::AUTHORIZER)?;
     node.start()?;
-    for words in ["cluster make-way --brokers 1", "cluster settle --brokers 1"] {
+    for words in ["cluster make-way --brokers 1", "cluster settle --brokers 1"].iter().chain(TOUR_OF_ACLS) {
         read_json(&node, words, "", &mut json)?;
     }
     still_offered("json.txt", &json)
+}
+
+/// A route that takes no GET answers 405, and one that does not exist 404 or the start page.
+#[test]
+fn the_consoles_routes_are_still_there() -> Result<()> {
+    let node = Dev::start()?;
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
+    let mut command = Programs::default().command("semel")?;
+    command.args([
+        "console",
+        "--listen",
+        &address.to_string(),
+        "--server",
+        &node.addresses().grpc.to_string(),
+    ]);
+    let _console = Process::spawn("console", command, &node.scratch().join("console.log"))?;
+    let start_page = wait::until("the console", LIMIT, || Ok(http::get(address, "/").ok()))?;
+    let exists = |methods: &str, path: &str| {
+        let answer = http::get(address, path)?;
+        let is_routed = answer != start_page && !answer.1.contains("there is no GET");
+        anyhow::Ok(is_routed && (answer.0 != 405 || !methods.contains("GET")))
+    };
+    ensure!(!exists("GET", "/api/none")? && !exists("GET", "/none")?);
+    for line in std::fs::read_to_string(crate::released("../831b725/routes.txt"))?.lines() {
+        let (methods, path) = line.rsplit_once(' ').context("a route")?;
+        ensure!(exists(methods, path)?, "released, and gone: {line}");
+    }
+    Ok(())
 }
 
 fn read_json(site: &Site, words: &str, input: &str, lines: &mut Lines) -> Result<()> {
@@ -209,10 +267,17 @@ fn add_paths(path: &str, value: &Value, lines: &mut Lines) {
 
 /// Adds a node's routes, and its metrics with their types and labels.
 fn read_http(role: &str, address: SocketAddr, lines: &mut Lines) -> Result<()> {
-    for route in ["/livez", "/readyz", "/startupz"] {
+    for route in ["/livez", "/readyz", "/startupz", "/metrics/catalog"] {
         if http::get(address, route)?.0 == 200 {
             lines.insert(format!("{role}: GET {route}"));
         }
+    }
+    for line in http::get(address, "/metrics/catalog")?.1.lines() {
+        let [name, kind, labels, ..] = line.split('\t').collect::<Vec<_>>()[..] else { continue };
+        lines.insert(format!("{role}: {name} is a {kind}"));
+        lines.extend(
+            labels.split_terminator(',').map(|label| format!("{role}: {name} has the label {label}")),
+        );
     }
     let (status, text) = http::get(address, "/metrics")?;
     ensure!(status == 200, "/metrics of {role}: {status}");

@@ -1,10 +1,11 @@
-//! Guards of what commit c12d60a released: its stored data opens whole, and programs written against it keep working.
+//! Guards of the releases: their stored data opens whole, and programs written against them keep working.
 //!
-//! `c12d60a/` holds what that commit wrote and offered. `README.md` says how it was recorded, and what a new format adds.
+//! A folder for each holds what it wrote and offered. `README.md` says how that was recorded, and what a new format adds.
 
 mod contents;
 mod examples;
 mod interface;
+mod items;
 mod report;
 mod settings;
 mod stored;
@@ -21,7 +22,10 @@ use semel_tests::tools;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A file of the released commit's.
+/// The commits of 0.1.0 and 0.1.1.
+const RELEASES: [&str; 2] = ["c12d60a", "831b725"];
+
+/// A file of the first release.
 fn released(name: &str) -> PathBuf {
     tools::root().join("tests/released/c12d60a").join(name)
 }
@@ -32,8 +36,12 @@ fn missing(list: &str, today: &BTreeSet<String>) -> Result<Vec<String>> {
         let text: String = today.iter().flat_map(|line| [line, "\n"]).collect();
         fs::write(PathBuf::from(folder).join(list), text)?;
     }
-    let promised = fs::read_to_string(released(list))?;
-    ensure!(!promised.is_empty(), "{list} is empty");
+    let mut promised = String::new();
+    for commit in RELEASES {
+        let lines = fs::read_to_string(released("..").join(commit).join(list))?;
+        ensure!(!lines.is_empty(), "{commit}/{list} is empty");
+        promised += &lines;
+    }
     Ok(promised.lines().filter(|line| !today.contains(*line)).map(str::to_owned).collect())
 }
 

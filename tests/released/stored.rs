@@ -22,7 +22,7 @@ const ARCHIVES: [(&str, Shape); 4] = [
 ];
 
 /// ACLs are in force where an archive has some. The tests' own clients do not log in.
-const AUTHORIZER: &[(&str, &str)] = &[
+pub(crate) const AUTHORIZER: &[(&str, &str)] = &[
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
@@ -151,10 +151,7 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
             &[settings, authorizer, &[("log.message.timestamp.after.max.ms", "9223372036854775807")]]
                 .concat();
         let mut site = Site::planned(shape, programs.clone(), settings)?;
-        let mut tar = Command::new("tar");
-        tar.args(["--extract", "--no-same-owner", "--file"]).arg(folder.join(format!("{name}.tar.gz")));
-        tar.arg("--directory").arg(site.dir());
-        tools::run(tar, None, LIMIT)?.ok()?;
+        unpack(&folder.join(format!("{name}.tar.gz")), &site)?;
         site.start()?;
         anyhow::Ok(site)
     };
@@ -183,6 +180,12 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     let listed = tools::run(login, None, LIMIT)?.ok().context("logging in with the stored password")?;
     ensure!(listed.contains("topic \"orders\""), "{listed}");
     Ok(())
+}
+
+pub(crate) fn unpack(archive: &Path, site: &Site) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(site.dir());
+    tools::run(tar, None, LIMIT)?.ok().map(drop)
 }
 
 fn compare(site: &Site, expected: &BTreeSet<String>) -> Result<()> {

@@ -5,24 +5,53 @@ use semel_tests::cluster::{Cluster, Node};
 use semel_tests::load::{append, set};
 use semel_tests::node::Process;
 use semel_tests::programs::Programs;
+use semel_tests::site::{Shape, Site};
 use semel_tests::typed::READ_COMMITTED;
 use semel_tests::wait;
 
-use crate::LIMIT;
+use crate::{LIMIT, RELEASES, released, stored};
 
+/// Today's programs stand in for the released ones, on their data and at their `metadata.version`.
 #[test]
-fn long_upgrade_with_controllers_first() -> Result<()> {
-    upgrade(|_| {})
+fn a_cluster_of_the_last_release_is_rolled_and_raised() -> Result<()> {
+    let mut site = Site::planned(Shape::Cluster, Programs::default(), &[])?;
+    stored::unpack(&released("../831b725/cluster-stopped.tar.gz"), &site)?;
+    roll(site.cluster().context("a cluster")?, 29, |_| {}, |_| Ok(()))?;
+    site.stop()
 }
 
-/// Helm rolls every kind of process at the same time, so no order may matter.
 #[test]
-fn long_upgrade_with_controllers_last() -> Result<()> {
-    upgrade(<[Node]>::reverse)
+fn long_upgrade_from_the_first_release() -> Result<()> {
+    upgrade(RELEASES[0], 25)
 }
 
-fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
-    let mut cluster = Cluster::planned(Programs::released(), [3, 3, 2], &[])?;
+#[test]
+fn long_upgrade_from_the_second_release() -> Result<()> {
+    upgrade(RELEASES[1], 29)
+}
+
+fn upgrade(commit: &str, level: i32) -> Result<()> {
+    // Helm rolls every kind of process at the same time, so no order may matter.
+    let orders: [fn(&mut [Node]); 2] = [|_| {}, <[Node]>::reverse];
+    for arrange in orders {
+        let mut cluster = Cluster::planned(Programs::released(commit), [3, 3, 2], &[])?;
+        roll(&mut cluster, level, arrange, |cluster| {
+            let early = cluster.semel(30, &["cluster", "upgrade"])?;
+            ensure!(early.code == Some(1), "metadata.version rose too early: {}", early.stdout);
+            Ok(())
+        })?;
+        refuses_to_go_back(cluster, commit)?;
+    }
+    Ok(())
+}
+
+/// Starts the cluster, replaces each process under load, and raises `metadata.version` from `level`.
+fn roll(
+    cluster: &mut Cluster,
+    level: i32,
+    arrange: fn(&mut [Node]),
+    before_each: fn(&Cluster) -> Result<()>,
+) -> Result<()> {
     let mut nodes = cluster.nodes();
     cluster.start_nodes(&nodes)?;
     // One client for each id: on a slow machine two would fence each other before either commits.
@@ -38,8 +67,7 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     for node in nodes {
         let name = cluster.name(node);
         let mut replace = || {
-            let early = cluster.semel(30, &["cluster", "upgrade"])?;
-            ensure!(early.code == Some(1), "metadata.version rose too early: {}", early.stdout);
+            before_each(cluster)?;
             cluster.stop_node(node)?;
             cluster.start_node(node)?;
             cluster.await_in_sync("plain", 3)?;
@@ -54,7 +82,7 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
     let raised = wait::until("every node's version to be known", LIMIT, || {
         Ok(cluster.json(&["cluster", "upgrade"]).ok())
     })?;
-    ensure!(raised["from"] == 25 && raised["metadata_version"] == 30, "{raised}");
+    ensure!(raised["from"] == level && raised["metadata_version"] == 30, "{raised}");
     for verb in ["delete", "restore"] {
         cluster.semel(30, &["topic", verb, "after-b1"])?.ok()?;
     }
@@ -65,11 +93,12 @@ fn upgrade(arrange: fn(&mut [Node])) -> Result<()> {
         written.check(&cluster.addresses())?,
         transacted.check(&cluster.addresses())?
     );
-    (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))?;
+    (0..3).try_for_each(|partition| cluster.await_same_bytes("plain", partition))
+}
 
-    // There is no way back now.
+fn refuses_to_go_back(mut cluster: Cluster, commit: &str) -> Result<()> {
     cluster.stop_broker(2)?;
-    let mut command = Programs::released().command("semel-broker")?;
+    let mut command = Programs::released(commit).command("semel-broker")?;
     command.arg("--config").arg(cluster.path("b3.toml"));
     let earlier = Process::spawn("broker", command, &cluster.path("earlier.log"))?;
     wait::until("its refusal", LIMIT, || Ok(earlier.tail().contains("metadata.version 30").then_some(())))?;

@@ -23,7 +23,7 @@ mod delete_records;
 mod error_code;
 mod feed;
 pub mod first_copy;
-mod follow;
+pub mod follow;
 pub mod invariants;
 mod kafka_producers;
 mod key_snapshot;

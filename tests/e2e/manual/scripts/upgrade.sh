@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-released=$SOURCE/.tools/released/bin/semel
+released=$SOURCE/.tools/released/c12d60a/semel
 serve node "$released" dev
 "$released" topic create orders
 echo alice:10 | "$released" produce orders -k :
