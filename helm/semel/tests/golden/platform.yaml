@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -28,9 +28,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -56,9 +56,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -85,9 +85,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -113,9 +113,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -141,9 +141,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -163,9 +163,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -185,9 +185,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -207,9 +207,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -229,9 +229,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   broker.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -265,9 +265,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/founders: "3"
 data:
@@ -303,9 +303,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -331,9 +331,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   coordinator.toml: |
     controllers = ["semel-controller-1.semel-controller.log.svc.cluster.local:9191", "semel-controller-2.semel-controller.log.svc.cluster.local:9191", "semel-controller-3.semel-controller.log.svc.cluster.local:9191"]
@@ -462,9 +462,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -489,9 +489,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   ipFamilyPolicy: PreferDualStack
   selector:
@@ -511,9 +511,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -533,9 +533,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -560,9 +560,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -587,9 +587,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   ipFamilyPolicy: PreferDualStack
@@ -614,9 +614,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   ipFamilyPolicy: PreferDualStack
   selector:
@@ -635,9 +635,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -660,9 +660,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -683,9 +683,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
@@ -706,9 +706,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -751,7 +751,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
         - name: console
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           args:
             - console
@@ -798,9 +798,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/replicas: "2"
 spec:
@@ -850,7 +850,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.0
+          image: localhost/semel-transaction-coordinator:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -914,9 +914,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/replicas: "2"
 spec:
@@ -966,7 +966,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.0
+          image: localhost/semel-group-coordinator:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1031,9 +1031,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   replicas: 1
   selector:
@@ -1061,7 +1061,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1098,9 +1098,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -1150,7 +1150,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.0
+          image: localhost/semel-broker:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1232,9 +1232,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1285,7 +1285,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.0
+          image: localhost/semel-controller:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1357,9 +1357,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1377,7 +1377,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.0
+      image: localhost/semel:0.1.2
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1406,9 +1406,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1422,9 +1422,9 @@ spec:
         app.kubernetes.io/name: semel
         app.kubernetes.io/instance: semel
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.0
+        helm.sh/chart: semel-0.1.2
     spec:
       
       restartPolicy: Never
@@ -1443,7 +1443,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1472,9 +1472,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1487,9 +1487,9 @@ spec:
         app.kubernetes.io/name: semel
         app.kubernetes.io/instance: semel
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.0
+        helm.sh/chart: semel-0.1.2
     spec:
       
       restartPolicy: Never
@@ -1510,7 +1510,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}

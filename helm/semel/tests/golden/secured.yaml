@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -30,9 +30,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -89,9 +89,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -117,9 +117,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   podSelector:
     matchLabels:
@@ -145,9 +145,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -167,9 +167,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -189,9 +189,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -211,9 +211,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   maxUnavailable: 1
   # One that is down for good doesn't keep its node from being emptied. Several that have data do: they may be all that is left.
@@ -233,9 +233,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   principals.json: "[\"User:billing\",\"User:retired\"]"
   acls.json: |
@@ -300,9 +300,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -352,9 +352,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/founders: "3"
 data:
@@ -395,9 +395,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -422,9 +422,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 data:
   has-tls: "yes"
   has-nodes: "yes"
@@ -449,9 +449,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -469,9 +469,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -489,9 +489,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -509,9 +509,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
@@ -529,9 +529,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: lock
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
@@ -645,9 +645,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   # A broker that catches up may lead other partitions already.
@@ -673,9 +673,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: client
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   selector:
     app.kubernetes.io/name: semel
@@ -696,9 +696,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   selector:
@@ -717,9 +717,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -743,9 +743,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -769,9 +769,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: external
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   type: NodePort
   # Also while it catches up: it may lead other partitions already.
@@ -795,9 +795,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   selector:
     app.kubernetes.io/name: semel
@@ -815,9 +815,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   # They find each other before they are ready.
@@ -839,9 +839,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   selector:
@@ -861,9 +861,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   clusterIP: None
   selector:
@@ -883,9 +883,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: console
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   replicas: 1
   strategy: {type: Recreate}
@@ -931,7 +931,7 @@ spec:
       terminationGracePeriodSeconds: 5
       containers:
         - name: console
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           args:
             - console
@@ -989,9 +989,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: transaction-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/replicas: "2"
 spec:
@@ -1044,7 +1044,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-transaction-coordinator:0.1.0
+          image: localhost/semel-transaction-coordinator:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1110,9 +1110,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: group-coordinator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     semel/replicas: "2"
 spec:
@@ -1165,7 +1165,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: coordinator
-          image: localhost/semel-group-coordinator:0.1.0
+          image: localhost/semel-group-coordinator:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/coordinator.toml]
           env:
@@ -1232,9 +1232,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   replicas: 1
   selector:
@@ -1265,7 +1265,7 @@ spec:
         - name: semel
           args: [cluster, watch, --wait]
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1301,9 +1301,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: broker
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   serviceName: semel-broker
   replicas: 3
@@ -1356,7 +1356,7 @@ spec:
       terminationGracePeriodSeconds: 180
       containers:
         - name: broker
-          image: localhost/semel-broker:0.1.0
+          image: localhost/semel-broker:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/broker.toml]
           env:
@@ -1443,9 +1443,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
 spec:
   serviceName: semel-controller
   replicas: 3
@@ -1499,7 +1499,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: controller
-          image: localhost/semel-controller:0.1.0
+          image: localhost/semel-controller:0.1.2
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/semel/controller.toml]
           env:
@@ -1572,9 +1572,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: post-install,post-upgrade
     # After the job, and only if that has succeeded.
@@ -1593,9 +1593,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
@@ -1616,7 +1616,7 @@ spec:
     - name: bank
       args: [demo, bank, --cluster, "semel:9190", --seconds, "10"]
       
-      image: localhost/semel:0.1.0
+      image: localhost/semel:0.1.2
       imagePullPolicy: IfNotPresent
       resources:
         requests: {cpu: 50m, memory: 64Mi}
@@ -1652,9 +1652,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: pre-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1668,9 +1668,9 @@ spec:
         app.kubernetes.io/name: semel
         app.kubernetes.io/instance: semel
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.0
+        helm.sh/chart: semel-0.1.2
     spec:
       
       restartPolicy: Never
@@ -1692,7 +1692,7 @@ spec:
             - --brokers=3
             - --controllers=3
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1728,9 +1728,9 @@ metadata:
     app.kubernetes.io/name: semel
     app.kubernetes.io/instance: semel
     app.kubernetes.io/component: tool
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.1.2"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: semel-0.1.0
+    helm.sh/chart: semel-0.1.2
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -1743,9 +1743,9 @@ spec:
         app.kubernetes.io/name: semel
         app.kubernetes.io/instance: semel
         app.kubernetes.io/component: tool
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.1.2"
         app.kubernetes.io/managed-by: Helm
-        helm.sh/chart: semel-0.1.0
+        helm.sh/chart: semel-0.1.2
     spec:
       
       restartPolicy: Never
@@ -1769,7 +1769,7 @@ spec:
             - --controller-address=semel-controller-{id}.semel-controller.log.svc.cluster.local:9191
             - --upgrade
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1794,7 +1794,7 @@ spec:
         - name: users
           args: [user, apply, /etc/semel]
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -1818,7 +1818,7 @@ spec:
         - name: acls
           args: [acl, apply, /etc/semel/acls.json]
           
-          image: localhost/semel:0.1.0
+          image: localhost/semel:0.1.2
           imagePullPolicy: IfNotPresent
           resources:
             requests: {cpu: 50m, memory: 64Mi}
