@@ -7,7 +7,7 @@ const SCRIPT: &str = "startup.ld";
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed={SCRIPT}");
     println!("cargo::rerun-if-env-changed=MOLD_PATH");
-    if var("TARGET") != "x86_64-unknown-linux-gnu" || var("PROFILE") != "release" {
+    if var("TARGET") != "x86_64-unknown-linux-gnu" || var("PROFILE") != "release" || var("OPT_LEVEL") == "0" {
         return Ok(());
     }
     // Cargo corrects a path in this folder when the checkout has moved, and no other.

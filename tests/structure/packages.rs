@@ -70,3 +70,10 @@ fn the_chart_and_the_compose_file_have_the_version_of_the_workspace() -> Result<
     );
     Ok(())
 }
+
+#[test]
+fn a_build_at_the_root_has_no_planted_bugs() -> Result<()> {
+    let tree = cargo(&["tree", "--edges=normal,build", "--prefix=none", "--format={p} with {f}"])?;
+    ensure!(tree.contains("semel-broker ") && !tree.contains("regressions") && !tree.contains("semel-sim "));
+    Ok(())
+}

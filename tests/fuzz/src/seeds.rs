@@ -1,4 +1,4 @@
-//! The seeds in `corpus/`, made by this code from the formats as they are. `cargo run --example seeds` writes them.
+//! The seeds in `corpus/`, made by this code from the formats as they are. `cargo run -p semel-fuzz --example seeds` writes them.
 
 use bytes::Bytes;
 use semel_kafka_wire::SUPPORTED;

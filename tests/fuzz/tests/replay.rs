@@ -173,6 +173,6 @@ fn the_seeds_in_the_corpus_are_those_of_the_formats_as_they_are() {
     for seed in semel_fuzz::seeds::all(&golden) {
         let path = here.join("corpus").join(seed.target).join(&seed.name);
         let stored = fs::read(&path).unwrap_or_default();
-        assert!(stored == seed.bytes, "{} is old: cargo run --example seeds", path.display());
+        assert!(stored == seed.bytes, "{} is old: cargo run -p semel-fuzz --example seeds", path.display());
     }
 }
