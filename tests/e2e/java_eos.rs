@@ -33,7 +33,7 @@ pub(crate) const STREAMS_TOPICS: [&str; 13] = [
 ];
 
 #[test]
-fn long_java_streams_process_exactly_once() -> Result<()> {
+fn java_streams_process_exactly_once() -> Result<()> {
     // So that the dead are missed within the test.
     smoke_test(Dev::start()?, "consumer.session.timeout.ms=6000\nconsumer.heartbeat.interval.ms=1000")
 }

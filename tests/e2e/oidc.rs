@@ -82,7 +82,7 @@ fn who_am_i(node: &Dev, token: &str) -> Result<String> {
 }
 
 #[test]
-fn long_clients_log_in_and_renew_their_logins() -> Result<()> {
+fn clients_log_in_and_renew_their_logins() -> Result<()> {
     let provider = Provider::planned()?;
     let trust = format!("--set=semel.oauthbearer.jwks.ca.file={}", provider.secrets.path("ca.crt"));
     let (_running, mut node) = (provider.start("RS256")?, provider.node(&trust)?);
