@@ -259,26 +259,44 @@ impl ClosedLog {
             .iter()
             .find(|range| is_start_exact && tip.is_some_and(|tip| range.end > tip.end_offset));
         if let Some(range) = foreign {
-            let kept = log.truncate_and_keep(range.start, now);
-            tracing::error!(partition = %opening.name, ?kept, "the last segment is not the one that was closed, so it is set aside");
-            if kept.is_err() {
-                log.mark_failed();
+            match log.truncate_and_keep(range.start, now) {
+                Ok(path) => tracing::error!(
+                    partition = %opening.name, to = %path.unwrap_or_default().display(),
+                    "the last segment is not the one that was closed, so it is set aside"
+                ),
+                Err(error) => {
+                    tracing::error!(partition = %opening.name, %error, "cannot set the last segment aside")
+                }
             }
         }
+        let is_outdated = self.history.tip.is_some_and(|tip| precedes_truncation(&log, tip, truncated_to));
         let evidence = Evidence {
             earlier: self.history.completeness,
             tip,
             high_watermark,
-            has_lost_end: recovery.lost.is_some() || foreign.is_some(),
+            has_lost_end: recovery.lost.is_some()
+                || is_outdated
+                || foreign.zip(tip).is_some_and(|(range, tip)| range.start < tip.end_offset),
             is_doubted: self.history.is_doubted,
             durability: opening.replica.durability,
             log_end_offset: log.log_end_offset(),
         };
+        // Nothing tells from where on it has other records than those that were committed.
+        let high_watermark = if is_outdated { log.log_start_offset() } else { high_watermark };
         let mut store = Store::open(opening.broker, opening.replica, log, high_watermark, opening.monotonic)?;
         store.replica.completeness = evidence.completeness();
         store.replica.set_monotonic(opening.monotonic);
         Ok((store, recovery))
     }
+}
+
+/// Whether an earlier leader has written what `log` has at its checkpointed `tip`: its files are from before it was truncated there.
+fn precedes_truncation<D: Disk>(log: &PartitionLog<D>, tip: EpochEnd, truncated_to: Option<Offset>) -> bool {
+    let last = tip.end_offset.plus(-1);
+    (log.log_start_offset()..log.log_end_offset()).contains(&last)
+        && truncated_to.is_none_or(|end| end > last)
+        && (LeaderEpoch::FIRST..tip.leader_epoch).contains(&log.epoch_at(last))
+        && !log.corrupt_ranges().iter().any(|range| (range.start..range.end).contains(&last))
 }
 
 #[cfg(test)]

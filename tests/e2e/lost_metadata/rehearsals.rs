@@ -601,3 +601,30 @@ fn files_of_an_earlier_topic_of_the_same_name_are_not_served() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_directory_from_before_a_truncation_does_not_lead() -> Result<()> {
+    let mut cluster = Cluster::of(1, 2, &[])?;
+    semel(&cluster, "topic create t --assign 0=1,2 --set min.insync.replicas=1")?;
+    append(&cluster, "t", 0, "a")?;
+    cluster.stop_broker(1)?;
+    append(&cluster, "t", 0, "x")?;
+    cluster.stop_broker(0)?;
+    let (log, older) = (cluster.path("b1/t-0"), cluster.path("older"));
+    ensure!(Command::new("cp").arg("-a").args([&log, &older]).status()?.success());
+    cluster.start_broker(1)?;
+    wait::until("the election", LIMIT, || Ok(semel(&cluster, "topic elect-leaders t --unclean").ok()))?;
+    append(&cluster, "t", 0, "b")?;
+    cluster.start_broker(0)?;
+    cluster.await_in_sync("t", 2)?;
+    cluster.stop_broker(1)?;
+    cluster.stop_broker(0)?;
+
+    fs::remove_dir_all(&log)?;
+    fs::rename(&older, &log)?;
+    cluster.start_broker(0)?;
+    cluster.start_broker(1)?;
+    cluster.await_in_sync("t", 2)?;
+    cluster.await_same_bytes("t", 0)?;
+    await_values(&cluster, "t", 0, "ab")
+}

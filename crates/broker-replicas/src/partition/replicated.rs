@@ -263,7 +263,10 @@ impl Partition {
         let directory = self.directory.load_full();
         self.change_log(leader_epoch, |store| {
             directory.reserve().cover_with_half(|| store.diverged(leader, now))
-        })
+        })?;
+        // Until then only the log's own directory tells that it was cut, and an older copy of that would pass for it.
+        directory.checkpoint_soon();
+        Ok(())
     }
 
     /// Drops the log and begins anew at `offset`, as the leader of `leader_epoch` says. Blocks: it is synced.

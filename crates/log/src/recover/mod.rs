@@ -338,7 +338,13 @@ impl<D: Disk> Opening<D> {
             return Ok(!self.are_epochs_sealed || self.epochs.agrees_with(header));
         }
         // The history may not know these batches yet, but epochs never go back.
-        let earlier = before.map_or(LeaderEpoch::NONE, |before| before.leader_epoch);
+        let of_previous_segment = || {
+            let previous =
+                self.segments.iter().rev().filter(|found| found.base_offset <= header.base_offset).nth(1);
+            let previous = previous.filter(|_| self.are_epochs_sealed);
+            previous.map_or(LeaderEpoch::NONE, |found| self.epochs.epoch_at(found.base_offset))
+        };
+        let earlier = before.map_or_else(of_previous_segment, |before| before.leader_epoch);
         if !self.seals.is_enabled || header.leader_epoch == earlier {
             return Ok(true);
         }
@@ -358,6 +364,11 @@ impl<D: Disk> Opening<D> {
             && self.seals.is_enabled
             && !may_have_gaps
             && self.known.recovery_point.is_some_and(|point| header.next_offset() != point)
+    }
+
+    /// Whether the log was closed at its recovery point, so that bytes behind it stand for no offsets.
+    fn is_end_known(&self) -> bool {
+        self.known.clean && self.known.recovery_point.is_some() && self.seals.is_enabled
     }
 
     /// Reads what must be read, and decides where the log ends.
@@ -415,7 +426,12 @@ impl<D: Disk> Opening<D> {
         let behind = self.look_behind(found, scanned)?;
         let noted_end = self.damaged_until(from);
         if from < promised || noted_end > from {
-            let seen_end = behind.next_offset.unwrap_or(from).max(promised).max(noted_end);
+            let seen_end = behind
+                .next_offset
+                .filter(|_| !self.is_end_known())
+                .unwrap_or(from)
+                .max(promised)
+                .max(noted_end);
             let end = next_base.unwrap_or(seen_end);
             if end > from {
                 self.note_corrupt(OffsetRange { start: from, end });
@@ -598,7 +614,7 @@ impl<D: Disk> Opening<D> {
             if next_offset >= promised && self.damaged_until(next_offset) == next_offset {
                 let offsets = torn::damaged_offsets(&*file, bad_at, found.size, next_offset)
                     .map_err(|cause| self.failed(base_offset, cause))?;
-                let Some(offsets) = offsets else { break (bad_at, true) };
+                let Some(offsets) = offsets.filter(|_| !self.is_end_known()) else { break (bad_at, true) };
                 own_end = next_offset.plus(offsets).min(limit);
             }
             let entries = stored.0.as_deref().unwrap_or_default();

@@ -90,8 +90,10 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
 
     let witnesses: Vec<(&Reported, EpochEnd)> =
         online().filter_map(|one| Some((one, one.witnessed()?))).collect();
-    // A complete witness proves that whatever another has beyond it was not committed.
-    let proof = witnesses.iter().max_by_key(|(one, tip)| (one.is_complete(), order(*tip)));
+    // A complete witness proves that whatever another has beyond it was not committed. A damaged one may claim offsets that it never had.
+    let is_sound = |log: &ReplicaLog| !log.is_damaged && log.completeness != Completeness::Unsynced;
+    let proof =
+        witnesses.iter().max_by_key(|(one, tip)| (one.is_complete(), is_sound(&one.report.log), order(*tip)));
     let has_proof = |log: &ReplicaLog| proof.is_none_or(|(_, tip)| contains(log, *tip));
     let lost_by = |log: &ReplicaLog| {
         let claims = replicas.iter().filter(|one| !one.is_overruled);
@@ -236,6 +238,9 @@ fn committed_lacking(log: &ReplicaLog, other: &ReplicaLog) -> i64 {
     {
         return 0;
     }
-    let has_until = if same_until >= other.log_end_offset() { log.log_end_offset() } else { same_until };
+    let vouched =
+        if other.completeness.is_incomplete() { other.high_watermark } else { other.log_end_offset() };
+    let has_until =
+        if same_until >= vouched.min(other.log_end_offset()) { log.log_end_offset() } else { same_until };
     committed.since(has_until).max(0)
 }
