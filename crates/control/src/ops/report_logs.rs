@@ -55,7 +55,20 @@ impl Control {
                 if is_damaged { recovery.damaged.insert(broker) } else { recovery.damaged.remove(&broker) };
             if is_news {
                 changes.push(Record::PartitionRecovery { partition: id, recovery });
-                settle_one(&mut changes, id, Draft::of(state));
+                // The followers may never get past the damage, and then it has nobody in sync to hand over to.
+                let image = changes.image();
+                let is_in_the_way = is_damaged
+                    && state.leader == Some(broker)
+                    && state.isr.len() == 1
+                    && state
+                        .elr
+                        .iter()
+                        .any(|other| image.is_online(id, *other) && !image.is_damaged(id, *other));
+                let mut draft = Draft::of(state);
+                if is_in_the_way {
+                    draft.election = Election::Contested;
+                }
+                settle_one(&mut changes, id, draft);
             }
         }
         for id in request.scrubbed {

@@ -96,3 +96,26 @@ fn an_objection_is_settled_by_an_election_or_by_an_operator() {
         }
     }
 }
+
+#[test]
+fn a_leader_whose_uncommitted_end_is_damaged_gives_way_to_an_eligible_replica() {
+    let mut bench = Bench::with_brokers(2);
+    bench.topic_on("t", &[1, 2]);
+    bench.set("t", "min.insync.replicas", "2");
+    bench.isr("t", &[1]);
+    let id = bench.first("t");
+    let request = ReportLogs {
+        broker: BrokerId(1),
+        epoch: bench.epoch(1),
+        logs: Vec::new(),
+        objections: Vec::new(),
+        damage: vec![(id, true)],
+        scrubbed: Vec::new(),
+    };
+    bench.ask(Request::ReportLogs(request)).unwrap();
+    let damaged =
+        ReplicaLog { is_damaged: true, high_watermark: Offset(6), ..log(Completeness::Complete, &[(0, 8)]) };
+    bench.report(id, 1, damaged, false);
+    bench.report(id, 2, log(Completeness::Unverified, &[(0, 6)]), false);
+    assert_eq!(bench.state("t"), "2 2 [2]");
+}

@@ -93,7 +93,7 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
     // A complete witness proves that whatever another has beyond it was not committed. A damaged one may claim offsets that it never had.
     let is_sound = |log: &ReplicaLog| !log.is_damaged && log.completeness != Completeness::Unsynced;
     let proof =
-        witnesses.iter().max_by_key(|(one, tip)| (one.is_complete(), is_sound(&one.report.log), order(*tip)));
+        witnesses.iter().max_by_key(|(one, tip)| (is_sound(&one.report.log), one.is_complete(), order(*tip)));
     let has_proof = |log: &ReplicaLog| proof.is_none_or(|(_, tip)| contains(log, *tip));
     let lost_by = |log: &ReplicaLog| {
         let claims = replicas.iter().filter(|one| !one.is_overruled);
