@@ -260,7 +260,8 @@ impl Node {
 
     async fn end(&mut self, producer_id: i64, producer_epoch: i32, committed: bool, version: i32) -> i32 {
         let topics = vec![TopicPartitions {
-            ..Default::default()
+            last_aborts: Default::default(),
+            deleted_in: Default::default(),
             topic_id: Bytes::copy_from_slice(&TOPIC_ID),
             partitions: vec![0],
             leader_epochs: self.leader_epoch.into_iter().collect(),

@@ -205,7 +205,7 @@ fn add_partitions(
         holders.rotate_left(turn);
         plan.push(&Record::PartitionState(leaderless(partition, &holders, &isr, LeaderEpoch::FIRST, found)));
     }
-    if let Some(logs) = some_of(diverging.into_iter()) {
+    if let Some(logs) = some_of(diverging) {
         plan.losses.push(format!(
             "these logs end with records that the new leader lacks, and that seem uncommitted; check them with `semel log read`: {logs}"
         ));
