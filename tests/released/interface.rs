@@ -192,7 +192,13 @@ fn json_names_metrics_and_routes_are_still_there() -> Result<()> {
     });
     still_offered("metrics.txt", &served).and(complete)?;
 
+    // So that there is something to explain, wherever it was placed.
+    cluster.semel(60, &["topic", "reassign", "keyed", "-p", "0", "--replicas", "3"])?.ok()?;
+    wait::until("the move", LIMIT, || {
+        Ok((cluster.partitions("keyed")?[0]["replicas"] == serde_json::json!([3])).then_some(()))
+    })?;
     cluster.stop_broker(2)?;
+    wait::until("no leader", LIMIT, || Ok((cluster.partitions("keyed")?[0]["leader"] != 3).then_some(())))?;
     for words in TOUR_WITHOUT_A_BROKER {
         read_json(&site, words, "", &mut json)?;
     }
