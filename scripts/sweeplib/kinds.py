@@ -84,6 +84,7 @@ KINDS = [
     Kind("key-run", BROKER, "*.keys", EVENTS, left_out=IMMUTABLE),
     Kind("key-manifest", BROKER, "semel-keys", EVENTS),
     Kind("segment-seal", BROKER, "semel-seal-[0-9]*", EVENTS, left_out=SEAL),
+    Kind("head-seal", BROKER, "semel-seal-head-*", EVENTS, left_out=SEAL),
     Kind("first-segment-seal", BROKER, "semel-seal-first-*", TRIMMED, left_out=SEAL),
     Kind("epochs-seal", BROKER, "semel-seal-epochs-*", EVENTS, left_out=SEAL),
     Kind("partition-directory", BROKER, "", EVENTS),

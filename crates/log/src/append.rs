@@ -153,6 +153,9 @@ impl<D: Disk> PartitionLog<D> {
         if self.epochs_dirty {
             self.write_epochs()?;
         }
+        if self.active.size == 0 {
+            self.seal_head(self.active.base_offset, header.crc)?;
+        }
         Ok(())
     }
 

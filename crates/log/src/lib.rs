@@ -58,6 +58,7 @@ mod epoch_file;
 mod epochs;
 mod error;
 mod flush;
+mod head_seal;
 mod index;
 mod journal;
 pub mod keys;

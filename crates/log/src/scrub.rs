@@ -17,6 +17,7 @@ use semel_record::{BatchHeader, ProducerSnapshotEntry};
 use crate::{
     epochs::LeaderEpochs,
     error::{Doing, ReadError, StorageError},
+    head_seal::is_foreign,
     index::{self, Entry, Growing, OffsetEntry},
     names::{INDEX, LOG, SNAPSHOT, TIME_INDEX},
     offset_check::DIGEST_INTERVAL,
@@ -59,6 +60,8 @@ struct Expected {
     end_offset: Offset,
     /// Of its batches, if they end just there.
     digest: Option<Digest>,
+    /// The checksum of its first batch.
+    head: Option<u32>,
     was_active: bool,
     /// Whether its file is longer than it was sealed. If it is damaged too, it may be the one from before a compaction.
     is_overlong: bool,
@@ -91,6 +94,9 @@ impl<D: Disk> Scrub<D> {
     /// As [`run`](Self::run), and `go_on` is told the size in bytes of the batch that is read next.
     pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
         let Some(file) = self.file.as_deref() else { return Ok(self.if_new(self.offsets)) };
+        if self.whole.as_ref().and_then(|whole| whole.head).is_some_and(|head| is_foreign(file, head)) {
+            return Ok(self.if_new(self.offsets));
+        }
         let OffsetRange { mut start, end: limit } = self.offsets;
         let mut headers = Headers::new(file, 0, self.positions.end).not_beyond(limit);
         headers.go_to(self.positions.start, start);
@@ -212,6 +218,7 @@ impl<D: Disk> PartitionLog<D> {
             whole: Some(Expected {
                 end_offset,
                 digest,
+                head: self.seals.head_of(base_offset).filter(|_| size > 0),
                 was_active,
                 is_overlong,
                 version,
@@ -385,6 +392,7 @@ impl<D: Disk> PartitionLog<D> {
         if self.active.size == derived.size {
             self.active.tally.digest = tally.digest;
         }
+        self.seal_head_as_found(base_offset)?;
         self.repair_aborted()
     }
 
@@ -413,6 +421,7 @@ impl<D: Disk> PartitionLog<D> {
             aborted: txn.digest(),
             next_base: None,
         };
+        self.seal_head_as_found(base_offset)?;
         Ok(self.seal(seal)?)
     }
 

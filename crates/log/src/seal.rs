@@ -26,6 +26,7 @@ use semel_record::BatchHeader;
 
 use crate::{
     error::{Doing, StorageError},
+    head_seal::{self, Heads},
     names::{LOG, SEAL, parse_segment_file},
     partition::PartitionLog,
     recover::Known,
@@ -100,6 +101,7 @@ pub(crate) struct Seals {
     pub is_enabled: bool,
     /// Behind a lock, as a read may build a `.txnindex` again.
     by_base: Mutex<BTreeMap<Offset, Seal>>,
+    heads: Mutex<Heads>,
     /// The segments below were removed on purpose. `None`: there is no such seal, as for a log that starts at 0.
     first_base: Option<Offset>,
 }
@@ -151,7 +153,7 @@ impl Seals {
         let first_base = firsts.pop_last();
         firsts.into_iter().try_for_each(|earlier| remove(disk, &first_path(dir, earlier)))?;
         let is_enabled = names.iter().any(|name| name.starts_with(SEAL));
-        Ok((Self { is_enabled, by_base: Mutex::new(by_base), first_base }, lost))
+        Ok((Self { is_enabled, by_base: Mutex::new(by_base), heads: Mutex::default(), first_base }, lost))
     }
 
     /// Makes a seal for each run of segments that was lost with its seals, and returns those. `sizes` are those of the other segments.
@@ -203,11 +205,27 @@ impl Seals {
     }
 
     pub(crate) fn remove<D: Disk>(&self, disk: &D, dir: &Path, base: Offset) -> Result<(), StorageError> {
+        if let Some(crc) = self.head_of(base) {
+            remove(disk, &head_seal::path(dir, base, crc))?;
+            self.heads().remove(&base);
+        }
+        self.remove_keeping_head(disk, dir, base)
+    }
+
+    fn remove_keeping_head<D: Disk>(&self, disk: &D, dir: &Path, base: Offset) -> Result<(), StorageError> {
         if let Some(seal) = self.of(base) {
             remove(disk, &seal.path(dir))?;
             self.lock().remove(&base);
         }
         Ok(())
+    }
+
+    pub(crate) fn head_of(&self, base_offset: Offset) -> Option<u32> {
+        self.heads().get(&base_offset).copied()
+    }
+
+    pub(crate) fn heads(&self) -> MutexGuard<'_, Heads> {
+        self.heads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Offset, Seal>> {
@@ -254,7 +272,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         let is_renamed = old.is_some_and(|old| self.disk.rename(&old.path(&self.dir), &path).is_ok());
         if !is_renamed {
-            self.unseal(seal.base_offset)?;
+            self.seals.remove_keeping_head(&self.disk, &self.dir, seal.base_offset)?;
             match create(&self.disk, &path) {
                 Err(error) if error.is_disk_full() => return Ok(()),
                 created => created?,
@@ -267,7 +285,7 @@ impl<D: Disk> PartitionLog<D> {
     /// Seals what the active segment holds now.
     pub(crate) fn seal_active(&self) -> Result<(), StorageError> {
         if self.active.size == 0 {
-            self.unseal(self.active.base_offset)
+            self.seals.remove_keeping_head(&self.disk, &self.dir, self.active.base_offset)
         } else {
             self.seal(self.active_seal())
         }

@@ -576,12 +576,18 @@ fn a_loss_that_a_broker_has_found_outlasts_the_metadata() -> Result<()> {
 
 #[test]
 fn files_of_an_earlier_topic_of_the_same_name_are_not_served() -> Result<()> {
+    [Cluster::stop_broker, Cluster::kill_broker].into_iter().try_for_each(put_back_an_earlier_topics_files)
+}
+
+fn put_back_an_earlier_topics_files(stop: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
     const SEGMENT: &str = "00000000000000000000.log";
     let mut cluster = Cluster::of(1, 2, &[])?;
     let mut earlier = Vec::new();
-    for (topic, values, files) in
-        [("d", &["x"][..], &[SEGMENT, "partition.metadata"][..]), ("s", &["x", "y"], &[SEGMENT])]
-    {
+    for (topic, values, files) in [
+        ("d", &["x"][..], &[SEGMENT, "partition.metadata"][..]),
+        ("longer", &["x", "y", "z"], &[SEGMENT]),
+        ("shorter", &["x"], &[SEGMENT]),
+    ] {
         semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
         values.iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
         for path in files.iter().map(|file| cluster.path(&format!("b1/{topic}-0/{file}"))) {
@@ -589,15 +595,15 @@ fn files_of_an_earlier_topic_of_the_same_name_are_not_served() -> Result<()> {
         }
         semel(&cluster, &format!("topic delete {topic}"))?;
         semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
-        append(&cluster, topic, 0, "a")?;
+        ["a", "b"].iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
     }
-    cluster.stop_broker(0)?;
+    stop(&mut cluster, 0)?;
     earlier.into_iter().try_for_each(|(bytes, path)| fs::write(path, bytes))?;
     cluster.start_broker(0)?;
-    for topic in ["d", "s"] {
+    for topic in ["d", "longer", "shorter"] {
         cluster.await_in_sync(topic, 2)?;
         cluster.await_same_bytes(topic, 0)?;
-        await_values(&cluster, topic, 0, "a")?;
+        await_values(&cluster, topic, 0, "ab")?;
     }
     Ok(())
 }

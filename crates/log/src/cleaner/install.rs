@@ -93,6 +93,7 @@ impl<D: Disk> PartitionLog<D> {
             groups.iter().map(|g| (g.base_offset, g.last_base_offset)),
         )?;
         groups.iter().try_for_each(|group| self.seal(group.seal))?;
+        groups.iter().try_for_each(|group| self.seal_head_as_found(group.base_offset))?;
         self.dir_changes += u64::from(self.seals.is_enabled);
         Ok(())
     }

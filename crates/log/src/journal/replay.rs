@@ -16,6 +16,7 @@ use super::{
 use crate::{
     checkpoint::Offsets,
     error::{Doing, StorageError},
+    head_seal,
     log_dir::read_topic_id,
     names::{LOG, PartitionName, segment_file},
     partition::{add_range, read_corrupt, write_corrupt},
@@ -269,6 +270,9 @@ impl<D: Disk> Logs<'_, D> {
         let Some(name) = PartitionName::parse(name) else { return Ok(None) };
         let path = self.dir.join(name.to_string());
         let Some(topic_id) = read_topic_id(self.disk, &path)? else { return Ok(None) };
+        // The replay could write over the batch that gives another log's segment away.
+        let names = self.disk.read_dir(&path).doing("list", &path)?.into_iter().map(|entry| entry.name);
+        head_seal::check(self.disk, &path, &names.collect())?;
         let checkpointed = self.recovery_points.get(&name).copied().unwrap_or(Offset::ZERO);
         let truncated =
             read_truncated(self.disk, &path).map_or(checkpointed, |truncated| truncated.end_offset);

@@ -23,6 +23,7 @@ use crate::{
     epoch_file::{EpochFile, StoredEpochs},
     epochs::LeaderEpochs,
     error::{Doing, ReadError, StorageError},
+    head_seal,
     index::{self, OffsetEntry, TimeEntry},
     names::{self, CLEANED, DELETED, INDEX, LOG, TEMPORARY, TIME_INDEX, TXN_INDEX},
     partition::{PartitionLog, add_range, read_corrupt, write_corrupt},
@@ -118,7 +119,7 @@ impl<D: Disk> PartitionLog<D> {
     ///
     /// After an unclean stop, what follows the recovery point is read and checked, the rest of a torn batch is cut,
     /// and all that is kept is synced before this returns, so that what a reader sees after a crash it also sees after
-    /// the next. A cleanly closed log costs a few small reads.
+    /// the next. A cleanly closed log costs a small read of each segment, and a few of the last.
     /// Errors: [`ReadError::Storage`] only.
     pub fn open(
         disk: D,
@@ -199,6 +200,7 @@ impl<D: Disk> Opening<D> {
                 names.insert(name);
             }
         }
+        let heads = head_seal::check(&disk, &dir, &names)?;
         let mut sizes = BTreeMap::new();
         for name in &names {
             if let Some(base_offset) = names::parse_segment_file(name, LOG) {
@@ -210,6 +212,7 @@ impl<D: Disk> Opening<D> {
             }
         }
         let (seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
+        *seals.heads() = heads;
         sizes.extend(lost.iter().map(|seal| (seal.base_offset, seal.size)));
         let truncated = read_truncated(&disk, &dir);
         // After a clean stop the recovery point is as new as the log.

@@ -14,12 +14,17 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    Flip { at: usize, mask: u8 },
+    Flip {
+        at: usize,
+        mask: u8,
+    },
     Zero,
     Truncate,
     Empty,
     Delete,
     PutBack,
+    /// Replaced by so many batches that fit its offsets and epoch, and have other records.
+    Foreign(usize),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -221,6 +226,19 @@ fn inject(disk: &SimDisk, name: &str, fault: Fault, earlier: &Files) -> bool {
         Fault::Truncate => opened.set_len(len / 2).unwrap(),
         Fault::Empty => opened.set_len(0).unwrap(),
         Fault::Delete => disk.remove_file(&path).unwrap(),
+        Fault::Foreign(count) => {
+            let Some(Ok((_, first))) = semel_record::BatchHeaders::new(&before[name]).next() else {
+                return false;
+            };
+            let mut builder = BatchBuilder::new();
+            builder.push(NOW, Some(b"a"), Some(b"another topic's"), &[]);
+            let batch = builder.build().unwrap();
+            let stamped = (0..).take(count).flat_map(|number| {
+                let head = batch.stamped_head(first.base_offset.plus(number), first.leader_epoch);
+                [&head[..], &batch.bytes[head.len()..]].concat()
+            });
+            overwrite(disk, &path, &stamped.collect::<Vec<_>>());
+        }
         // A seal's content is its name.
         Fault::PutBack if name.starts_with("semel-seal-") => {
             let seals = earlier.keys().filter(|name| name.starts_with("semel-seal-"));
@@ -252,8 +270,9 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
     if let Some(known) = known {
         log = PartitionLog::open(disk.clone(), DIR.into(), config(is_compacted), known, NOW).expect(case).0;
     }
-    // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction.
-    if !(is_compacted && is_segment) {
+    // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction. A file that
+    // is replaced under a running log shows at its scrub too.
+    if !(is_compacted && is_segment || matches!((fault, moment), (Fault::Foreign(_), Moment::Running))) {
         model.compare(&mut log, case);
     }
     scrub(&mut log);
@@ -283,6 +302,7 @@ fn no_fault_of_one_file_falsifies_records_or_loses_them_in_silence() {
             // A crash may have left the others, so the log alone can't tell.
             if !(is_segment && moment == PowerCutBeforeCheckpoint) {
                 faults.extend([Fault::Delete, Fault::PutBack]);
+                faults.extend([1, 40].map(Fault::Foreign).into_iter().filter(|_| is_segment));
                 faults.extend([Fault::Zero, Fault::Truncate, Fault::Empty].into_iter().filter(|_| len > 0));
             }
             failed += faults.into_iter().filter(|fault| !passes(is_compacted, moment, &name, *fault)).count();
@@ -534,7 +554,7 @@ fn a_log_without_seals_writes_none_and_gets_them_from_a_scrub() {
     overwrite(&disk, &path(0, "txnindex"), &[]);
     log.enable_seals();
     scrub(&mut log);
-    assert_eq!(seals(), log.segment_count(), "one for each closed segment, and one for the epochs");
+    assert_eq!(seals(), 2 * log.segment_count(), "each head, each closed segment, and the epochs");
     model.compare(&mut log, "sealed late");
 }
 
