@@ -14,9 +14,6 @@ use crate::{
     time, txn,
 };
 
-/// How long a coordinator is given to write a commit that the deleted topic has missed.
-const COMMITS_WITHIN: std::time::Duration = std::time::Duration::from_secs(4);
-
 /// What `restore` takes.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
@@ -75,12 +72,14 @@ pub(crate) async fn restore(
 ) -> Result<(), Failure> {
     let topic = one(cluster, &args).await?;
     let RestoreArgs { topic: name, replace, .. } = args;
+    // Then a transaction that this user may not list gets its own outcome, which an abort here could contradict.
+    let keeps_markers = crate::upgrade::level(cluster).await? >= i32::from(semel_metadata::version::RECOVERY);
     let request = v1::RestoreTopicRequest { topic_id: topic.topic_id.clone(), replace };
     cluster.admin().restore_topic(&name, request).await.map_err(|error| match error.code() {
         Some(ErrorCode::TopicAlreadyExists) => name_taken(Failure::chain(&error).to_string()),
         _ => error.into(),
     })?;
-    let aborted = abort_orphans(cluster, &name, true).await.map_err(|cause| Failure::Partly {
+    let aborted = abort_orphans(cluster, &name, !keeps_markers).await.map_err(|cause| Failure::Partly {
         done: format!(
             "topic {name} is restored, but transactions may hang in it: see `semel txn find-hanging --topic {name} --open-for 0`"
         ),
@@ -126,11 +125,7 @@ pub(crate) async fn abort_orphans(
     even_unlisted: bool,
 ) -> Result<Vec<txn::Open>, Failure> {
     let mut aborted = Vec::new();
-    let mut hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
-    if even_unlisted && hanging.iter().any(|(_, id)| id.is_none()) {
-        tokio::time::sleep(COMMITS_WITHIN).await;
-        hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
-    }
+    let hanging = txn::hanging(cluster, Some(topic), i64::MAX).await?;
     for (one, _) in hanging.into_iter().filter(|(_, id)| even_unlisted || id.is_some()) {
         let partition = PartitionIndex(one.partition);
         if let Err(error) =
