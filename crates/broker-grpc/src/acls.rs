@@ -6,13 +6,13 @@ use semel_broker_ops::Operations;
 use semel_proto::v1::{self, acl_service_server::AclService};
 use tonic::{Request, Response, Status};
 
-use crate::{admin::WITHIN, context::split, gate::Gate};
+use crate::{admin::WITHIN, context::split, gate::Gate, service::service};
 
 pub(crate) struct AclApi {
     pub(crate) gate: Arc<Gate<Operations>>,
 }
 
-#[tonic::async_trait]
+service!(
 impl AclService for AclApi {
     async fn describe_acls(
         &self,
@@ -39,3 +39,4 @@ impl AclService for AclApi {
         Ok(Response::new(self.gate.get()?.access.explain(&context, &request)?))
     }
 }
+);

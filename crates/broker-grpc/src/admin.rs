@@ -13,7 +13,7 @@ use semel_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{context::context, gate::Gate};
+use crate::{context::context, gate::Gate, service::service};
 
 /// How long a change may take when the caller gave no deadline.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
@@ -126,7 +126,7 @@ fn only<T>(mut results: Vec<T>) -> Result<T, Failure> {
     }
 }
 
-#[tonic::async_trait]
+service!(
 impl AdminService for AdminApi {
     async fn create_topics(
         &self,
@@ -534,3 +534,4 @@ impl AdminService for AdminApi {
         Ok(Response::new(v1::ChangeVotersResponse {}))
     }
 }
+);

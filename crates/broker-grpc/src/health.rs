@@ -14,13 +14,14 @@ use tonic::{Request, Response, Status};
 use crate::{
     context::{context, split},
     gate::Gate,
+    service::service,
 };
 
 pub(crate) struct HealthApi {
     pub(crate) gate: Arc<Gate<Operations>>,
 }
 
-#[tonic::async_trait]
+service!(
 impl HealthService for HealthApi {
     async fn check_health(
         &self,
@@ -30,8 +31,9 @@ impl HealthService for HealthApi {
         Ok(Response::new(self.gate.get()?.health.check(&context, request).await?))
     }
 }
+);
 
-#[tonic::async_trait]
+service!(
 impl BrokerProbeService for HealthApi {
     async fn probe_broker(
         &self,
@@ -40,3 +42,4 @@ impl BrokerProbeService for HealthApi {
         Ok(Response::new(self.gate.get()?.health.probe(&context(&request)).await))
     }
 }
+);

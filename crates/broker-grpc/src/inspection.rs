@@ -10,6 +10,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     context::{context, split},
     gate::Gate,
+    service::service,
 };
 
 /// Calls that read logs at the same time; others wait, so that diagnosis never takes the disks from producers.
@@ -26,7 +27,7 @@ impl InspectionApi {
     }
 }
 
-#[tonic::async_trait]
+service!(
 impl BrokerInspectionService for InspectionApi {
     async fn inspect_partitions(
         &self,
@@ -75,3 +76,4 @@ impl BrokerInspectionService for InspectionApi {
         Ok(Response::new(v1::ListBrokerDenialsResponse { denials }))
     }
 }
+);

@@ -19,6 +19,7 @@ mod log;
 mod once;
 mod produce;
 mod recovery;
+mod service;
 mod shard_log;
 mod tickets;
 

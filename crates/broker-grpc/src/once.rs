@@ -12,7 +12,7 @@ use semel_proto::{
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::{context::split, gate::Gate};
+use crate::{context::split, gate::Gate, service::service};
 
 const KEYS_MAX: usize = 100_000;
 /// Calls that walk logs at a time; others wait.
@@ -29,7 +29,7 @@ impl OnceApi {
     }
 }
 
-#[tonic::async_trait]
+service!(
 impl KeyService for OnceApi {
     async fn place_keys(
         &self,
@@ -45,8 +45,9 @@ impl KeyService for OnceApi {
         Ok(Response::new(ops.records.place_keys(&context, &request.topic, &request.keys).await?))
     }
 }
+);
 
-#[tonic::async_trait]
+service!(
 impl OnceService for OnceApi {
     async fn find_keys(
         &self,
@@ -93,6 +94,7 @@ impl OnceService for OnceApi {
         }))
     }
 }
+);
 
 fn partition_id(topic_id: &[u8], partition: i32) -> Result<TopicPartition, Status> {
     let topic = topic_id.try_into().map_err(|_| Status::invalid_argument("a topic id has 16 bytes"))?;

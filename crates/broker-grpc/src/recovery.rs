@@ -7,7 +7,7 @@ use semel_proto::recovery_v1::{self as pb, recovery_service_server::RecoveryServ
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-use crate::{context::split, gate::Gate};
+use crate::{context::split, gate::Gate, service::service};
 
 /// Calls of each kind at a time; others wait. A disk that hangs then takes few threads, and does not hold up the other kind.
 const CALLS_MAX: usize = 2;
@@ -42,7 +42,7 @@ impl RecoveryApi {
     }
 }
 
-#[tonic::async_trait]
+service!(
 impl RecoveryService for RecoveryApi {
     async fn describe_recoveries(
         &self,
@@ -77,3 +77,4 @@ impl RecoveryService for RecoveryApi {
         Ok(Response::new(pb::ListTruncatedLogsResponse { paths }))
     }
 }
+);
