@@ -3,12 +3,22 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
+use semel_kafka_wire::{
+    ErrorCode,
+    messages::{
+        CreateTopicsRequest, InitProducerIdRequest, MetadataRequest,
+        create_topics::{CreatableReplicaAssignment, CreatableTopic},
+    },
+};
 use semel_tests::batch::Producer;
+use semel_tests::cluster::{Cluster, Kind, Node};
+use semel_tests::net::{Fault, Net};
 use semel_tests::programs::Programs;
 use semel_tests::routed::Place;
 use semel_tests::site::{Shape, Site, leader};
+use semel_tests::typed::Client;
 use semel_tests::wait;
-use semel_tests::wire::LIMIT;
+use semel_tests::wire::{Conn, LIMIT};
 use serde_json::Value;
 
 fn start(shape: Shape, window_ms: &str) -> Result<Site> {
@@ -45,7 +55,7 @@ fn await_trashed_logs(site: &Site, count: usize) -> Result<()> {
 }
 
 fn begin_transaction(site: &Site) -> Result<Producer> {
-    let request = semel_kafka_wire::messages::InitProducerIdRequest {
+    let request = InitProducerIdRequest {
         transactional_id: Some("x".into()),
         transaction_timeout_ms: 600_000,
         ..Default::default()
@@ -181,6 +191,90 @@ fn a_transaction_ends_in_a_restored_topic_as_it_did_elsewhere() -> Result<()> {
             assert_eq!(all.contains("in a transaction"), is_committed, "{all}");
             site.semel("topic restore t --replace")?;
         }
+    }
+    Ok(())
+}
+
+/// The producer has no KIP-890, and goes on sending to the deleted topic's leader.
+#[test]
+fn a_leader_that_missed_the_deletion_joins_no_two_transactions() -> Result<()> {
+    for is_fenced in [false, true] {
+        let net = Net::new();
+        let settings = [
+            ("transaction.state.log.num.partitions", "1"),
+            ("transaction.state.log.replication.factor", "1"),
+            ("transaction.state.log.min.isr", "1"),
+            ("broker.session.timeout.ms", if is_fenced { "6000" } else { "60000" }),
+        ];
+        let mut cluster = Cluster::on(&net, 1, 1, &settings)?;
+        cluster.add(Kind::Transaction)?;
+        let mut client = Client::open(cluster.kafka())?;
+        let init = |client: &mut Client| {
+            let request = InitProducerIdRequest {
+                transactional_id: Some("x".into()),
+                transaction_timeout_ms: 600_000,
+                ..Default::default()
+            };
+            wait::until("a producer", LIMIT, || {
+                let answer = client.ask(4, request.clone())?;
+                Ok(answer
+                    .error_code
+                    .is_none()
+                    .then_some(Producer { id: answer.producer_id, epoch: answer.producer_epoch }))
+            })
+        };
+        let add = |client: &mut Client, producer| {
+            wait::until("an answer", LIMIT, || {
+                Ok(Some(client.add_partition("x", producer, "t", 0)?).filter(|code| !code.retriable()))
+            })
+        };
+        let mut producer = init(&mut client)?;
+        cluster.add_broker()?;
+        let semel = |words: &str| cluster.semel(60, &words.split(' ').collect::<Vec<_>>())?.ok();
+        semel("topic create t --assign 0=2")?;
+        let mut stale = Client::open(cluster.kafka_of(1))?;
+        assert_eq!(add(&mut client, producer)?, ErrorCode::None);
+        wait::until("a record", LIMIT, || {
+            Ok(stale.produce_in(9, "x", producer, "t", 0, 0)?.0.is_none().then_some(()))
+        })?;
+
+        net.between(&[cluster.name(Node::Broker(1))], &[cluster.name(Node::Controller(0))], Fault::Cut);
+        let mut admin = Conn::open(cluster.kafka())?;
+        if is_fenced {
+            wait::until("no leader", LIMIT, || {
+                Ok((client.ask(12, MetadataRequest::default())?.brokers.len() == 1).then_some(()))
+            })?;
+        }
+        admin.delete_topic("t")?;
+        assert_eq!(client.end(3, "x", producer, true)?.0, ErrorCode::None);
+        let assignments = vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1] }];
+        let topic = CreatableTopic {
+            name: "t".into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments,
+            ..Default::default()
+        };
+        client.ask(5, CreateTopicsRequest { topics: vec![topic], ..Default::default() })?;
+        if is_fenced {
+            assert_eq!(add(&mut client, producer)?, ErrorCode::InvalidProducerIdMapping);
+            producer = init(&mut client)?;
+        }
+        assert_eq!(add(&mut client, producer)?, ErrorCode::None);
+        let (code, _) = stale.produce_in(9, "x", producer, "t", 0, i32::from(!is_fenced))?;
+        assert_eq!(code, ErrorCode::NotLeaderOrFollower);
+        assert_eq!(client.end(3, "x", producer, false)?.0, ErrorCode::None);
+
+        net.heal();
+        wait::until("the deletion at its leader", LIMIT, || {
+            Ok((!cluster.path("b2/t-0").exists()).then_some(()))
+        })?;
+        semel("topic restore t --replace")?;
+        let all = wait::until("the commit", LIMIT, || {
+            Ok(Some(semel("consume t --from beginning -e --isolation committed -f %o,")?)
+                .filter(|all| !all.is_empty()))
+        })?;
+        assert_eq!(all, "0,");
     }
     Ok(())
 }

@@ -20,10 +20,10 @@ use semel_metadata::{
     feature::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION},
     shard_of,
 };
-use semel_model::PartitionIndex;
+use semel_model::{PartitionIndex, TopicPartition};
 use semel_proto::{
     internal::v1::{
-        ClientConnection, CoordinatorCallRequest, WriteMarkersRequest,
+        ClientConnection, CoordinatorCallRequest, PartitionLeadership, WriteMarkersRequest,
         group_coordinator_service_client::GroupCoordinatorServiceClient,
     },
     v1,
@@ -119,12 +119,30 @@ impl Coordinators {
         request: &R,
         context: &RequestContext,
     ) -> Result<R::Response, Failure> {
+        self.call_as_leader(&[], key, version, request, context).await
+    }
+
+    /// As [`call`](Self::call), on behalf of the partitions `led`.
+    pub(crate) async fn call_as_leader<R: ApiRequest>(
+        &self,
+        led: &[TopicPartition],
+        key: &str,
+        version: i16,
+        request: &R,
+        context: &RequestContext,
+    ) -> Result<R::Response, Failure> {
         let rules = rules_of(R::KEY, version)?;
         let partitions = self.partitions_for(rules.kind, context).await?;
         let Some(index) = shard_of(key, partitions) else {
             return Err(unavailable(rules.kind, "its topic has no partitions"));
         };
-        let carried = self.carry(rules, index.get(), version, request, context)?;
+        let mut carried = self.carry(rules, index.get(), version, request, context)?;
+        carried.request.leaderships.extend(led.iter().map(|id| PartitionLeadership {
+            topic_id: id.topic.to_bytes().to_vec().into(),
+            partition: id.partition.get(),
+            leader_epoch:
+                self.membership.metadata.image().partition(*id).map_or(-1, |state| state.leader_epoch.get()),
+        }));
         let place = context.connection().filter(|_| rules.pipelined);
         let place = place.map(|(connection, number)| self.order.enter(connection, number, key));
         let body = self.deliver(Shard { kind: rules.kind, index }, rules, &carried, place.as_ref()).await?;
@@ -316,6 +334,7 @@ impl Coordinators {
                     request,
                 }),
                 hold_ms: 0,
+                leaderships: Vec::new(),
             },
             way,
         })

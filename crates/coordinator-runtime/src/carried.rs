@@ -82,6 +82,7 @@ where
         hold_ms,
         principal,
         listener,
+        leaderships: _,
     } = call;
     tracing::debug!(api = R::NAME, principal, client_host, listener, client_id, "forwarded request");
     let version = i16::try_from(api_version)

@@ -3,11 +3,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join_all, join3};
 use semel_coordinator_runtime::{Nodes, Perform, Tenure};
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::ClusterImage;
-use semel_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition};
 use semel_proto::{
     internal::v1::{
         WriteMarkersRequest, WriteMarkersResponse,
@@ -17,7 +17,7 @@ use semel_proto::{
 };
 use semel_txn::{
     LastAbort, Marker, MarkerResults, Request, TransactionRole,
-    deferred::{Route, route},
+    deferred::{Route, confirms, last_leaders, route},
     placing::{Address, Place, WRITE_TIMEOUT, Writer, is_settled},
 };
 use tokio::time::Instant;
@@ -50,9 +50,13 @@ impl Perform<TransactionRole> for MarkerWriter {
 async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Request> {
     let mut results = MarkerResults::default();
     let mut by_writer: BTreeMap<Writer, Sending> = BTreeMap::new();
+    let mut deferring = Vec::new();
     for marker in owed {
         match route(&tenure.image, &marker) {
-            Route::Defer(at) => results.deferred.push((marker, at)),
+            Route::Defer(at) => match last_leaders(&tenure.image, &marker, at) {
+                Some(brokers) => deferring.push(confirmed(&tenure, brokers, marker, at)),
+                None => results.unconfirmed.push((marker, at)),
+            },
             Route::To(Place::Writer(writer, Address { partition, leader_epoch })) => {
                 let sending = by_writer.entry(writer).or_default();
                 sending.insert((marker.producer.id.0, partition), (marker, leader_epoch));
@@ -81,13 +85,34 @@ async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Reque
             }
         }
     });
-    let (written, unknown_topic) = join(join_all(written), gone(&tenure, results.unknown_topic)).await;
+    let (written, deferred, unknown_topic) =
+        join3(join_all(written), join_all(deferring), gone(&tenure, results.unknown_topic)).await;
+    results.deferred = deferred.into_iter().flatten().collect();
     results.unknown_topic = unknown_topic;
     for of_writer in written {
         results.written.extend(of_writer.written);
         results.aborts.extend(of_writer.aborts);
     }
     if results == MarkerResults::default() { Vec::new() } else { vec![Request::MarkerResults(results)] }
+}
+
+/// A marker that may be deferred, as each of its [`last_leaders`] has confirmed.
+async fn confirmed(
+    tenure: &Tenure,
+    brokers: Vec<BrokerId>,
+    marker: Marker,
+    at: Address,
+) -> Option<(Marker, Address)> {
+    let sending =
+        Sending::from([((marker.producer.id.0, at.partition), (marker.deferred_at(at), at.leader_epoch))]);
+    for broker in brokers {
+        let request = request_of(&sending, tenure.lease_epoch.0);
+        let response = send(&tenure.nodes, &tenure.image, Writer::Broker(broker), request).await.ok()?;
+        if !confirms(ErrorCode::from_code(response.results.first()?.error_code.try_into().ok()?)?) {
+            return None;
+        }
+    }
+    Some((marker, at))
 }
 
 /// Those whose topics are not there any more. It may be this coordinator that has not heard of a new topic: what was committed

@@ -3,15 +3,22 @@
 //! A transaction names its partitions, as in Kafka, but its records belong to a topic's id. What a producer has open in a deleted topic is
 //! of the first of its transactions that ends there after the deletion. That marker is kept with the transactional id, under the topic's id,
 //! until the topic is purged or restored. In a restored topic it comes before every later marker of the id.
+//!
+//! A leader that is cut off from the controllers does not hear of the deletion. It opens no transaction, as its verification is
+//! [refused](was_deleted). And it adds no later one to a transaction that it has open: see [`last_leaders`].
 
+use semel_kafka_wire::ErrorCode;
 use semel_metadata::ClusterImage;
-use semel_model::{Offset, Timestamp, TopicPartition};
+use semel_model::{BrokerId, Millis, Offset, Timestamp, TopicPartition};
 
 use crate::{
     ops::markers::Marker,
-    placing::{Address, Place, place_of},
+    placing::{Address, Place, is_settled, place_of},
     transaction::{LastAbort, Partition, Transaction, TransactionVersion, TransactionalId},
 };
+
+/// A transaction that began this long after a deletion has nothing in that topic. It allows for clocks and for late metadata.
+const DELETION_KNOWN_AFTER: Millis = Millis(30_000);
 
 /// What a marker has to do with deleted topics. Each address has the last leader epoch before a deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,6 +37,13 @@ impl Marker {
     #[must_use]
     pub const fn can_wait(&self) -> bool {
         self.deferral.at.is_some() && !self.commit && !self.deferral.is_awaited
+    }
+
+    /// As it is sent to the [`last_leaders`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn deferred_at(&self, at: Address) -> Self {
+        Self { deferral: Deferral { at: Some(at), ..Deferral::default() }, ..self.clone() }
     }
 }
 
@@ -63,6 +77,36 @@ pub fn route(image: &ClusterImage, marker: &Marker) -> Route {
     })
 }
 
+/// Whether a leadership has ended with its topic's deletion.
+#[must_use]
+pub fn was_deleted(image: &ClusterImage, at: Address) -> bool {
+    let deleted_in = image.recovery(at.partition).and_then(|recovery| recovery.deleted_in);
+    image.trashed(at.partition.topic).is_some() || deleted_in.is_some_and(|epoch| at.leader_epoch <= epoch)
+}
+
+/// The brokers that get `marker` before it is deferred, until each [confirms]: without KIP-890, only a marker separates a
+/// transaction from the next. `None` if one is fenced: then the producer needs a new epoch to write to a partition of this name.
+#[must_use]
+pub fn last_leaders(image: &ClusterImage, marker: &Marker, at: Address) -> Option<Vec<BrokerId>> {
+    let trashed = image.trashed(at.partition.topic)?;
+    if marker.version != TransactionVersion::V0
+        || marker.start > trashed.deleted_at.plus(DELETION_KNOWN_AFTER)
+    {
+        return Some(Vec::new());
+    }
+    let state = trashed.topic.partition(at.partition.partition)?;
+    let brokers = state.leader.map_or_else(|| state.replicas.to_vec(), |leader| vec![leader]);
+    brokers.iter().all(|id| image.broker(*id).is_some_and(|broker| !broker.fenced)).then_some(brokers)
+}
+
+/// Whether one of the [`last_leaders`] that answers with `code` has ended the transaction, or its leadership.
+#[must_use]
+pub const fn confirms(code: ErrorCode) -> bool {
+    use ErrorCode as E;
+    is_settled(code)
+        || matches!(code, E::UnknownTopicId | E::UnknownTopicOrPartition | E::NotLeaderOrFollower)
+}
+
 fn deleted<'a>(image: &'a ClusterImage, name: &'a Partition) -> impl Iterator<Item = Address> + 'a {
     image.trash().filter(|trashed| trashed.topic.name == name.topic).filter_map(|trashed| {
         let partition = TopicPartition { topic: trashed.topic.id, partition: name.index };
@@ -79,6 +123,8 @@ pub struct Deferred {
     pub(crate) commit: bool,
     pub(crate) version: TransactionVersion,
     pub(crate) last_abort: Option<LastAbort>,
+    /// Whether one of the [`last_leaders`] could not be asked.
+    pub(crate) is_unconfirmed: bool,
 }
 
 impl Transaction {
@@ -110,10 +156,16 @@ impl Transaction {
         })
     }
 
-    pub(crate) fn defer(&mut self, marker: Marker, at: Address) {
+    /// Whether what this epoch sends to `partition` could join an earlier transaction in a deleted topic.
+    pub(crate) fn needs_new_epoch_for(&self, partition: &Partition) -> bool {
+        let mut deferred = self.deferred.get(partition).into_iter().flatten();
+        deferred.any(|one| one.is_unconfirmed && one.producer == self.producer)
+    }
+
+    pub(crate) fn defer(&mut self, marker: Marker, at: Address, is_unconfirmed: bool) {
         let Marker { partition, producer, start, commit, version, last_abort, .. } = marker;
         let last_abort = last_abort.filter(|abort| abort.topic_id == at.partition.topic);
-        let deferred = Deferred { at, producer, start, commit, version, last_abort };
+        let deferred = Deferred { at, producer, start, commit, version, last_abort, is_unconfirmed };
         self.deferred.entry(partition).or_default().push(deferred);
     }
 

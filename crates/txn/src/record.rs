@@ -178,6 +178,7 @@ fn to_value(transaction: &Transaction) -> TransactionLogValue {
             producer_epoch: one.producer.epoch.0,
             start_timestamp_ms: one.start.0,
             committed: one.commit,
+            unconfirmed: one.is_unconfirmed,
             transaction_version: one.version.number(),
             last_abort: one.last_abort.iter().map(|abort| to_abort((partition, abort))).collect(),
         })
@@ -257,6 +258,7 @@ fn from_value(value: TransactionLogValue) -> Result<Transaction, Malformed> {
             producer: Producer { id: ProducerId(one.producer_id), epoch: ProducerEpoch(one.producer_epoch) },
             start: Timestamp(one.start_timestamp_ms),
             commit: one.committed,
+            is_unconfirmed: one.unconfirmed,
             version: version_of(one.transaction_version),
             last_abort: one.last_abort.first().map(from_abort),
         });

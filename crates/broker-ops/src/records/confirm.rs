@@ -73,8 +73,10 @@ async fn ask(
         }],
         ..Default::default()
     };
-    let response =
-        coordinators.call(&claim.transactional_id, VERSION, &request, RequestContext::broker()).await;
+    let led: Vec<_> = asked.iter().map(|one| one.partition.id).collect();
+    let response = coordinators
+        .call_as_leader(&led, &claim.transactional_id, VERSION, &request, RequestContext::broker())
+        .await;
     let response = match response {
         Ok(response) if response.error_code == ErrorCode::None => response,
         Ok(response) => return vec![Err(refusal(response.error_code, claim.protocol)); asked.len()],

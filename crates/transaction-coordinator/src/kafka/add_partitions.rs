@@ -12,8 +12,14 @@ use semel_kafka_wire::{
         AddPartitionsToTxnTransaction,
     },
 };
-use semel_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
-use semel_txn::{AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, verification};
+use semel_model::{
+    LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
+};
+use semel_proto::internal::v1::PartitionLeadership;
+use semel_txn::{
+    AddPartitions, Partition, Producer, Reply, Request, TransactionVersion, deferred::was_deleted,
+    placing::Address, verification,
+};
 
 use super::{Asked, refusal, unexpected};
 use crate::front::{Front, Shards};
@@ -45,6 +51,26 @@ pub(super) async fn answer<S: Shards>(
         results_by_topic_v3_and_below: result.topic_results,
         ..Default::default()
     })
+}
+
+/// Whether the broker that asks has not heard that a topic was deleted. No marker would end what it appends there.
+pub(super) fn names_deleted<S: Shards>(front: &Front<S>, leaderships: &[PartitionLeadership]) -> bool {
+    let image = front.shards().image();
+    leaderships.iter().any(|one| {
+        one.topic_id[..].try_into().is_ok_and(|id| {
+            let partition =
+                TopicPartition { topic: TopicId::from_bytes(id), partition: PartitionIndex(one.partition) };
+            was_deleted(&image, Address { partition, leader_epoch: LeaderEpoch(one.leader_epoch) })
+        })
+    })
+}
+
+pub(super) async fn not_leader<S: Shards>(
+    _: &Front<S>,
+    _: Asked,
+    _: AddPartitionsToTxnRequest,
+) -> Result<AddPartitionsToTxnResponse, Unavailable> {
+    Ok(AddPartitionsToTxnResponse { error_code: ErrorCode::NotLeaderOrFollower, ..Default::default() })
 }
 
 async fn one<S: Shards>(

@@ -73,6 +73,9 @@ async fn serve<S: Shards>(
     let front = &*front;
     match api_of(&call) {
         Some(ApiKey::InitProducerId) => answer(front, call, init_producer_id::answer).await,
+        Some(ApiKey::AddPartitionsToTxn) if add_partitions::names_deleted(front, &call.leaderships) => {
+            answer(front, call, add_partitions::not_leader).await
+        }
         Some(ApiKey::AddPartitionsToTxn) => answer(front, call, add_partitions::answer).await,
         Some(ApiKey::AddOffsetsToTxn) => answer(front, call, add_offsets::answer).await,
         Some(ApiKey::EndTxn) => answer(front, call, end::answer).await,

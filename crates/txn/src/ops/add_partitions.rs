@@ -52,6 +52,13 @@ impl Transactions {
         if known.state.is_prepared() {
             return self.wait(ctx, id, Vec::new());
         }
+        if request.partitions.iter().any(|partition| known.needs_new_epoch_for(partition)) {
+            // Clients answer this one with InitProducerId (KIP-360).
+            return Err(Error::InvalidProducerIdMapping {
+                transactional_id: id.clone(),
+                producer_id: known.producer.id.0,
+            });
+        }
         let begins = known.state != State::Ongoing;
         if !begins && request.partitions.is_subset(&known.partitions) {
             // Written again where an epoch has several transactions: that the log takes it proves that this one is open, and

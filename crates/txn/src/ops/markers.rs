@@ -64,6 +64,9 @@ pub struct MarkerResults {
     /// To be kept for a deleted topic. They are still owed to their partitions' names.
     #[doc(hidden)]
     pub deferred: Vec<(Marker, Address)>,
+    /// As `deferred`, but the deleted topic's last leader could not be asked.
+    #[doc(hidden)]
+    pub unconfirmed: Vec<(Marker, Address)>,
 }
 
 impl Transactions {
@@ -119,8 +122,10 @@ impl Transactions {
                 how(Arc::make_mut(changed.entry(id.clone()).or_insert_with(|| known.clone())));
             }
         };
-        for (marker, at) in results.deferred.iter().filter(|(marker, _)| self.is_owed(marker)) {
-            change(&marker.id, &|transaction| transaction.defer(marker.clone(), *at));
+        for (markers, is_unconfirmed) in [(&results.deferred, false), (&results.unconfirmed, true)] {
+            for (marker, at) in markers.iter().filter(|(marker, _)| self.is_owed(marker)) {
+                change(&marker.id, &|transaction| transaction.defer(marker.clone(), *at, is_unconfirmed));
+            }
         }
         for (markers, is_written) in [(&results.written, true), (&results.unknown_topic, false)] {
             for marker in markers.iter().filter(|marker| marker.deferral.at.is_some()) {
