@@ -155,6 +155,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         if self.active.size == 0 {
             self.seal_head(self.active.base_offset, header.crc)?;
+            self.seal_last(self.active.base_offset)?;
         }
         Ok(())
     }

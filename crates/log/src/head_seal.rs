@@ -2,6 +2,8 @@
 //!
 //! A segment does not name its partition, so another log's file of the same name would pass for this one with a lost end. Unlike a
 //! [seal](crate::seal), a head seal holds from the first append on, and after a crash. One that is missing claims nothing.
+//!
+//! `semel-seal-last-<offset>`: no segment with a higher base offset has got a batch. One that has, and no seal, was put there.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,9 +17,9 @@ use semel_record::BatchHeader;
 use crate::{
     error::{Doing, StorageError},
     names::{self, LOG, SEAL},
-    partition::PartitionLog,
+    partition::{PartitionLog, read_corrupt},
     scan::crc_matches,
-    seal::{create, remove},
+    seal::{Seal, create, remove},
 };
 
 /// The suffix of a segment that was set aside.
@@ -42,9 +44,7 @@ pub(crate) fn check<D: Disk>(disk: &D, dir: &Path, names: &BTreeSet<String>) -> 
         heads.insert(base_offset, crc);
         let from = names::segment_file(dir, base_offset, LOG);
         if disk.open(&from, Open::Read).is_ok_and(|file| is_foreign(&file, crc)) {
-            let to = names::with_suffix(&from, FOREIGN);
-            tracing::error!(to = %to.display(), "a segment is not the one that was written, so it is set aside");
-            disk.rename(&from, &to).doing("rename", &from)?;
+            set_aside(disk, &from)?;
             create(disk, &from)?;
             has_changed = true;
         }
@@ -53,6 +53,50 @@ pub(crate) fn check<D: Disk>(disk: &D, dir: &Path, names: &BTreeSet<String>) -> 
         disk.sync_dir(dir).doing("sync", dir)?;
     }
     Ok(heads)
+}
+
+/// Sets aside the segments without any seal that lie behind the last one or inside another, and takes them out of `sizes`.
+/// Returns the base offset that is sealed as the last.
+pub(crate) fn check_added<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    names: &BTreeSet<String>,
+    heads: &Heads,
+    sizes: &mut BTreeMap<Offset, u32>,
+) -> Result<Option<Offset>, StorageError> {
+    let mut lasts: BTreeSet<_> = names.iter().filter_map(|name| parse_last(name)).collect();
+    let last = lasts.pop_last();
+    lasts.into_iter().try_for_each(|earlier| remove(disk, &last_path(dir, earlier)))?;
+    let seals: BTreeMap<_, _> =
+        names.iter().filter_map(|name| Seal::parse(name)).map(|seal| (seal.base_offset, seal)).collect();
+    let is_inside = |base: &Offset| {
+        seals.range(..base).next_back().is_some_and(|(before, seal)| {
+            sizes.get(before) == Some(&seal.size) && seal.next_base.unwrap_or(seal.end_offset) > *base
+        })
+    };
+    let added: Vec<Offset> = sizes
+        .iter()
+        .filter(|(base, size)| **size > 0 && !heads.contains_key(base) && !seals.contains_key(base))
+        .map(|(base, _)| *base)
+        .filter(|base| last.is_some_and(|last| *base > last) || is_inside(base))
+        .collect();
+    for base in added {
+        // Where records were lost, the operator may have put their segment back.
+        if read_corrupt(disk, dir)?
+            .is_some_and(|lost| lost.iter().all(|range| !(range.start..range.end).contains(&base)))
+        {
+            set_aside(disk, &names::segment_file(dir, base, LOG))?;
+            disk.sync_dir(dir).doing("sync", dir)?;
+            sizes.remove(&base);
+        }
+    }
+    Ok(last)
+}
+
+fn set_aside<D: Disk>(disk: &D, segment: &Path) -> Result<(), StorageError> {
+    let to = names::with_suffix(segment, FOREIGN);
+    tracing::error!(to = %to.display(), "a segment is not one that this replica wrote, so it is set aside");
+    disk.rename(segment, &to).doing("rename", segment)
 }
 
 /// Whether a segment begins with an intact batch other than the sealed one. A damaged batch costs only itself.
@@ -84,10 +128,23 @@ impl<D: Disk> PartitionLog<D> {
         }
         self.seals.heads().insert(base_offset, crc);
         self.dir_changes += u64::from(earlier != Some(crc));
-        match create(&self.disk, &path(&self.dir, base_offset, crc)) {
-            Err(error) if error.is_disk_full() || error.lacks_descriptors() => Ok(()),
-            created => created,
+        create_if_possible(&self.disk, &path(&self.dir, base_offset, crc))
+    }
+
+    /// To be called before the segment at `base_offset` gets its first batch.
+    pub(crate) fn seal_last(&mut self, base_offset: Offset) -> Result<(), StorageError> {
+        if !self.seals.is_enabled || self.seals.last_base == Some(base_offset) {
+            return Ok(());
         }
+        let (old, new) =
+            (self.seals.last_base.map(|old| last_path(&self.dir, old)), last_path(&self.dir, base_offset));
+        if old.as_ref().is_none_or(|old| self.disk.rename(old, &new).is_err()) {
+            old.map_or(Ok(()), |old| remove(&self.disk, &old))?;
+            create_if_possible(&self.disk, &new)?;
+        }
+        self.seals.last_base = Some(base_offset);
+        self.dir_changes += 1;
+        Ok(())
     }
 
     /// For a segment that is known to be this log's.
@@ -96,6 +153,21 @@ impl<D: Disk> PartitionLog<D> {
         let crc = self.seals.head_of(base_offset).or_else(|| found().map(|header| header.crc));
         crc.map_or(Ok(()), |crc| self.seal_head(base_offset, crc))
     }
+}
+
+fn create_if_possible<D: Disk>(disk: &D, seal: &Path) -> Result<(), StorageError> {
+    match create(disk, seal) {
+        Err(error) if error.is_disk_full() || error.lacks_descriptors() => Ok(()),
+        created => created,
+    }
+}
+
+pub(crate) fn last_path(dir: &Path, base_offset: Offset) -> PathBuf {
+    dir.join(format!("{SEAL}last-{base_offset}"))
+}
+
+pub(crate) fn parse_last(name: &str) -> Option<Offset> {
+    name.strip_prefix(SEAL)?.strip_prefix("last-")?.parse().ok().map(Offset)
 }
 
 pub(crate) fn path(dir: &Path, base_offset: Offset, crc: u32) -> PathBuf {

@@ -233,7 +233,6 @@ impl<'a, D: Disk> Relocation<'a, D> {
         }
         if old.seals.is_enabled {
             log.enable_seals();
-            old.seals.heads().iter().try_for_each(|(base, crc)| log.seal_head(*base, *crc))?;
         }
         (log.cleaned_to, log.awaits_checkpoint) = (old.cleaned_to, true);
         if let Some(id) = old.journal.as_ref().map(Link::id) {

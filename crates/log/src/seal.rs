@@ -77,7 +77,7 @@ impl Seal {
         dir.join(format!("{SEAL}{base_offset}-{end_offset}-{size}-{batches}-{:016x}{next_base}", aborted.0))
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
         let fields: Vec<&str> = name.strip_prefix(SEAL)?.split('-').collect();
         let [base_offset, end_offset, size, batches, aborted, ref rest @ ..] = fields[..] else {
             return None;
@@ -102,6 +102,8 @@ pub(crate) struct Seals {
     /// Behind a lock, as a read may build a `.txnindex` again.
     by_base: Mutex<BTreeMap<Offset, Seal>>,
     heads: Mutex<Heads>,
+    /// No later segment has got a batch.
+    pub last_base: Option<Offset>,
     /// The segments below were removed on purpose. `None`: there is no such seal, as for a log that starts at 0.
     first_base: Option<Offset>,
 }
@@ -153,7 +155,16 @@ impl Seals {
         let first_base = firsts.pop_last();
         firsts.into_iter().try_for_each(|earlier| remove(disk, &first_path(dir, earlier)))?;
         let is_enabled = names.iter().any(|name| name.starts_with(SEAL));
-        Ok((Self { is_enabled, by_base: Mutex::new(by_base), heads: Mutex::default(), first_base }, lost))
+        Ok((
+            Self {
+                is_enabled,
+                by_base: Mutex::new(by_base),
+                heads: Mutex::default(),
+                last_base: None,
+                first_base,
+            },
+            lost,
+        ))
     }
 
     /// Makes a seal for each run of segments that was lost with its seals, and returns those. `sizes` are those of the other segments.
@@ -241,6 +252,11 @@ impl<D: Disk> PartitionLog<D> {
         let first_base = self.segments().next().max(self.seals.first_base).unwrap_or(Offset::ZERO);
         // The next checkpoint names the start too.
         let _ = self.seal_first(first_base);
+        let last_base = self.active.base_offset.plus(-i64::from(self.active.size == 0));
+        if self.seals.last_base.is_none_or(|sealed| sealed < last_base) {
+            // The next segment's first append tries again.
+            let _ = self.seal_last(last_base);
+        }
         self.epoch_file.enable_seal(&self.disk, &self.dir);
     }
 

@@ -21,6 +21,7 @@ use crate::{
     names::{LOG, PartitionName, segment_file},
     partition::{add_range, read_corrupt, write_corrupt},
     scan::{Headers, Stop},
+    seal,
     survey::segments,
     truncate::read_truncated,
 };
@@ -227,6 +228,8 @@ struct Log<D: Disk> {
     /// Below this its segments are synced, and are left alone.
     recovery_point: Offset,
     segments: BTreeSet<Offset>,
+    /// What is sealed as its last segment.
+    sealed_last: BTreeSet<Offset>,
     written: BTreeMap<Offset, D::File>,
     /// Whether a segment's name may not be on stable storage.
     has_new_segment: bool,
@@ -262,6 +265,12 @@ impl<D: Disk> Logs<'_, D> {
         }
         file.write_again_at(bytes, extent.position.into())
             .map_err(|cause| StorageError::new("write", &path(), cause))?;
+        // The crash has taken the seals of this segment's first append.
+        while let Some(last) = log.sealed_last.first().copied().filter(|last| *last < extent.segment) {
+            seal::remove(self.disk, &head_seal::last_path(&log.path, last))?;
+            log.sealed_last.remove(&last);
+            log.has_new_segment = true;
+        }
         log.has_new_segment |= extent.position == 0;
         Ok(true)
     }
@@ -272,7 +281,8 @@ impl<D: Disk> Logs<'_, D> {
         let Some(topic_id) = read_topic_id(self.disk, &path)? else { return Ok(None) };
         // The replay could write over the batch that gives another log's segment away.
         let names = self.disk.read_dir(&path).doing("list", &path)?.into_iter().map(|entry| entry.name);
-        head_seal::check(self.disk, &path, &names.collect())?;
+        let names: BTreeSet<String> = names.collect();
+        head_seal::check(self.disk, &path, &names)?;
         let checkpointed = self.recovery_points.get(&name).copied().unwrap_or(Offset::ZERO);
         let truncated =
             read_truncated(self.disk, &path).map_or(checkpointed, |truncated| truncated.end_offset);
@@ -280,6 +290,7 @@ impl<D: Disk> Logs<'_, D> {
             topic_id,
             recovery_point: checkpointed.min(truncated),
             segments: segments(self.disk, &path)?.into_iter().map(|(base, _)| base).collect(),
+            sealed_last: names.iter().filter_map(|name| head_seal::parse_last(name)).collect(),
             written: BTreeMap::new(),
             has_new_segment: false,
             path,

@@ -211,8 +211,10 @@ impl<D: Disk> Opening<D> {
                 sizes.insert(base_offset, size);
             }
         }
-        let (seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
+        let last_base = head_seal::check_added(&disk, &dir, &names, &heads, &mut sizes)?;
+        let (mut seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
         *seals.heads() = heads;
+        seals.last_base = last_base;
         sizes.extend(lost.iter().map(|seal| (seal.base_offset, seal.size)));
         let truncated = read_truncated(&disk, &dir);
         // After a clean stop the recovery point is as new as the log.

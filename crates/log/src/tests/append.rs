@@ -263,6 +263,7 @@ fn neither_a_roll_nor_a_new_epoch_syncs_and_the_next_flush_saves_both() {
         let disk = disk(1);
         let mut log = fresh(&disk, small());
         let names = || disk.read_dir(Path::new(DIR)).unwrap();
+        log.flush().unwrap();
         let before = names();
         fill(&mut log, 12);
         if is_flushed {

@@ -215,6 +215,17 @@ fn scrub(log: &mut Log) {
     }
 }
 
+fn foreign(base_offset: Offset, epoch: LeaderEpoch, count: usize) -> Vec<u8> {
+    let mut builder = BatchBuilder::new();
+    builder.push(NOW, Some(b"a"), Some(b"another topic's"), &[]);
+    let batch = builder.build().unwrap();
+    let stamped = |number| {
+        let head = batch.stamped_head(base_offset.plus(number), epoch);
+        [&head[..], &batch.bytes[head.len()..]].concat()
+    };
+    (0..).take(count).flat_map(stamped).collect()
+}
+
 /// Whether it changed anything.
 fn inject(disk: &SimDisk, name: &str, fault: Fault, earlier: &Files) -> bool {
     let path = Path::new(DIR).join(name);
@@ -230,14 +241,7 @@ fn inject(disk: &SimDisk, name: &str, fault: Fault, earlier: &Files) -> bool {
             let Some(Ok((_, first))) = semel_record::BatchHeaders::new(&before[name]).next() else {
                 return false;
             };
-            let mut builder = BatchBuilder::new();
-            builder.push(NOW, Some(b"a"), Some(b"another topic's"), &[]);
-            let batch = builder.build().unwrap();
-            let stamped = (0..).take(count).flat_map(|number| {
-                let head = batch.stamped_head(first.base_offset.plus(number), first.leader_epoch);
-                [&head[..], &batch.bytes[head.len()..]].concat()
-            });
-            overwrite(disk, &path, &stamped.collect::<Vec<_>>());
+            overwrite(disk, &path, &foreign(first.base_offset, first.leader_epoch, count));
         }
         // A seal's content is its name.
         Fault::PutBack if name.starts_with("semel-seal-") => {
@@ -329,6 +333,35 @@ fn fields_outside_of_the_checksum_are_guarded() {
         }
     }
     assert_eq!(failed, 0);
+}
+
+#[test]
+fn a_segment_that_is_added_anywhere_costs_nothing() {
+    for (is_compacted, is_clean, is_rolled) in (0..8).map(|bits| (bits & 1 > 0, bits & 2 > 0, bits & 4 > 0)) {
+        for from_end in [-60, -30, -1, 0, 5] {
+            let (disk, mut log, model) = history(is_compacted, Moment::Running);
+            let (end, case) =
+                (log.log_end_offset(), format!("{from_end} {is_compacted} {is_clean} {is_rolled}"));
+            let base = end.plus(from_end);
+            if log.segments().any(|own| own == base) {
+                continue;
+            }
+            if is_rolled {
+                log.roll(NOW, &|| model.producers()).unwrap();
+                log.flush().unwrap();
+            }
+            if is_clean {
+                log.close(&model.producers()).unwrap()
+            } else {
+                disk.crash()
+            }
+            overwrite(&disk, &path(base.get(), "log"), &foreign(base, log.epoch_at(base), 3));
+            let (mut log, _) =
+                open(&disk, config(is_compacted), if is_clean { clean(end) } else { unclean(end) });
+            model.compare(&mut log, &case);
+            assert_eq!((log.log_end_offset(), log.corrupt_ranges()), (end, vec![]), "{case}");
+        }
+    }
 }
 
 #[test]
@@ -554,7 +587,11 @@ fn a_log_without_seals_writes_none_and_gets_them_from_a_scrub() {
     overwrite(&disk, &path(0, "txnindex"), &[]);
     log.enable_seals();
     scrub(&mut log);
-    assert_eq!(seals(), 2 * log.segment_count(), "each head, each closed segment, and the epochs");
+    assert_eq!(
+        seals(),
+        2 * log.segment_count() + 1,
+        "each head, each closed segment, the last one, and the epochs"
+    );
     model.compare(&mut log, "sealed late");
 }
 
