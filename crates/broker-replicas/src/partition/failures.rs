@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use semel_kafka_wire::ErrorCode;
 use semel_log::{Reach, StorageError};
 use semel_model::{Offset, causes::one_line};
 
 use super::Partition;
+use crate::failure::Failure;
 
 /// A failure is over when it has not happened again for this long.
 const REMEMBERED: Duration = Duration::from_secs(5);
@@ -38,6 +40,13 @@ impl Partition {
         if matches!(error.reach(), Reach::Operation | Reach::Log) {
             self.note_failure(log_end_offset, one_line(error));
         }
+    }
+
+    /// A retry ends it, unless the log's files contradict each other.
+    pub(super) fn changed_while_read(&self) -> Failure {
+        let reason = "the log changed while it was read";
+        self.note_failure(None, reason.to_owned());
+        Failure::new(ErrorCode::KafkaStorageError, reason)
     }
 
     fn note_failure(&self, log_end_offset: Option<Offset>, reason: String) {

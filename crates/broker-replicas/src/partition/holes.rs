@@ -8,7 +8,6 @@ use std::{collections::BTreeMap, io};
 
 use bytes::Bytes;
 use semel_env::DiskFile as _;
-use semel_kafka_wire::ErrorCode;
 use semel_model::{CoordinatorEpoch, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use semel_record::{
     Batch, BatchHeader, DecodeLimits, EndTransactionMarker, Outcome, RecordView, control::end_txn_marker,
@@ -266,9 +265,7 @@ impl Partition {
                 .file
                 .read_vec_at(header.size_in_bytes(), *position)
                 .map_err(|error| storage_failure(&error))?;
-            let batch = Batch::parse(bytes.into()).map_err(|_| {
-                Failure::new(ErrorCode::KafkaStorageError, "the log changed while it was read")
-            })?;
+            let batch = Batch::parse(bytes.into()).map_err(|_| self.changed_while_read())?;
             Ok(look(batch, &limits))
         })
     }

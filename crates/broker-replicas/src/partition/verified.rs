@@ -102,7 +102,7 @@ impl Partition {
         let damaged = if bytes > IN_PLACE_BYTES_MAX { blocking(run) } else { run() };
         let Some(damaged) = damaged.map_err(|cause| self.feeding_failed(cause))? else { return Ok(true) };
         if blocking(|| self.tend(|_, log| log.scrubbed(check, Some(damaged)))) != Some(true) {
-            return Err(Failure::new(ErrorCode::KafkaStorageError, "the log changed while it was read"));
+            return Err(self.changed_while_read());
         }
         self.found_damage();
         Ok(false)
