@@ -1,7 +1,11 @@
 //! Writes the markers that decided transactions owe: by the leader of each partition, and by the group coordinator that
 //! holds the shard where the partition is one of committed offsets.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
 use futures::future::{BoxFuture, join_all, join3};
 use semel_coordinator_runtime::{Nodes, Perform, Tenure};
@@ -32,16 +36,31 @@ const ABORT_DELAY: Duration = Duration::from_secs(5);
 /// Writes the markers that are owed.
 pub(crate) struct MarkerWriter {
     metrics: Metrics,
+    /// When each partition of a recently restored topic was first seen.
+    restored: Mutex<BTreeMap<Address, Instant>>,
 }
 
 impl MarkerWriter {
     pub(crate) fn new(metrics: Metrics) -> Self {
-        Self { metrics }
+        Self { metrics, restored: Mutex::default() }
+    }
+
+    /// Whether a marker is left for a later attempt. A call that slept instead would hold up the others of its lane.
+    fn is_delayed(&self, image: &ClusterImage, marker: &Marker) -> bool {
+        let Some(Route::To(Place::Writer(_, to))) = marker.can_wait().then(|| route(image, marker)) else {
+            return false;
+        };
+        let mut restored = self.restored.lock().unwrap_or_else(PoisonError::into_inner);
+        if !restored.contains_key(&to) {
+            restored.retain(|_, seen| seen.elapsed() < ABORT_DELAY * 100);
+        }
+        restored.entry(to).or_insert_with(Instant::now).elapsed() < ABORT_DELAY
     }
 }
 
 impl Perform<TransactionRole> for MarkerWriter {
-    fn perform(&self, tenure: Tenure, owed: Vec<Marker>) -> BoxFuture<'static, Vec<Request>> {
+    fn perform(&self, tenure: Tenure, mut owed: Vec<Marker>) -> BoxFuture<'static, Vec<Request>> {
+        owed.retain(|marker| !self.is_delayed(&tenure.image, marker));
         Box::pin(write(tenure, owed, self.metrics.clone()))
     }
 }
@@ -68,9 +87,6 @@ async fn write(tenure: Tenure, owed: Vec<Marker>, metrics: Metrics) -> Vec<Reque
     let written = by_writer.into_iter().map(|(writer, markers)| {
         let (tenure, metrics) = (&tenure, &metrics);
         async move {
-            if markers.values().all(|(marker, _)| marker.can_wait()) {
-                tokio::time::sleep(ABORT_DELAY).await;
-            }
             let started = Instant::now();
             let request = request_of(&markers, tenure.lease_epoch.0);
             match send(&tenure.nodes, &tenure.image, writer, request).await {
