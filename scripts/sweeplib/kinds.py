@@ -137,7 +137,7 @@ WITHOUT_CASES = {
     r".*\.(tmp|deleted|cleaned)": "a start deletes it unread",
     r"\w+\.opening": "it is empty, and makes a coordinator delete its checkpoints, which has its cases",
     r"[^/]*-delete/.*": "it is being deleted",
-    r"[^/]*-truncated/.*|.*-damaged": "it is set aside for the operator, and no node reads it",
+    r"[^/]*-truncated/.*|.*-damaged|.*\.foreign": "it is set aside for the operator, and no node reads it",
     r".*/semel-(corrupt-ranges|truncated)": "only a fault makes it, so its damage would be a second one",
     r".*/semel-compaction-swap|.*\.swap": "it exists only while compaction replaces segments, which the log's crash tests cover",
 }

@@ -18,7 +18,7 @@ use crate::{
     error::{Doing, StorageError},
     names::{self, LOG, SEAL},
     partition::{PartitionLog, read_corrupt},
-    scan::crc_matches,
+    scan::{Headers, crc_matches},
     seal::{Seal, create, remove},
 };
 
@@ -62,6 +62,7 @@ pub(crate) fn check_added<D: Disk>(
     dir: &Path,
     names: &BTreeSet<String>,
     heads: &Heads,
+    recovery_point: Option<Offset>,
     sizes: &mut BTreeMap<Offset, u32>,
 ) -> Result<Option<Offset>, StorageError> {
     let mut lasts: BTreeSet<_> = names.iter().filter_map(|name| parse_last(name)).collect();
@@ -74,11 +75,20 @@ pub(crate) fn check_added<D: Disk>(
             sizes.get(before) == Some(&seal.size) && seal.next_base.unwrap_or(seal.end_offset) > *base
         })
     };
+    // The seals may be stale, so a segment stays if the checkpoint counts on it and the one before leaves room.
+    let is_behind_last = |base: &Offset| {
+        let overlaps = |(before, size): (&Offset, &u32)| end_of(disk, dir, *before, *size) > Some(*base);
+        last.is_some_and(|last| {
+            *base > last
+                && (recovery_point.is_none_or(|point| *base >= point)
+                    || sizes.range(..=last).next_back().is_some_and(overlaps))
+        })
+    };
     let added: Vec<Offset> = sizes
         .iter()
         .filter(|(base, size)| **size > 0 && !heads.contains_key(base) && !seals.contains_key(base))
         .map(|(base, _)| *base)
-        .filter(|base| last.is_some_and(|last| *base > last) || is_inside(base))
+        .filter(|base| is_behind_last(base) || is_inside(base))
         .collect();
     for base in added {
         // Where records were lost, the operator may have put their segment back.
@@ -91,6 +101,12 @@ pub(crate) fn check_added<D: Disk>(
         }
     }
     Ok(last)
+}
+
+fn end_of<D: Disk>(disk: &D, dir: &Path, base_offset: Offset, size: u32) -> Option<Offset> {
+    let file = disk.open(&names::segment_file(dir, base_offset, LOG), Open::Read).ok()?;
+    let mut headers = Headers::new(&file, 0, size);
+    std::iter::from_fn(|| headers.next().ok()?).last().map(|(_, header)| header.next_offset())
 }
 
 fn set_aside<D: Disk>(disk: &D, segment: &Path) -> Result<(), StorageError> {

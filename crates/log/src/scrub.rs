@@ -47,6 +47,8 @@ pub struct Scrub<D: Disk> {
     epochs: LeaderEpochs,
     index: Vec<OffsetEntry>,
     known: Vec<OffsetRange>,
+    /// The checksum of the segment's first batch, and all its offsets.
+    head: Option<(u32, OffsetRange)>,
     /// `None` for a part of a segment.
     whole: Option<Expected>,
     /// Set by a run that found a whole segment intact.
@@ -60,8 +62,6 @@ struct Expected {
     end_offset: Offset,
     /// Of its batches, if they end just there.
     digest: Option<Digest>,
-    /// The checksum of its first batch.
-    head: Option<u32>,
     was_active: bool,
     /// Whether its file is longer than it was sealed. If it is damaged too, it may be the one from before a compaction.
     is_overlong: bool,
@@ -94,8 +94,8 @@ impl<D: Disk> Scrub<D> {
     /// As [`run`](Self::run), and `go_on` is told the size in bytes of the batch that is read next.
     pub fn run_paced(&self, go_on: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<OffsetRange>> {
         let Some(file) = self.file.as_deref() else { return Ok(self.if_new(self.offsets)) };
-        if self.whole.as_ref().and_then(|whole| whole.head).is_some_and(|head| is_foreign(file, head)) {
-            return Ok(self.if_new(self.offsets));
+        if let Some((_, all)) = self.head.filter(|(crc, _)| is_foreign(file, *crc)) {
+            return Ok(self.if_new(all));
         }
         let OffsetRange { mut start, end: limit } = self.offsets;
         let mut headers = Headers::new(file, 0, self.positions.end).not_beyond(limit);
@@ -215,10 +215,10 @@ impl<D: Disk> PartitionLog<D> {
             && version.1.is_some_and(|seal| len > u64::from(seal.size));
         Ok(Some(Scrub {
             index: self.stored_entries(base_offset),
+            head: self.head_to_check(base_offset).filter(|_| size > 0),
             whole: Some(Expected {
                 end_offset,
                 digest,
-                head: self.seals.head_of(base_offset).filter(|_| size > 0),
                 was_active,
                 is_overlong,
                 version,
@@ -239,12 +239,20 @@ impl<D: Disk> PartitionLog<D> {
         // No segment is longer.
         let start = u32::try_from(slice.position).unwrap_or(u32::MAX);
         let offsets = OffsetRange { start: slice.start_offset, end: slice.next_offset };
-        self.scrub_part(
+        // Compaction or retention may have taken its file since it was read.
+        let is_current = !slice.is_empty()
+            && self.place_of(segment).is_ok_and(|place| Arc::ptr_eq(place.file(), &slice.file));
+        let part = self.scrub_part(
             Some(Arc::clone(&slice.file)),
             segment,
             start..start.saturating_add(slice.len),
             offsets,
-        )
+        );
+        Scrub { head: self.head_to_check(segment).filter(|_| is_current), ..part }
+    }
+
+    fn head_to_check(&self, start: Offset) -> Option<(u32, OffsetRange)> {
+        Some((self.seals.head_of(start)?, OffsetRange { start, end: self.segment_end(start) }))
     }
 
     fn scrub_part(
@@ -265,6 +273,7 @@ impl<D: Disk> PartitionLog<D> {
             epochs: epochs.unwrap_or_default(),
             index: Vec::new(),
             known: self.corrupt_ranges(),
+            head: None,
             whole: None,
             found: Mutex::default(),
         }

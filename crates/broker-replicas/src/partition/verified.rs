@@ -109,7 +109,8 @@ impl Partition {
     }
 
     /// As [`read_fed`](Self::read_fed), and never batches that are damaged where no checksum shows it. The `first` slice of a flow is
-    /// checked in full: its follower may have begun again because it refused a batch.
+    /// checked in full: its follower may have begun again because it refused a batch. So is that of a segment, which may be
+    /// another log's.
     ///
     /// Errors: those of a leader's epoch check; KAFKA_STORAGE_ERROR.
     #[doc(hidden)]
@@ -123,7 +124,7 @@ impl Partition {
         let read = self.read_fed(leader_epoch, slice, may_wait);
         let is_plain =
             |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
-        let is_due = first || !read.as_ref().is_ok_and(is_plain);
+        let is_due = first || slice.position == 0 || !read.as_ref().is_ok_and(is_plain);
         // Who no longer leads may have cut its log and written other batches there while they were read.
         let (check, offsets) = self.as_leader(Some(leader_epoch), |_, log| {
             let offsets = log.offset_check(slice);

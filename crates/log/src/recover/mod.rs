@@ -211,7 +211,8 @@ impl<D: Disk> Opening<D> {
                 sizes.insert(base_offset, size);
             }
         }
-        let last_base = head_seal::check_added(&disk, &dir, &names, &heads, &mut sizes)?;
+        let last_base =
+            head_seal::check_added(&disk, &dir, &names, &heads, known.recovery_point, &mut sizes)?;
         let (mut seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
         *seals.heads() = heads;
         seals.last_base = last_base;

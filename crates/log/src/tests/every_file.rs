@@ -274,9 +274,8 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
     if let Some(known) = known {
         log = PartitionLog::open(disk.clone(), DIR.into(), config(is_compacted), known, NOW).expect(case).0;
     }
-    // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction. A file that
-    // is replaced under a running log shows at its scrub too.
-    if !(is_compacted && is_segment || matches!((fault, moment), (Fault::Foreign(_), Moment::Running))) {
+    // Only the digest shows a batch that has moved within a gap, or the segment as it was before compaction.
+    if !(is_compacted && is_segment) {
         model.compare(&mut log, case);
     }
     scrub(&mut log);
@@ -362,6 +361,19 @@ fn a_segment_that_is_added_anywhere_costs_nothing() {
             assert_eq!((log.log_end_offset(), log.corrupt_ranges()), (end, vec![]), "{case}");
         }
     }
+}
+
+#[test]
+fn seals_that_are_all_older_cost_no_segment() {
+    let (disk, log, model) = history(false, Moment::CleanStop);
+    let seals = |files: Files| {
+        files.into_keys().filter(|name| name.starts_with("semel-seal-")).map(|name| Path::new(DIR).join(name))
+    };
+    seals(files(&disk)).for_each(|path| disk.remove_file(&path).unwrap());
+    seals(model.earlier.clone()).for_each(|path| overwrite(&disk, &path, &[]));
+    let (mut log, recovery) = open(&disk, config(false), clean(log.log_end_offset()));
+    assert_eq!(recovery.corrupt, []);
+    model.compare(&mut log, "older seals");
 }
 
 #[test]
