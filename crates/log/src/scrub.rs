@@ -19,7 +19,7 @@ use crate::{
     error::{Doing, ReadError, StorageError},
     head_seal::is_foreign,
     index::{self, Entry, Growing, OffsetEntry},
-    names::{INDEX, LOG, SNAPSHOT, TIME_INDEX},
+    names::{INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, with_suffix},
     offset_check::DIGEST_INTERVAL,
     partition::{Closed, PartitionLog, write_corrupt},
     producers::read_control,
@@ -239,16 +239,25 @@ impl<D: Disk> PartitionLog<D> {
         // No segment is longer.
         let start = u32::try_from(slice.position).unwrap_or(u32::MAX);
         let offsets = OffsetRange { start: slice.start_offset, end: slice.next_offset };
-        // Compaction or retention may have taken its file since it was read.
-        let is_current = !slice.is_empty()
-            && self.place_of(segment).is_ok_and(|place| Arc::ptr_eq(place.file(), &slice.file));
         let part = self.scrub_part(
             Some(Arc::clone(&slice.file)),
             segment,
             start..start.saturating_add(slice.len),
             offsets,
         );
-        Scrub { head: self.head_to_check(segment).filter(|_| is_current), ..part }
+        Scrub { head: self.head_of_slice(slice), ..part }
+    }
+
+    /// Whether a slice's file was overwritten by another log's, which its [check](Self::scrub_slice) then finds. Costs one small read.
+    #[doc(hidden)]
+    pub fn is_overwritten(&self, slice: &Slice<D>) -> bool {
+        self.head_of_slice(slice).is_some_and(|(crc, _)| is_foreign(&*slice.file, crc))
+    }
+
+    fn head_of_slice(&self, slice: &Slice<D>) -> Option<(u32, OffsetRange)> {
+        let place = (!slice.is_empty()).then(|| self.place_of(slice.start_offset))?.ok()?;
+        // Compaction or retention may have taken its file since it was read.
+        self.head_to_check(place.base_offset()).filter(|_| Arc::ptr_eq(place.file(), &slice.file))
     }
 
     fn head_to_check(&self, start: Offset) -> Option<(u32, OffsetRange)> {
@@ -323,6 +332,41 @@ impl<D: Disk> PartitionLog<D> {
             self.snapshot_producers(&producers())?;
         }
         Ok(())
+    }
+
+    /// If the active segment was deleted or replaced while it is open, appends go to a file without a name. This writes it back, and
+    /// returns true: then the log has [failed](Self::has_failed), and must be opened again.
+    #[doc(hidden)]
+    pub fn rescue_unlinked(&mut self) -> bool {
+        const CHUNK: usize = 1 << 20;
+        let (path, size) = (self.file_path(self.active.base_offset, LOG), u64::from(self.active.size));
+        let is_short = match self.disk.file_len(&path) {
+            Ok(len) => len < size,
+            Err(cause) => cause.kind() == io::ErrorKind::NotFound,
+        };
+        if self.failed || !is_short || !self.active.file.len().is_ok_and(|len| len >= size) {
+            return false;
+        }
+        let write_back = || {
+            let temporary = with_suffix(&path, TEMPORARY);
+            let copy = self.disk.open(&temporary, Open::Truncate)?;
+            for at in (0..size).step_by(CHUNK) {
+                copy.write_all_at(&self.active.file.read_vec_at(CHUNK.min((size - at) as usize), at)?, at)?;
+            }
+            copy.sync_all()?;
+            self.disk.rename(&temporary, &path)?;
+            self.disk.sync_dir(&self.dir)
+        };
+        match write_back() {
+            Ok(()) => {
+                tracing::warn!(path = %path.display(), "the active segment was deleted or replaced, and is written back")
+            }
+            Err(cause) => {
+                tracing::error!(path = %path.display(), %cause, "the active segment was deleted or replaced, and cannot be written back")
+            }
+        }
+        self.failed = true;
+        true
     }
 
     /// Scrubs a segment here and now, for a start that has reason to doubt it.

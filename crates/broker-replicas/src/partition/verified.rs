@@ -14,7 +14,7 @@ use semel_log::{OffsetCheck, Scrub};
 use semel_model::{LeaderEpoch, Offset};
 use semel_record::BatchHeader;
 
-use super::{Partition, Slice, State};
+use super::{Call, Partition, Slice, State};
 use crate::{failure::Failure, wakeups::blocking};
 
 /// A larger check leaves the network's threads alone.
@@ -61,11 +61,14 @@ impl LowestFetch {
 }
 
 impl Partition {
-    /// To be called every few seconds.
+    /// To be called every few seconds, on a thread that may wait for the disk.
     pub(crate) fn age_appends(&self, now: Duration) {
-        let State { recent, store, moved_keys, .. } = &mut *self.lock_untimed();
+        let State { recent, store, moved_keys, retired, .. } = &mut *self.lock_untimed();
         moved_keys.fenced.age(now);
         recent.age(store.log.log_end_offset(), now);
+        if !*retired && recent.start < store.log.log_end_offset() && store.log.rescue_unlinked() {
+            self.directory().attention.call(Call::Heal);
+        }
     }
 
     /// Whether a compacted segment has no damaged offsets that are not known yet. Damage is noted.
@@ -92,7 +95,8 @@ impl Partition {
         let is_due = self.topic.is_internal()
             || slice.start_offset < state.recent.start
             || checks.any.take(now, slice.len)
-            || is_repeated && checks.repeated.take(now, slice.len);
+            || is_repeated && checks.repeated.take(now, slice.len)
+            || state.store.log.is_overwritten(slice);
         is_due.then(|| state.store.log.scrub_slice(slice))
     }
 
@@ -109,8 +113,7 @@ impl Partition {
     }
 
     /// As [`read_fed`](Self::read_fed), and never batches that are damaged where no checksum shows it. The `first` slice of a flow is
-    /// checked in full: its follower may have begun again because it refused a batch. So is that of a segment, which may be
-    /// another log's.
+    /// checked in full: its follower may have begun again because it refused a batch.
     ///
     /// Errors: those of a leader's epoch check; KAFKA_STORAGE_ERROR.
     #[doc(hidden)]
@@ -124,11 +127,14 @@ impl Partition {
         let read = self.read_fed(leader_epoch, slice, may_wait);
         let is_plain =
             |(bytes, next): &(Bytes, Offset)| are_contiguous(bytes, slice.start_offset, *next, leader_epoch);
-        let is_due = first || slice.position == 0 || !read.as_ref().is_ok_and(is_plain);
+        let is_due = first || !read.as_ref().is_ok_and(is_plain);
         // Who no longer leads may have cut its log and written other batches there while they were read.
         let (check, offsets) = self.as_leader(Some(leader_epoch), |_, log| {
             let offsets = log.offset_check(slice);
-            Ok(((is_due || offsets.is_some()).then(|| log.scrub_slice(slice)), offsets))
+            Ok((
+                (is_due || offsets.is_some() || log.is_overwritten(slice)).then(|| log.scrub_slice(slice)),
+                offsets,
+            ))
         })?;
         let Some(check) = check else { return read.map_err(|cause| self.feeding_failed(cause)) };
         if !self.is_intact(&check, slice.len)? || !self.are_offsets_intact(offsets)? {

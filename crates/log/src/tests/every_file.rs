@@ -364,6 +364,18 @@ fn a_segment_that_is_added_anywhere_costs_nothing() {
 }
 
 #[test]
+fn an_active_segment_that_is_deleted_while_open_is_written_back() {
+    let (disk, mut log, model) = history(false, Moment::Running);
+    assert!(!log.rescue_unlinked());
+    disk.remove_file(&path(log.active.base_offset.get(), "log")).unwrap();
+    assert!(log.rescue_unlinked() && log.has_failed());
+    disk.crash();
+    let (mut log, recovery) = open(&disk, config(false), unclean(log.log_end_offset()));
+    assert_eq!(recovery.corrupt, []);
+    model.compare(&mut log, "written back");
+}
+
+#[test]
 fn seals_that_are_all_older_cost_no_segment() {
     let (disk, log, model) = history(false, Moment::CleanStop);
     let seals = |files: Files| {
