@@ -85,12 +85,13 @@ fn known_flaws_are_found() {
         let pinned = match flaw {
             Flaw::VerificationOff => 16,
             Flaw::OldLeadersBelieved => 71,
-            Flaw::LateRequestsTaken => 13,
-            Flaw::UnstableOffsetsTold => 4,
+            Flaw::LateRequestsTaken => 26,
+            Flaw::UnstableOffsetsTold => 5,
             _ => 1,
         };
         let found = (pinned..pinned + SEEDS).find(|seed| run(*seed, Some(flaw), 0).violation.is_some());
         assert!(found.is_some(), "{flaw:?} was not found in {SEEDS} seeds");
+        println!("{flaw:?}: pinned {pinned}, found {found:?}");
     }
 }
 
@@ -124,10 +125,10 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
     const KEY_STORED: &str = "16: an acknowledged idempotency key is stored";
     for regression in Regression::ALL {
         let (pinned, invariant) = match regression {
-            Regression::SecondRoundSkipped => (22, HEALS),
+            Regression::SecondRoundSkipped => (82, HEALS),
             Regression::HeartbeatRepeated => (16, HEALS),
-            Regression::ClaimForgotten => (1, HEALS),
-            Regression::RollNotSynced => (17, NOT_LOST),
+            Regression::ClaimForgotten => (92, HEALS),
+            Regression::RollNotSynced => (92, NOT_LOST),
             Regression::LeaderEpochKept => (8, NOT_LOST),
             Regression::RaftLogNotSynced => (1, METADATA),
             Regression::EmptyLogVotes => (14, METADATA),
@@ -155,6 +156,7 @@ fn pinned_seeds_reach_their_faults_and_pass_with_the_fixes() {
         let reached = (pinned..pinned + FURTHER_SEEDS)
             .find_map(|seed| Some((seed, regression.planted(|| run_aimed(seed, regression, 0)).violation?)));
         let (seed, violation) = reached.unwrap_or_else(|| panic!("no seed reaches {regression:?}"));
+        println!("{regression:?}: pinned {pinned}, found {seed}");
         assert_eq!(violation.invariant, invariant, "{regression:?}, seed {seed}: {violation:?}");
         assert_eq!(run_aimed(seed, regression, 0).violation, None, "{regression:?}, seed {seed}");
     }
