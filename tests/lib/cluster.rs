@@ -712,7 +712,10 @@ impl Cluster {
             Ok(files.iter().map(fs::read).collect::<Result<Vec<_>, _>>()?.concat())
         };
         wait::until(format!("the same bytes of {topic}-{partition}"), LIMIT, || {
-            let logs = (0..self.brokers.len()).map(log).collect::<Result<Vec<_>>>()?;
+            // A new replica has no directory yet, and a repair removes segments.
+            let Ok(logs) = (0..self.brokers.len()).map(log).collect::<Result<Vec<_>>>() else {
+                return Ok(None);
+            };
             Ok(logs.windows(2).all(|pair| pair[0] == pair[1]).then_some(()))
         })
     }
