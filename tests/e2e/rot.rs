@@ -82,6 +82,21 @@ fn damage_that_nobody_reads_is_found_and_mended() -> Result<()> {
 }
 
 #[test]
+fn a_repair_keeps_no_foreign_batch_ahead_of_the_damage() -> Result<()> {
+    let (mut cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "1000")])?;
+    cluster.stop_broker(2)?;
+    let segment = File::options().write(true).open(cluster.path("b3/t-0/00000000000000000010.log"))?;
+    let foreign = Batch::of(clock::unix_ms(), &[(None, Some(&[b'y'; 100_000]))]).encode();
+    // The offset, the length and the leader epoch stay.
+    segment.write_all_at(&foreign[16..], 2 * size + 16)?;
+    segment.set_len(6 * size)?;
+    cluster.start_broker(2)?;
+    cluster.await_same_bytes("t", 0)?;
+    cluster.await_in_sync("t", 3)?;
+    cluster.stop()
+}
+
+#[test]
 fn damage_that_nobody_knows_of_is_mended_before_the_other_replicas_go() -> Result<()> {
     let (cluster, size) = three_replicas(&[("semel.log.scrub.interval.ms", "-1")])?;
     flip(&cluster.path("b2/t-0"), 3 * size + PLACES[1])?;

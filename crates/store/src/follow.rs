@@ -190,6 +190,9 @@ impl<D: Disk> Store<D> {
         let Some(from) = refill_from(&self.log.corrupt_ranges(), self.log.log_end_offset(), in_sync) else {
             return Ok(false);
         };
+        // A digest covers a whole segment, so it no longer vouches for the batches ahead of the damage.
+        let segment = self.log.segments().take_while(|base| *base <= from).last();
+        let from = segment.filter(|_| in_sync > 1).unwrap_or(from);
         // The others may have removed a tombstone that would be cut off here, and its value would stay.
         let is_compacted = self.log.config().cleanup_policy.compact && in_sync > 1;
         if self.set_aside_if_overruled(now)? || from <= start || is_compacted {
