@@ -1,12 +1,13 @@
 //! `semel demo bank`: money moves through consume-process-produce into a database while every process is killed.
 
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use semel_tests::node::binary;
+use semel_tests::node::{Process, binary};
 use semel_tests::postgres::Postgres;
-use semel_tests::tools;
+use semel_tests::{tools, wait};
 
 fn bank(arguments: &[&str]) -> Result<tools::Output> {
     let mut command = Command::new(binary("semel")?);
@@ -30,6 +31,19 @@ fn the_books_are_exact_whatever_is_killed() -> Result<()> {
     );
     println!("{said}");
     Ok(())
+}
+
+#[test]
+fn ctrl_c_at_a_terminal_ends_with_an_audit() -> Result<()> {
+    let (dir, limit) = (tempfile::tempdir()?, Duration::from_secs(120));
+    let mut command = Command::new(binary("semel")?);
+    command.args(["demo", "bank", "--seconds", "300"]).process_group(0);
+    let mut bank = Process::spawn("bank", command, &dir.path().join("bank.log"))?;
+    wait::until("the first kill", limit, || Ok(bank.tail().contains("kill -9").then_some(())))?;
+    let mut interrupt = Command::new("bash");
+    interrupt.args(["-c", &format!("kill -INT -- -{}", bank.pid())]);
+    tools::run(interrupt, None, limit)?.ok()?;
+    bank.line("the verdict", limit, |line| line.contains("books=exact").then_some(()))
 }
 
 /// The ledger in a real PostgreSQL server.

@@ -116,20 +116,20 @@ async fn read<T>(
     Ok((all, times))
 }
 
-/// Reads everything. Nobody may be writing any more. Also the longest time, in milliseconds, in which no transfer was taken.
+/// Reads everything. Nobody may be writing any more. Also the times of the transfers, in milliseconds.
 pub(super) async fn audit(
     cluster: &Cluster,
     names: &Names,
     taken: i64,
     books: &Balances,
-) -> anyhow::Result<(Audit, i64)> {
+) -> anyhow::Result<(Audit, Vec<i64>)> {
     let (transfers, times) = read(cluster, &names.transfers, Transfer::decode).await?;
     let (postings, _) = read(cluster, &names.postings, Posting::decode).await?;
-    Ok((Audit::of(taken, &transfers, &postings, books), longest_pause(times)))
+    Ok((Audit::of(taken, &transfers, &postings, books), times))
 }
 
 /// The longest time between two neighbours.
-fn longest_pause(mut times: Vec<i64>) -> i64 {
+pub(super) fn longest_pause(mut times: Vec<i64>) -> i64 {
     times.sort_unstable();
     times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or(0)
 }

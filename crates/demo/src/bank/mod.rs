@@ -25,7 +25,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use semel_client::{Cluster, Consumer, ConsumerConfig, GroupProtocol, Strategy, TlsSettings, TopicPartition};
 
-use crate::connection::connect;
+use crate::connection::{connect, within};
 
 /// What a bank's things are called in the cluster: several banks may share one.
 struct Names {
@@ -148,7 +148,8 @@ pub(crate) async fn run(
 
 /// Runs one service until it is killed, or fails: whoever started it starts it again.
 pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings>) -> anyhow::Result<()> {
-    let cluster = connect(&arguments.server, tls, arguments.node_secret_file.as_deref()).await?;
+    let secret = arguments.node_secret_file.as_deref();
+    let cluster = within("the cluster did not serve", || connect(&arguments.server, tls, secret)).await?;
     let names = Names::of(&arguments.bank);
     match (arguments.service, arguments.at_least_once) {
         (Service::Teller, false) => teller::run(&cluster, &names, arguments.accounts).await,

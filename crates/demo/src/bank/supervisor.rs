@@ -64,10 +64,21 @@ pub(super) async fn run(
     }
 
     let _console = if arguments.console { Some(console(arguments, &server, tls).await?) } else { None };
+    let began = cluster.now().get();
     let kills = havoc(arguments, &mut all).await?;
+    let ended = cluster.now().get();
     let mut closed = Vec::new();
-    let taken = close(&cluster, &names, arguments, &mut all, &mut closed).await?;
-    let (audit, pause) = settle(&cluster, &names, &balances, taken, &mut all).await?;
+    let auditing = async {
+        let taken = close(&cluster, &names, arguments, &mut all, &mut closed).await?;
+        settle(&cluster, &names, &balances, taken, &mut all).await
+    };
+    let (audit, mut times) = tokio::select! {
+        audited = auditing => audited?,
+        _ = tokio::signal::ctrl_c() => anyhow::bail!("the audit was interrupted; everything is left in {}", data.display()),
+    };
+    // Kills can also delay the first transfer, and a pause can last to the end.
+    times.extend((kills > 0).then_some(began).into_iter().chain([ended]));
+    let pause = books::longest_pause(times);
     for process in all.iter_mut().rev() {
         process.kill().await?;
     }
@@ -163,7 +174,15 @@ async fn havoc(arguments: &Arguments, all: &mut [Process]) -> anyhow::Result<u64
         tokio::select! {
             () = tokio::time::sleep(pause.min(end.saturating_duration_since(Instant::now()))) => {}
             _ = terminate.recv() => break,
-            _ = interrupt.recv() => break,
+            _ = interrupt.recv() => {
+                eprintln!("auditing the books; press Ctrl-C again to quit");
+                // A terminal interrupts the children too, and the audit needs them.
+                for process in all.iter_mut() {
+                    process.kill().await?;
+                    process.start()?;
+                }
+                break;
+            }
         }
         for process in all.iter_mut() {
             // A service that can't go on ends; its next life does.
@@ -218,7 +237,7 @@ async fn settle(
     database: &AnyPool,
     taken: i64,
     all: &mut [Process],
-) -> anyhow::Result<(books::Audit, i64)> {
+) -> anyhow::Result<(books::Audit, Vec<i64>)> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         for process in all.iter_mut() {
