@@ -87,6 +87,7 @@ KINDS = [
     Kind("head-seal", BROKER, "semel-seal-head-*", EVENTS, left_out=SEAL),
     Kind("first-segment-seal", BROKER, "semel-seal-first-*", TRIMMED, left_out=SEAL),
     Kind("last-segment-seal", BROKER, "semel-seal-last-*", EVENTS, left_out=SEAL),
+    Kind("snapshot-seal", BROKER, "semel-seal-snapshot-*", EVENTS, left_out=SEAL),
     Kind("epochs-seal", BROKER, "semel-seal-epochs-*", EVENTS, left_out=SEAL),
     Kind("partition-directory", BROKER, "", EVENTS),
     Kind("compacted-segment", BROKER, "00000000000000000000.log", TABLE),

@@ -12,12 +12,11 @@ use semel_record::{BatchHeader, ControlRecord, Outcome};
 use crate::{
     error::ReadError,
     index::{self, OffsetEntry},
-    names::{INDEX, SNAPSHOT},
+    names::INDEX,
     partition::PartitionLog,
     producers::corrected_marker,
     scan::{Damage, Headers, Stop},
     seal::{self, Seal},
-    snapshot,
     txn_index::{self, AbortedTransaction, OpenTransactions, TxnIndex},
     warm::INDEX_BYTES_MAX,
 };
@@ -180,7 +179,7 @@ impl<D: Disk> PartitionLog<D> {
     ) -> Result<(OpenTransactions, bool), ReadError> {
         let first_base = self.segments().next().unwrap_or(base_offset);
         let usable = self.snapshots.range(..=base_offset).rev().find_map(|&at| {
-            let entries = snapshot::read(&self.disk, &self.file_path(at, SNAPSHOT))?;
+            let entries = self.read_snapshot(at)?;
             Some((at, OpenTransactions::at_snapshot(&entries)))
         });
         let (from, mut open) = usable.unwrap_or((Offset::ZERO, OpenTransactions::default()));

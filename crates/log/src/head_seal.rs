@@ -171,7 +171,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 }
 
-fn create_if_possible<D: Disk>(disk: &D, seal: &Path) -> Result<(), StorageError> {
+pub(crate) fn create_if_possible<D: Disk>(disk: &D, seal: &Path) -> Result<(), StorageError> {
     match create(disk, seal) {
         Err(error) if error.is_disk_full() || error.lacks_descriptors() => Ok(()),
         created => created,

@@ -78,6 +78,7 @@ mod scan;
 mod scrub;
 mod seal;
 mod snapshot;
+mod snapshot_seal;
 pub mod survey;
 mod synced;
 mod torn;
@@ -115,6 +116,8 @@ pub use relocate::{Relocation, Segments, SwitchError, finish_relocations};
 pub use retention::{Deleted, Expired, RetentionError};
 pub use scrub::Scrub;
 pub use seal::short_segments;
+#[doc(hidden)]
+pub use snapshot::{decode as decode_snapshot, encode as encode_snapshot};
 pub use truncate::TruncateError;
 pub use txn_index::AbortedTransaction;
 

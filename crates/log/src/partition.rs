@@ -381,15 +381,19 @@ impl<D: Disk> PartitionLog<D> {
         self.active.release();
         // An append must not wait for the disk. The next flush syncs it, and until then a start has the segments before it.
         let path = self.file_path(next_base, SNAPSHOT);
-        if !self.snapshots.contains(&next_base) || snapshot::read(&self.disk, &path).is_none() {
-            snapshot::write_unsynced(&self.disk, &path, &producers())?;
+        if !self.snapshots.contains(&next_base) || self.read_snapshot(next_base).is_none() {
+            let producers = producers();
+            self.unseal_other_snapshot(next_base, &producers)?;
+            snapshot::write_unsynced(&self.disk, &path, &producers)?;
             self.snapshots.insert(next_base);
             self.unsynced_snapshots.push(next_base);
+            self.seal_snapshot(next_base, &producers)?;
         }
         // First: a closed segment must never have the seal of an earlier state.
         self.seal_active()?;
         let next = Active::create(&self.disk, &self.dir, next_base, &self.config, now)?;
         self.dir_changes += 1;
+        self.write_back_if_unlinked();
         self.replace_active(next);
         self.remove_stray_snapshots();
         Ok(())
@@ -430,9 +434,10 @@ impl<D: Disk> PartitionLog<D> {
         offset: Offset,
         producers: &[ProducerSnapshotEntry],
     ) -> Result<(), StorageError> {
+        self.unseal_other_snapshot(offset, producers)?;
         snapshot::write(&self.disk, &self.file_path(offset, SNAPSHOT), producers)?;
         self.snapshots.insert(offset);
-        Ok(())
+        self.seal_snapshot(offset, producers)
     }
 
     /// Writes the producers' table as of now, so that a start after a crash replays only what follows. For an owner that
@@ -471,6 +476,7 @@ impl<D: Disk> PartitionLog<D> {
         self.snapshots.remove(&offset);
         self.unsynced_snapshots.retain(|at| *at != offset);
         // One that stays is seen as stray by the next start.
+        let _ = self.unseal_snapshot(offset);
         let _ = self.disk.remove_file(&self.file_path(offset, SNAPSHOT));
     }
 
@@ -516,6 +522,7 @@ impl<D: Disk> PartitionLog<D> {
         if self.failed {
             return Err(StorageError::new("close", &self.dir, io::Error::other("the log has failed")));
         }
+        self.write_back_if_unlinked();
         self.active.finish_indexes(&self.disk)?;
         self.active.release();
         self.seal_active()?;

@@ -9,10 +9,8 @@ use semel_record::{Batch, BatchHeader, ControlRecord, DecodeLimits, ProducerSnap
 
 use crate::{
     error::ReadError,
-    names::SNAPSHOT,
     partition::PartitionLog,
     scan::{Headers, Stop},
-    snapshot,
 };
 
 /// A control batch has one record of a few bytes; a larger one is nobody's.
@@ -38,7 +36,7 @@ impl<D: Disk> PartitionLog<D> {
     pub fn producers(&self) -> ProducersAt {
         let end = self.log_end_offset();
         for &offset in self.snapshots.range(..=end).rev() {
-            if let Some(entries) = snapshot::read(&self.disk, &self.file_path(offset, SNAPSHOT)) {
+            if let Some(entries) = self.read_snapshot(offset) {
                 return ProducersAt { entries, offset };
             }
         }

@@ -19,14 +19,13 @@ use crate::{
     error::{Doing, ReadError, StorageError},
     head_seal::is_foreign,
     index::{self, Entry, Growing, OffsetEntry},
-    names::{INDEX, LOG, SNAPSHOT, TEMPORARY, TIME_INDEX, with_suffix},
+    names::{INDEX, LOG, TEMPORARY, TIME_INDEX, with_suffix},
     offset_check::DIGEST_INTERVAL,
     partition::{Closed, PartitionLog, write_corrupt},
     producers::read_control,
     read::Slice,
     scan::{Damage, Headers, Indexed, Stop},
     seal::{Digest, PrefixDigest, Seal},
-    snapshot,
     txn_index::{self, OpenTransactions},
     warm::{INDEX_BYTES_MAX, store_index},
 };
@@ -203,7 +202,7 @@ impl<D: Disk> PartitionLog<D> {
             _ if was_active => (offsets.end, self.active.tally.digest, None),
             Some(seal) => (seal.end_offset.min(offsets.end), seal.batches, None),
             None => {
-                let at_start = snapshot::read(&self.disk, &self.file_path(base_offset, SNAPSHOT));
+                let at_start = self.read_snapshot(base_offset);
                 (base_offset, None, Some(OpenTransactions::at_snapshot(&at_start.unwrap_or_default())))
             }
         };
@@ -326,7 +325,7 @@ impl<D: Disk> PartitionLog<D> {
             tracing::warn!(log = %self.dir.display(), "rewriting a damaged leader-epoch-checkpoint");
             self.write_epochs()?;
         }
-        let is_damaged = |at: &Offset| snapshot::read(&self.disk, &self.file_path(*at, SNAPSHOT)).is_none();
+        let is_damaged = |at: &Offset| self.read_snapshot(*at).is_none();
         if self.snapshots.last().is_some_and(is_damaged) {
             tracing::warn!(log = %self.dir.display(), "replacing a damaged snapshot of the producers' table");
             self.snapshot_producers(&producers())?;
@@ -338,6 +337,13 @@ impl<D: Disk> PartitionLog<D> {
     /// returns true: then the log has [failed](Self::has_failed), and must be opened again.
     #[doc(hidden)]
     pub fn rescue_unlinked(&mut self) -> bool {
+        let was_unlinked = self.write_back_if_unlinked();
+        self.failed |= was_unlinked;
+        was_unlinked
+    }
+
+    /// Whether the active segment had lost its name. Nothing may be appended to it then.
+    pub(crate) fn write_back_if_unlinked(&self) -> bool {
         const CHUNK: usize = 1 << 20;
         let (path, size) = (self.file_path(self.active.base_offset, LOG), u64::from(self.active.size));
         let is_short = match self.disk.file_len(&path) {
@@ -365,7 +371,6 @@ impl<D: Disk> PartitionLog<D> {
                 tracing::error!(path = %path.display(), %cause, "the active segment was deleted or replaced, and cannot be written back")
             }
         }
-        self.failed = true;
         true
     }
 

@@ -30,6 +30,7 @@ use crate::{
     names::{LOG, SEAL, parse_segment_file},
     partition::PartitionLog,
     recover::Known,
+    snapshot_seal::SnapshotSeals,
 };
 
 /// A running digest of a sequence of numbers. Each step is a bijection, so a change of one of them always shows.
@@ -102,6 +103,7 @@ pub(crate) struct Seals {
     /// Behind a lock, as a read may build a `.txnindex` again.
     by_base: Mutex<BTreeMap<Offset, Seal>>,
     heads: Mutex<Heads>,
+    pub snapshots: SnapshotSeals,
     /// No later segment has got a batch.
     pub last_base: Option<Offset>,
     /// The segments below were removed on purpose. `None`: there is no such seal, as for a log that starts at 0.
@@ -155,16 +157,7 @@ impl Seals {
         let first_base = firsts.pop_last();
         firsts.into_iter().try_for_each(|earlier| remove(disk, &first_path(dir, earlier)))?;
         let is_enabled = names.iter().any(|name| name.starts_with(SEAL));
-        Ok((
-            Self {
-                is_enabled,
-                by_base: Mutex::new(by_base),
-                heads: Mutex::default(),
-                last_base: None,
-                first_base,
-            },
-            lost,
-        ))
+        Ok((Self { is_enabled, by_base: Mutex::new(by_base), first_base, ..Self::default() }, lost))
     }
 
     /// Makes a seal for each run of segments that was lost with its seals, and returns those. `sizes` are those of the other segments.

@@ -23,7 +23,9 @@ const ENTRY: usize = 46;
 /// Room for forty million producers: more than any table may hold.
 const SNAPSHOT_BYTES_MAX: u64 = 2 << 30;
 
-pub(crate) fn encode(entries: &[ProducerSnapshotEntry]) -> Vec<u8> {
+/// The bytes of a snapshot.
+#[must_use]
+pub fn encode(entries: &[ProducerSnapshotEntry]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEAD + entries.len() * ENTRY);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);
@@ -43,8 +45,13 @@ pub(crate) fn encode(entries: &[ProducerSnapshotEntry]) -> Vec<u8> {
     bytes
 }
 
+pub(crate) fn checksum(entries: &[ProducerSnapshotEntry]) -> u32 {
+    let bytes = encode(entries);
+    u32::from_be_bytes([bytes[2], bytes[3], bytes[4], bytes[5]])
+}
+
 /// The reason if the bytes are no snapshot.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<ProducerSnapshotEntry>, &'static str> {
+pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerSnapshotEntry>, &'static str> {
     let (head, rows) = bytes.split_first_chunk::<HEAD>().ok_or("shorter than its header")?;
     if i16::from_be_bytes([head[0], head[1]]) != VERSION {
         return Err("unknown version");

@@ -80,6 +80,8 @@ impl<D: Disk> PartitionLog<D> {
                 self.closed.remove(&base);
                 if base != group.base_offset && self.snapshots.last() != Some(&base) {
                     self.snapshots.remove(&base);
+                    // One that stays is removed by the next start.
+                    let _ = self.unseal_snapshot(base);
                 }
             }
             let max = OnceLock::from(group.max);

@@ -322,7 +322,7 @@ impl<D: Disk> Opening<D> {
     fn snapshot_in(&self, base_offset: Offset, upto: Offset) -> Option<(Offset, Vec<ProducerSnapshotEntry>)> {
         let offsets = self.names.iter().rev().filter_map(|name| names::parse_segment_file(name, SNAPSHOT));
         for offset in offsets.filter(|at| base_offset <= *at && *at <= upto) {
-            if let Some(entries) = crate::snapshot::read(&self.disk, &self.path(offset, SNAPSHOT)) {
+            if let Some(entries) = self.seals.snapshots.read(&self.disk, &self.dir, offset) {
                 return Some((offset, entries));
             }
         }

@@ -29,6 +29,7 @@ use crate::{
     partition::{PartitionLog, add_range, read_corrupt, write_corrupt},
     scan::{Damage, Headers, Indexed, MaxTimestamp, Stop, crc_matches},
     seal::{self, Seal, Seals},
+    snapshot_seal::SnapshotSeals,
     torn,
     truncate::{Truncated, read_truncated},
     warm::INDEX_BYTES_MAX,
@@ -216,6 +217,7 @@ impl<D: Disk> Opening<D> {
         let (mut seals, mut lost) = Seals::find(&disk, &dir, &names, &sizes, known.log_start_offset)?;
         *seals.heads() = heads;
         seals.last_base = last_base;
+        seals.snapshots = SnapshotSeals::find(&disk, &dir, &mut names)?;
         sizes.extend(lost.iter().map(|seal| (seal.base_offset, seal.size)));
         let truncated = read_truncated(&disk, &dir);
         // After a clean stop the recovery point is as new as the log.

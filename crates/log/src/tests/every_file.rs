@@ -285,7 +285,9 @@ fn run(is_compacted: bool, moment: Moment, name: &str, fault: Fault) {
     assert_eq!(log.log_end_offset(), end, "{case}");
     log.close(&model.producers()).expect(case);
     let (mut log, recovery) = open(&disk, config(is_compacted), clean(end));
-    assert_eq!(recovery.corrupt.is_empty(), !is_segment, "{case}");
+    let is_written_back = (fault, moment) == (Fault::Delete, Moment::Running)
+        && path(log.active.base_offset.get(), "log").ends_with(name);
+    assert_eq!(recovery.corrupt.is_empty(), !is_segment || is_written_back, "{case}");
     model.compare(&mut log, case);
 }
 
@@ -373,6 +375,38 @@ fn an_active_segment_that_is_deleted_while_open_is_written_back() {
     let (mut log, recovery) = open(&disk, config(false), unclean(log.log_end_offset()));
     assert_eq!(recovery.corrupt, []);
     model.compare(&mut log, "written back");
+}
+
+#[test]
+fn a_deleted_active_segment_is_written_back_before_it_is_closed() {
+    for rolls in [false, true] {
+        let (disk, mut log, model) = history(false, Moment::Running);
+        disk.remove_file(&path(log.active.base_offset.get(), "log")).unwrap();
+        if rolls {
+            log.roll(NOW, &|| model.producers()).unwrap();
+        }
+        log.close(&model.producers()).unwrap();
+        let (mut log, recovery) = open(&disk, config(false), clean(log.log_end_offset()));
+        assert_eq!(recovery.corrupt, []);
+        model.compare(&mut log, "written back");
+    }
+}
+
+#[test]
+fn another_logs_snapshot_is_not_used_in_place_of_one_or_beside_them() {
+    for moment in [Moment::CleanStop, Moment::PowerCut] {
+        let (disk, mut log, mut model) = history(false, Moment::Running);
+        model.write(&mut log, 42..43);
+        log.flush().unwrap();
+        let end = log.log_end_offset();
+        if moment == Moment::CleanStop {
+            log.close(&model.producers()).unwrap();
+        }
+        overwrite(&disk, &path(end.get(), "snapshot"), &crate::snapshot::encode(&[]));
+        let known = if moment == Moment::CleanStop { clean(end) } else { unclean(end) };
+        let (log, _) = open(&disk, config(false), known);
+        assert_eq!(log.producers().offset, log.active.base_offset);
+    }
 }
 
 #[test]

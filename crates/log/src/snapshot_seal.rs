@@ -1,0 +1,153 @@
+//! Seals of producer snapshots, as `semel-seal-snapshot-<offset>-<its CRC-32C>`.
+//!
+//! A snapshot does not name its partition. Another log's would hide this one's producers and open transactions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
+
+use semel_env::Disk;
+use semel_model::Offset;
+use semel_record::ProducerSnapshotEntry;
+
+use crate::{
+    error::{Doing, StorageError},
+    head_seal::create_if_possible,
+    names::{LOG, SEAL, SNAPSHOT, parse_segment_file, segment_file},
+    partition::PartitionLog,
+    seal::remove,
+    snapshot,
+};
+
+/// The seals of a log's snapshots.
+#[derive(Debug, Default)]
+pub(crate) struct SnapshotSeals {
+    checksums: BTreeMap<Offset, u32>,
+    /// Whether the log was opened without any of its snapshots, and no longer has the batches that they stood for.
+    are_lost: bool,
+}
+
+impl SnapshotSeals {
+    /// Reads the seals among a directory's `names`. A snapshot without one is removed if the log can do without it.
+    pub(crate) fn find<D: Disk>(
+        disk: &D,
+        dir: &Path,
+        names: &mut BTreeSet<String>,
+    ) -> Result<Self, StorageError> {
+        let offsets =
+            |kind| names.iter().filter_map(|name| parse_segment_file(name, kind)).collect::<BTreeSet<_>>();
+        let (snapshots, segments) = (offsets(SNAPSHOT), offsets(LOG));
+        let first_base = segments.first().copied().unwrap_or(Offset::ZERO);
+        let found: Vec<_> = names.iter().filter_map(|name| parse(name)).collect();
+        let (mut seals, mut outdated) = (Self::default(), Vec::new());
+        for of_snapshot in found.chunk_by(|a, b| a.0 == b.0) {
+            match *of_snapshot {
+                [(at, crc)] if snapshots.contains(&at) => drop(seals.checksums.insert(at, crc)),
+                _ => outdated.extend(of_snapshot.iter().map(|(at, crc)| path(dir, *at, *crc))),
+            }
+        }
+        let is_usable = |at: &Offset| seals.read(disk, dir, *at).is_some();
+        let is_one_segment =
+            segments.last() == Some(&Offset::ZERO) && names.iter().any(|name| name.starts_with(SEAL));
+        for at in snapshots.iter().filter(|at| !seals.checksums.contains_key(at)) {
+            if is_one_segment
+                || seals
+                    .checksums
+                    .range(..at)
+                    .any(|(earlier, _)| *earlier >= first_base && is_usable(earlier))
+            {
+                outdated.push(segment_file(dir, *at, SNAPSHOT));
+                names.retain(|name| parse_segment_file(name, SNAPSHOT) != Some(*at));
+            }
+        }
+        if !outdated.is_empty() {
+            outdated.iter().try_for_each(|path| remove(disk, path))?;
+            disk.sync_dir(dir).doing("sync", dir)?;
+        }
+        let are_lost =
+            first_base > Offset::ZERO && !found.is_empty() && !snapshots.iter().rev().any(is_usable);
+        if are_lost {
+            tracing::error!(
+                log = %dir.display(), below = %first_base,
+                "no producer snapshot is intact, so only another replica can recognise retries of deleted batches"
+            );
+        }
+        Ok(Self { are_lost, ..seals })
+    }
+
+    /// The snapshot of an offset; `None` if it is missing, damaged or not the sealed one.
+    pub(crate) fn read<D: Disk>(
+        &self,
+        disk: &D,
+        dir: &Path,
+        at: Offset,
+    ) -> Option<Vec<ProducerSnapshotEntry>> {
+        snapshot::read(disk, &segment_file(dir, at, SNAPSHOT))
+            .filter(|entries| self.checksums.get(&at).is_none_or(|crc| *crc == snapshot::checksum(entries)))
+    }
+}
+
+impl<D: Disk> PartitionLog<D> {
+    /// Whether the log has lost what it knew of the producers of deleted batches.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_lost_producers(&self) -> bool {
+        self.seals.snapshots.are_lost
+    }
+
+    /// Ends [that](Self::has_lost_producers): no other replica has more to tell.
+    #[doc(hidden)]
+    pub const fn forget_lost_producers(&mut self) {
+        self.seals.snapshots.are_lost = false;
+    }
+
+    pub(crate) fn read_snapshot(&self, at: Offset) -> Option<Vec<ProducerSnapshotEntry>> {
+        self.seals.snapshots.read(&self.disk, &self.dir, at)
+    }
+
+    /// To be called after a snapshot was written.
+    pub(crate) fn seal_snapshot(
+        &mut self,
+        at: Offset,
+        entries: &[ProducerSnapshotEntry],
+    ) -> Result<(), StorageError> {
+        if !self.seals.is_enabled {
+            return Ok(());
+        }
+        let crc = snapshot::checksum(entries);
+        self.seals.snapshots.checksums.insert(at, crc);
+        self.dir_changes += 1;
+        create_if_possible(&self.disk, &path(&self.dir, at, crc))
+    }
+
+    /// To be called before a snapshot is written: after a crash, the seal of the one that it replaces must not contradict it.
+    pub(crate) fn unseal_other_snapshot(
+        &mut self,
+        at: Offset,
+        entries: &[ProducerSnapshotEntry],
+    ) -> Result<(), StorageError> {
+        if self.seals.snapshots.checksums.get(&at).is_some_and(|crc| *crc != snapshot::checksum(entries)) {
+            self.unseal_snapshot(at)?;
+            self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn unseal_snapshot(&mut self, at: Offset) -> Result<(), StorageError> {
+        if let Some(crc) = self.seals.snapshots.checksums.get(&at) {
+            remove(&self.disk, &path(&self.dir, at, *crc))?;
+            self.seals.snapshots.checksums.remove(&at);
+        }
+        Ok(())
+    }
+}
+
+fn path(dir: &Path, at: Offset, crc: u32) -> PathBuf {
+    dir.join(format!("{SEAL}snapshot-{at}-{crc:08x}"))
+}
+
+fn parse(name: &str) -> Option<(Offset, u32)> {
+    let (at, crc) = name.strip_prefix(SEAL)?.strip_prefix("snapshot-")?.split_once('-')?;
+    Some((Offset(at.parse().ok()?), u32::from_str_radix(crc, 16).ok()?))
+}
