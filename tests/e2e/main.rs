@@ -28,6 +28,7 @@ mod dashboards;
 mod databases;
 mod dataset;
 mod dead_letters;
+mod deleted_batches;
 mod deletions;
 mod disks;
 mod dump_log;

@@ -9,6 +9,7 @@
 mod append;
 mod coordinated;
 mod deleted;
+mod deleted_batches;
 mod durable;
 mod failures;
 pub(crate) mod holes;

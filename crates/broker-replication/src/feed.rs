@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use semel_broker_replicas::{
     DeferredWakeups, Failure, Fed, Inbox, KeyExport, Partition, Subscription, Update, storage_failure,
@@ -120,6 +121,8 @@ struct Flow {
     take_max: Option<u64>,
     /// The snapshot of idempotency keys that is sent in place of batches.
     export: Option<Arc<Mutex<KeyExport>>>,
+    /// For the first part: the producers of deleted batches.
+    producers: Bytes,
 }
 
 impl Feed {
@@ -214,6 +217,7 @@ impl Feed {
             sent: 0,
             take_max,
             export: None,
+            producers: partition.producers_for(self.follower, core.next_offset),
         };
         self.flows.lock().insert(id, flow);
         subscription.tell();
@@ -301,7 +305,7 @@ impl Feed {
                 if in_turn {
                     turn = Some(id);
                 }
-                size += part.batches.len() + part.keys.len();
+                size += part.batches.len() + part.keys.len() + part.producers.len();
                 message.parts.push(part);
                 if size >= MESSAGE_BYTES {
                     size = 0;
@@ -327,12 +331,13 @@ impl Feed {
 
     /// What the follower gets of a partition now. With `patient`, watermarks alone are worth no message yet.
     async fn part(&self, id: TopicPartition, patient: bool) -> Result<Due, (u64, Failure)> {
-        let (core, partition, export, is_first, taken) = match self.flows.lock().get(&id) {
+        let (core, partition, export, is_first, patient, taken) = match self.flows.lock().get(&id) {
             Some(flow) => (
                 flow.core,
                 flow.partition.clone(),
                 flow.export.clone(),
                 flow.sent == 0,
+                patient && flow.producers.is_empty(),
                 flow.take_max.map_or(u64::MAX, |max| max.saturating_sub(flow.sent)),
             ),
             None => return Ok(Due::Nothing),
@@ -412,6 +417,7 @@ impl Feed {
             log_start_offset: offsets.log_start_offset.get(),
             replicated_end: offsets.replicated_end.get(),
             batches,
+            producers: std::mem::take(&mut flow.producers),
             ..Default::default()
         }))
     }

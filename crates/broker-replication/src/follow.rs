@@ -476,6 +476,9 @@ impl Fetcher {
             None if partition.is_outdated_by(&part.batches) => {
                 self.change(partition, move |partition| partition.copy_again(leader_epoch, now));
             }
+            None if partition.learn_producers(leader_epoch, &part.producers, now) => {
+                self.change(partition, move |partition| partition.store_producers(leader_epoch));
+            }
             None => {
                 let leader = LeaderOffsets {
                     high_watermark: Offset(part.high_watermark),

@@ -12,6 +12,7 @@
 //!
 //! Source: KIP-98, KIP-360, KIP-890; Kafka's `ProducerAppendInfo` and `ProducerStateEntry`.
 
+mod deleted;
 pub(crate) mod resends;
 
 use std::collections::BTreeMap;
@@ -55,6 +56,18 @@ impl KnownBatch {
             epoch: header.producer_epoch,
             crc: header.crc,
             is_repeat: header.repeated_offset().is_some(),
+        }
+    }
+
+    const fn of_row(entry: &ProducerSnapshotEntry) -> Self {
+        Self {
+            last_sequence: entry.last_sequence,
+            last_offset: entry.last_offset,
+            offset_delta: entry.offset_delta,
+            timestamp: entry.timestamp,
+            epoch: entry.producer_epoch,
+            crc: 0,
+            is_repeat: false,
         }
     }
 
@@ -457,15 +470,7 @@ impl ProducerTable {
             producer.last_used = now;
             producer.used_at = self.uses;
             if entry.last_offset >= Offset::ZERO {
-                producer.window.push(KnownBatch {
-                    last_sequence: entry.last_sequence,
-                    last_offset: entry.last_offset,
-                    offset_delta: entry.offset_delta,
-                    timestamp: entry.timestamp,
-                    epoch: entry.producer_epoch,
-                    crc: 0,
-                    is_repeat: false,
-                });
+                producer.window.push(KnownBatch::of_row(entry));
             }
             self.producers.insert(entry.producer_id, producer);
         }

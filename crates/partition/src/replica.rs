@@ -172,6 +172,28 @@ impl Replica {
         }
     }
 
+    /// What a leader tells a follower that begins at `log_end_offset` of the producers whose batches were deleted. One that is in sync
+    /// knows them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn producers_for(&self, follower: BrokerId, log_end_offset: Offset) -> Vec<ProducerSnapshotEntry> {
+        if self.isr().is_none_or(|isr| isr.contains(&follower)) {
+            return Vec::new();
+        }
+        self.producers.with_deleted_batches(self.log_start_offset, log_end_offset)
+    }
+
+    /// A follower takes in [those](Self::producers_for) before any batch of that flow; whether a new snapshot is due.
+    #[doc(hidden)]
+    pub fn learn_producers(
+        &mut self,
+        leader_epoch: LeaderEpoch,
+        rows: &[ProducerSnapshotEntry],
+        now: Timestamp,
+    ) -> bool {
+        self.follows(leader_epoch) && self.producers.learn(rows, self.time(now))
+    }
+
     /// The transactions that are open now may have ended without a marker, as while their topic was deleted. They take no more
     /// batches: a producer's next transaction would commit the records of an aborted one.
     pub fn doubt_open_transactions(&mut self) {

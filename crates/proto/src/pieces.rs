@@ -69,6 +69,7 @@ mod tests {
             replicated_end: 77,
             batches,
             keys: Bytes::new(),
+            producers: Bytes::new(),
             end,
         }
     }

@@ -71,7 +71,9 @@ impl<D: Disk> Store<D> {
         let ends = last.iter().skip(1).map(|next| next.start_offset).chain([end]);
         ReplicaLog {
             completeness: self.replica.completeness,
-            is_damaged: !self.log.corrupt_ranges().is_empty() || self.keys_end() == KeysEnd::Missing,
+            is_damaged: !self.log.corrupt_ranges().is_empty()
+                || self.keys_end() == KeysEnd::Missing
+                || self.log.has_lost_producers(),
             high_watermark: self.replica.high_watermark(),
             epochs_start: last.first().map_or(end, |first| first.start_offset),
             epochs: (last.iter().zip(ends))

@@ -1,0 +1,33 @@
+//! What a leader tells a follower of the producers whose batches were deleted.
+
+use bytes::Bytes;
+use semel_log::{decode_snapshot, encode_snapshot};
+use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
+
+use super::Partition;
+use crate::failure::Failure;
+
+#[doc(hidden)]
+impl Partition {
+    /// See [`semel_partition::Replica::producers_for`]. Empty if there are none.
+    pub fn producers_for(&self, follower: BrokerId, log_end_offset: Offset) -> Bytes {
+        let rows = self.lock().store.replica.producers_for(follower, log_end_offset);
+        if rows.is_empty() { Bytes::new() } else { encode_snapshot(&rows).into() }
+    }
+
+    /// A follower takes them in; whether it has to [store](Self::store_producers) them.
+    pub fn learn_producers(&self, leader_epoch: LeaderEpoch, rows: &[u8], now: Timestamp) -> bool {
+        decode_snapshot(rows)
+            .is_ok_and(|rows| self.lock().store.replica.learn_producers(leader_epoch, &rows, now))
+    }
+
+    /// Writes a snapshot of a follower's producers. Blocks.
+    pub fn store_producers(&self, leader_epoch: LeaderEpoch) -> Result<(), Failure> {
+        let mut state = self.lock();
+        let store = &mut state.store;
+        self.check_follows(&store.replica, leader_epoch)?;
+        let stored = store.log.snapshot_producers(&store.replica.snapshot_producers());
+        drop(state);
+        stored.map_err(|cause| self.read_failed(&cause.into()))
+    }
+}

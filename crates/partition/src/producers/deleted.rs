@@ -1,0 +1,59 @@
+//! Producers whose last batches lie before the log's start. A replica that copies the log cannot learn of them from it, so its leader
+//! tells it. Otherwise it would store their retries again once it leads.
+
+use std::cmp::Reverse;
+
+use semel_model::{Offset, Timestamp};
+use semel_record::ProducerSnapshotEntry;
+
+use super::{KnownBatch, Producer, ProducerTable};
+
+/// They take less than 1 MiB.
+const BATCHES_MAX: usize = 20_000;
+
+impl ProducerTable {
+    /// A row for each batch below `end` of the producers that have one below `start`, newest first.
+    pub(crate) fn with_deleted_batches(&self, start: Offset, end: Offset) -> Vec<ProducerSnapshotEntry> {
+        let mut rows = Vec::new();
+        for (id, producer) in &self.producers {
+            if producer.window.iter().any(|batch| batch.last_offset < start) {
+                let copied = producer.window.iter().filter(|batch| batch.last_offset < end);
+                rows.extend(copied.map(|batch| ProducerSnapshotEntry {
+                    last_sequence: batch.last_sequence,
+                    last_offset: batch.last_offset,
+                    offset_delta: batch.offset_delta,
+                    timestamp: batch.timestamp,
+                    ..producer.to_snapshot(*id)
+                }));
+            }
+        }
+        rows.sort_unstable_by_key(|row| Reverse(row.last_offset));
+        rows.truncate(BATCHES_MAX);
+        rows
+    }
+
+    /// Takes in those rows; whether a snapshot would differ now. Their transactions are of a later offset, and are left out.
+    pub(crate) fn learn(&mut self, rows: &[ProducerSnapshotEntry], now: Timestamp) -> bool {
+        let mut has_changed = false;
+        for row in rows {
+            let new = || Producer { last_used: now, ..Producer::new(row.producer_epoch) };
+            let (producer, batch) =
+                (self.producers.entry(row.producer_id).or_insert_with(new), KnownBatch::of_row(row));
+            let joins = |oldest: &KnownBatch| {
+                batch.last_offset < oldest.first_offset()
+                    && batch.last_sequence.next() == oldest.first_sequence()
+            };
+            if producer.epoch != row.producer_epoch {
+                continue;
+            }
+            if producer.window.last().is_none_or(|last| last.last_offset < batch.last_offset) {
+                producer.window.clear();
+                producer.window.push(batch);
+                (producer.timestamp, has_changed) = (batch.timestamp, true);
+            } else if producer.window.batches[0].as_ref().is_some_and(joins) {
+                producer.window.push_front(batch);
+            }
+        }
+        has_changed
+    }
+}

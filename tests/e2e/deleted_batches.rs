@@ -1,0 +1,82 @@
+//! A retry is recognised also by a replica that has never had the batch, or has lost what it knew of it.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use semel_tests::batch::Batch;
+use semel_tests::cluster::Cluster;
+use semel_tests::wire::{Conn, LIMIT, code};
+use semel_tests::{clock, wait};
+
+fn semel(cluster: &Cluster, words: &str) -> Result<String> {
+    cluster.semel(60, &words.split(' ').collect::<Vec<_>>())?.ok()
+}
+
+/// A producer's three batches, whose segment is deleted on brokers 1 and 2.
+fn deleted_batches() -> Result<(Cluster, Vec<Vec<u8>>)> {
+    let cluster = Cluster::of(1, 3, &[("log.retention.check.interval.ms", "100")])?;
+    semel(&cluster, "topic create t --assign 0=1,2 --set min.insync.replicas=2 --set segment.ms=60000")?;
+    let mut conn = Conn::open(cluster.kafka())?;
+    conn.await_topic("t", 1)?;
+    let producer = conn.init_producer_id()?;
+    let batch = |sequence| {
+        Batch::of(clock::unix_ms() - 120_000, &[(None, Some(b"once"))]).by(producer, sequence).encode()
+    };
+    let batches: Vec<_> = (0..3).map(batch).collect();
+    for batch in &batches {
+        ensure!(conn.produce("t", 0, batch)?.code == code::NONE);
+    }
+    let in_next_segment = Batch::of(clock::unix_ms(), &[(None, Some(b"later"))]).encode();
+    ensure!(conn.produce("t", 0, &in_next_segment)?.code == code::NONE);
+    semel(&cluster, "topic delete-records t -p 0 --before 3")?;
+    wait::until("the segment is deleted", LIMIT, || {
+        let is_gone = |broker| !cluster.path(broker).join("t-0/00000000000000000000.log").exists();
+        Ok((is_gone("b1") && is_gone("b2")).then_some(()))
+    })?;
+    Ok((cluster, batches))
+}
+
+fn offset_of_retry(cluster: &Cluster, batch: &[u8]) -> Result<i64> {
+    wait::until("an acknowledgement", LIMIT, || {
+        let Ok(leader) = cluster.leader_of("t", 0) else { return Ok(None) };
+        let answer = Conn::open(cluster.kafka_of(leader))?.produce("t", 0, batch)?;
+        Ok((answer.code == code::NONE).then_some(answer.base_offset))
+    })
+}
+
+fn leave_alone(cluster: &Cluster, broker: u32) -> Result<()> {
+    semel(cluster, "topic alter t --set min.insync.replicas=1")?;
+    semel(cluster, &format!("topic reassign t -p 0 --replicas {broker}"))?;
+    wait::until("the move", LIMIT, || {
+        Ok((cluster.partitions("t")?[0]["replicas"] == serde_json::json!([broker])).then_some(()))
+    })
+}
+
+#[test]
+fn a_new_replica_recognises_their_retries() -> Result<()> {
+    let (mut cluster, batches) = deleted_batches()?;
+    leave_alone(&cluster, 3)?;
+    for (offset, batch) in (0..).zip(&batches) {
+        assert_eq!(offset_of_retry(&cluster, batch)?, offset);
+    }
+    cluster.kill_broker(2)?;
+    cluster.start_broker(2)?;
+    assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    cluster.stop()
+}
+
+#[test]
+fn a_replica_that_stopped_last_and_lost_its_snapshots_learns_of_them_again() -> Result<()> {
+    let (mut cluster, batches) = deleted_batches()?;
+    cluster.stop_broker(1)?;
+    cluster.stop_broker(0)?;
+    for offset in [3, 4] {
+        fs::remove_file(cluster.path(&format!("b1/t-0/{offset:020}.snapshot")))?;
+    }
+    cluster.start_broker(0)?;
+    cluster.start_broker(1)?;
+    cluster.await_in_sync("t", 2)?;
+    leave_alone(&cluster, 1)?;
+    assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    cluster.stop()
+}
