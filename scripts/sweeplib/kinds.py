@@ -79,6 +79,7 @@ KINDS = [
     Kind("time-index", BROKER, "*.timeindex", EVENTS, is_last=False, is_index=True),
     Kind("transaction-index", BROKER, "*.txnindex", EVENTS, is_last=False, is_index=True),
     Kind("producer-snapshot", BROKER, "*.snapshot", EVENTS, left_out=IMMUTABLE),
+    Kind("producer-snapshot-copy", BROKER, "semel-producers-*", TRIMMED, left_out=IMMUTABLE | NOT_WRITTEN),
     Kind("leader-epochs", BROKER, "leader-epoch-checkpoint", EVENTS, left_out=REPLACED),
     Kind("partition-metadata", BROKER, "partition.metadata", EVENTS, left_out=IMMUTABLE | ONLY_WRITTEN_AT_START),
     Kind("key-run", BROKER, "*.keys", EVENTS, left_out=IMMUTABLE),

@@ -72,11 +72,26 @@ fn a_replica_that_stopped_last_and_lost_its_snapshots_learns_of_them_again() -> 
     cluster.stop_broker(0)?;
     for offset in [3, 4] {
         fs::remove_file(cluster.path(&format!("b1/t-0/{offset:020}.snapshot")))?;
+        fs::remove_file(cluster.path(&format!("b1/t-0/semel-producers-{offset}")))?;
     }
     cluster.start_broker(0)?;
     cluster.start_broker(1)?;
     cluster.await_in_sync("t", 2)?;
     leave_alone(&cluster, 1)?;
     assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    cluster.stop()
+}
+
+#[test]
+fn the_only_replica_has_a_copy_of_its_only_snapshot() -> Result<()> {
+    let (mut cluster, batches) = deleted_batches()?;
+    leave_alone(&cluster, 1)?;
+    let snapshot = cluster.path("b1/t-0/00000000000000000003.snapshot");
+    for is_deleted in [false, true] {
+        cluster.kill_broker(0)?;
+        if is_deleted { fs::remove_file(&snapshot) } else { fs::write(&snapshot, "damaged") }?;
+        cluster.start_broker(0)?;
+        assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    }
     cluster.stop()
 }

@@ -1,6 +1,8 @@
 //! Seals of producer snapshots, as `semel-seal-snapshot-<offset>-<its CRC-32C>`.
 //!
 //! A snapshot does not name its partition. Another log's would hide this one's producers and open transactions.
+//!
+//! Once segments are deleted, a snapshot can no longer be built from the log. So it then gets a copy, `semel-producers-<offset>`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,6 +22,8 @@ use crate::{
     snapshot,
 };
 
+const COPY: &str = "semel-producers-";
+
 /// The seals of a log's snapshots.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotSeals {
@@ -37,20 +41,31 @@ impl SnapshotSeals {
     ) -> Result<Self, StorageError> {
         let offsets =
             |kind| names.iter().filter_map(|name| parse_segment_file(name, kind)).collect::<BTreeSet<_>>();
-        let (snapshots, segments) = (offsets(SNAPSHOT), offsets(LOG));
+        let (mut snapshots, segments) = (offsets(SNAPSHOT), offsets(LOG));
         let first_base = segments.first().copied().unwrap_or(Offset::ZERO);
         let found: Vec<_> = names.iter().filter_map(|name| parse(name)).collect();
+        let copies: BTreeSet<_> =
+            names.iter().filter_map(|name| name.strip_prefix(COPY)?.parse().ok().map(Offset)).collect();
         let (mut seals, mut outdated) = (Self::default(), Vec::new());
         for of_snapshot in found.chunk_by(|a, b| a.0 == b.0) {
             match *of_snapshot {
-                [(at, crc)] if snapshots.contains(&at) => drop(seals.checksums.insert(at, crc)),
+                [(at, crc)] if snapshots.contains(&at) || copies.contains(&at) => {
+                    seals.checksums.insert(at, crc);
+                }
                 _ => outdated.extend(of_snapshot.iter().map(|(at, crc)| path(dir, *at, *crc))),
             }
         }
         let is_usable = |at: &Offset| seals.read(disk, dir, *at).is_some();
+        for at in &copies {
+            if !seals.checksums.contains_key(at) {
+                outdated.push(copy_path(dir, *at));
+            } else if snapshots.insert(*at) {
+                names.insert(segment_file(Path::new(""), *at, SNAPSHOT).display().to_string());
+            }
+        }
         let is_one_segment =
             segments.last() == Some(&Offset::ZERO) && names.iter().any(|name| name.starts_with(SEAL));
-        for at in snapshots.iter().filter(|at| !seals.checksums.contains_key(at)) {
+        for at in snapshots.iter().filter(|at| !seals.checksums.contains_key(at) && !copies.contains(at)) {
             if is_one_segment
                 || seals
                     .checksums
@@ -76,15 +91,24 @@ impl SnapshotSeals {
         Ok(Self { are_lost, ..seals })
     }
 
-    /// The snapshot of an offset; `None` if it is missing, damaged or not the sealed one.
+    /// The snapshot of an offset; `None` if it is missing, damaged or not the sealed one, and its copy cannot replace it.
     pub(crate) fn read<D: Disk>(
         &self,
         disk: &D,
         dir: &Path,
         at: Offset,
     ) -> Option<Vec<ProducerSnapshotEntry>> {
-        snapshot::read(disk, &segment_file(dir, at, SNAPSHOT))
-            .filter(|entries| self.checksums.get(&at).is_none_or(|crc| *crc == snapshot::checksum(entries)))
+        let original = segment_file(dir, at, SNAPSHOT);
+        let Some(crc) = self.checksums.get(&at) else { return snapshot::read(disk, &original) };
+        let read =
+            |path: &Path| snapshot::read(disk, path).filter(|entries| snapshot::checksum(entries) == *crc);
+        read(&original).or_else(|| {
+            let entries = read(&copy_path(dir, at))?;
+            tracing::warn!(path = %original.display(), "a damaged or missing producer snapshot is replaced by its copy");
+            // The next read tries again.
+            let _ = snapshot::write(disk, &original, &entries);
+            Some(entries)
+        })
     }
 }
 
@@ -118,7 +142,27 @@ impl<D: Disk> PartitionLog<D> {
         let crc = snapshot::checksum(entries);
         self.seals.snapshots.checksums.insert(at, crc);
         self.dir_changes += 1;
+        if self.segments().next() > Some(Offset::ZERO) {
+            self.write_copy(at, entries);
+        }
         create_if_possible(&self.disk, &path(&self.dir, at, crc))
+    }
+
+    /// Gives a sealed snapshot its copy, if it lacks an intact one.
+    pub(crate) fn copy_snapshot(&self, at: Offset) {
+        if self.seals.snapshots.checksums.contains_key(&at)
+            && let Some(entries) = self.read_snapshot(at)
+            && snapshot::read(&self.disk, &copy_path(&self.dir, at)).as_ref() != Some(&entries)
+        {
+            self.write_copy(at, &entries);
+        }
+    }
+
+    fn write_copy(&self, at: Offset, entries: &[ProducerSnapshotEntry]) {
+        if !entries.is_empty() {
+            // It must hold up neither an append nor retention on a full disk. A scrub makes up for it.
+            let _ = snapshot::write_unsynced(&self.disk, &copy_path(&self.dir, at), entries);
+        }
     }
 
     /// To be called before a snapshot is written: after a crash, the seal of the one that it replaces must not contradict it.
@@ -137,6 +181,7 @@ impl<D: Disk> PartitionLog<D> {
     pub(crate) fn unseal_snapshot(&mut self, at: Offset) -> Result<(), StorageError> {
         if let Some(crc) = self.seals.snapshots.checksums.get(&at) {
             remove(&self.disk, &path(&self.dir, at, *crc))?;
+            remove(&self.disk, &copy_path(&self.dir, at))?;
             self.seals.snapshots.checksums.remove(&at);
         }
         Ok(())
@@ -145,6 +190,10 @@ impl<D: Disk> PartitionLog<D> {
 
 fn path(dir: &Path, at: Offset, crc: u32) -> PathBuf {
     dir.join(format!("{SEAL}snapshot-{at}-{crc:08x}"))
+}
+
+fn copy_path(dir: &Path, at: Offset) -> PathBuf {
+    dir.join(format!("{COPY}{at}"))
 }
 
 fn parse(name: &str) -> Option<(Offset, u32)> {

@@ -1,23 +1,18 @@
 //! Producers whose last batches lie before the log's start. A replica that copies the log cannot learn of them from it, so its leader
 //! tells it. Otherwise it would store their retries again once it leads.
 
-use std::cmp::Reverse;
-
 use semel_model::{Offset, Timestamp};
 use semel_record::ProducerSnapshotEntry;
 
 use super::{KnownBatch, Producer, ProducerTable};
 
-/// They take less than 1 MiB.
-const BATCHES_MAX: usize = 20_000;
-
 impl ProducerTable {
-    /// A row for each batch below `end` of the producers that have one below `start`, newest first.
+    /// A row for each batch below `end` of the producers that have one below `start`, each one's newest first.
     pub(crate) fn with_deleted_batches(&self, start: Offset, end: Offset) -> Vec<ProducerSnapshotEntry> {
         let mut rows = Vec::new();
         for (id, producer) in &self.producers {
             if producer.window.iter().any(|batch| batch.last_offset < start) {
-                let copied = producer.window.iter().filter(|batch| batch.last_offset < end);
+                let copied = producer.window.iter().rev().filter(|batch| batch.last_offset < end);
                 rows.extend(copied.map(|batch| ProducerSnapshotEntry {
                     last_sequence: batch.last_sequence,
                     last_offset: batch.last_offset,
@@ -27,8 +22,6 @@ impl ProducerTable {
                 }));
             }
         }
-        rows.sort_unstable_by_key(|row| Reverse(row.last_offset));
-        rows.truncate(BATCHES_MAX);
         rows
     }
 
