@@ -28,6 +28,8 @@ fn deleted_batches() -> Result<(Cluster, Vec<Vec<u8>>)> {
     }
     let in_next_segment = Batch::of(clock::unix_ms(), &[(None, Some(b"later"))]).encode();
     ensure!(conn.produce("t", 0, &in_next_segment)?.code == code::NONE);
+    // The deletion must not rely on it.
+    fs::write(cluster.path("b1/t-0/00000000000000000003.snapshot"), "damaged")?;
     semel(&cluster, "topic delete-records t -p 0 --before 3")?;
     wait::until("the segment is deleted", LIMIT, || {
         let is_gone = |broker| !cluster.path(broker).join("t-0/00000000000000000000.log").exists();

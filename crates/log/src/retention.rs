@@ -182,7 +182,7 @@ impl<D: Disk> PartitionLog<D> {
         // The start moves first: if a crash comes between, it says no more than what is there.
         if let Some(last) = expired.segments.last() {
             self.sync_snapshots()?;
-            self.copy_snapshot(self.segment_end(*last));
+            self.preserve_producers(self.segment_end(*last), producers)?;
             self.seal_first(self.segment_end(*last))?;
             self.move_start(self.segment_end(*last));
         }

@@ -330,9 +330,7 @@ impl<D: Disk> PartitionLog<D> {
             tracing::warn!(log = %self.dir.display(), "replacing a damaged snapshot of the producers' table");
             self.snapshot_producers(&producers())?;
         }
-        if let Some(latest) = self.snapshots.last().filter(|_| self.segments().next() > Some(Offset::ZERO)) {
-            self.copy_snapshot(*latest);
-        }
+        self.repair_snapshot_copy();
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use crate::{
     error::{Doing, StorageError},
     head_seal::create_if_possible,
     names::{LOG, SEAL, SNAPSHOT, parse_segment_file, segment_file},
-    partition::PartitionLog,
+    partition::{PartitionLog, ProducersNow},
     seal::remove,
     snapshot,
 };
@@ -148,8 +148,33 @@ impl<D: Disk> PartitionLog<D> {
         create_if_possible(&self.disk, &path(&self.dir, at, crc))
     }
 
+    /// To be called before the segments below `start` go: the snapshot there is then all that tells of their producers.
+    pub(crate) fn preserve_producers(
+        &mut self,
+        start: Offset,
+        producers: ProducersNow<'_>,
+    ) -> Result<(), StorageError> {
+        if self.seals.is_enabled && self.read_snapshot(start).is_none() {
+            // The others are replayed from their later batches.
+            let mut entries = producers();
+            entries.retain(|entry| entry.last_offset < start && entry.current_txn_first_offset < Some(start));
+            match self.write_snapshot(start, &entries) {
+                Err(error) if error.is_disk_full() => {}
+                written => written?,
+            }
+        }
+        self.copy_snapshot(start);
+        Ok(())
+    }
+
+    pub(crate) fn repair_snapshot_copy(&self) {
+        if let Some(latest) = self.snapshots.last().filter(|_| self.segments().next() > Some(Offset::ZERO)) {
+            self.copy_snapshot(*latest);
+        }
+    }
+
     /// Gives a sealed snapshot its copy, if it lacks an intact one.
-    pub(crate) fn copy_snapshot(&self, at: Offset) {
+    fn copy_snapshot(&self, at: Offset) {
         if self.seals.snapshots.checksums.contains_key(&at)
             && let Some(entries) = self.read_snapshot(at)
             && snapshot::read(&self.disk, &copy_path(&self.dir, at)).as_ref() != Some(&entries)
@@ -160,7 +185,7 @@ impl<D: Disk> PartitionLog<D> {
 
     fn write_copy(&self, at: Offset, entries: &[ProducerSnapshotEntry]) {
         if !entries.is_empty() {
-            // It must hold up neither an append nor retention on a full disk. A scrub makes up for it.
+            // It must hold up neither an append nor retention on a full disk. A start or a scrub makes up for it.
             let _ = snapshot::write_unsynced(&self.disk, &copy_path(&self.dir, at), entries);
         }
     }

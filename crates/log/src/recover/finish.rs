@@ -392,6 +392,7 @@ impl<D: Disk> Opening<D> {
             self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         }
         log.remove_stray_snapshots();
+        log.repair_snapshot_copy();
         let cut_end = log.epochs.truncate_from_end(end);
         let cut_start = log.epochs.truncate_from_start(start);
         if cut_end || cut_start || log.epochs_dirty {
