@@ -25,7 +25,7 @@
 //!     leader-epoch-checkpoint  which leadership wrote from where                     epochs
 //!     partition.metadata       the topic's id                                        log_dir
 //!     semel-seal-*             empty: the names vouch for a segment, or the epochs   seal
-//!     semel-producers-<offset> a copy of that snapshot, once segments are deleted    snapshot_seal
+//!     semel-producers-<offset> a copy of that snapshot, once batches are removed     snapshot_seal
 //!     semel-corrupt-ranges     offsets that are damaged; only if there are any       partition
 //!     semel-truncated          how far below old recovery points it was cut on purpose   truncate
 //!     semel-set-aside          its start and recovery point when it was last set aside   aside

@@ -2,7 +2,7 @@
 //!
 //! A snapshot does not name its partition. Another log's would hide this one's producers and open transactions.
 //!
-//! Once segments are deleted, a snapshot can no longer be built from the log. So it then gets a copy, `semel-producers-<offset>`.
+//! Once segments are deleted or compacted, a snapshot can no longer be built from the log. So it then gets a copy, `semel-producers-<offset>`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -142,7 +142,7 @@ impl<D: Disk> PartitionLog<D> {
         let crc = snapshot::checksum(entries);
         self.seals.snapshots.checksums.insert(at, crc);
         self.dir_changes += 1;
-        if self.segments().next() > Some(Offset::ZERO) {
+        if self.may_lack_batches() {
             self.write_copy(at, entries);
         }
         create_if_possible(&self.disk, &path(&self.dir, at, crc))
@@ -168,7 +168,7 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     pub(crate) fn repair_snapshot_copy(&self) {
-        if let Some(latest) = self.snapshots.last().filter(|_| self.segments().next() > Some(Offset::ZERO)) {
+        if let Some(latest) = self.snapshots.last().filter(|_| self.may_lack_batches()) {
             self.copy_snapshot(*latest);
         }
     }
@@ -184,10 +184,14 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn write_copy(&self, at: Offset, entries: &[ProducerSnapshotEntry]) {
-        if !entries.is_empty() {
-            // It must hold up neither an append nor retention on a full disk. A start or a scrub makes up for it.
-            let _ = snapshot::write_unsynced(&self.disk, &copy_path(&self.dir, at), entries);
-        }
+        // It must hold up neither an append nor retention on a full disk. A start or a scrub makes up for it.
+        let _ = snapshot::write_unsynced(&self.disk, &copy_path(&self.dir, at), entries);
+    }
+
+    /// Compaction counts too: an earlier snapshot may have an open transaction whose marker it has removed.
+    fn may_lack_batches(&self) -> bool {
+        self.segments().next() > Some(Offset::ZERO)
+            || self.config.cleanup_policy.compact && !self.closed.is_empty()
     }
 
     /// To be called before a snapshot is written: after a crash, the seal of the one that it replaces must not contradict it.

@@ -54,6 +54,7 @@ impl<D: Disk> PartitionLog<D> {
         let ends = groups.iter().map(|group| self.segment_end(group.last_base_offset));
         self.keys_before_removal(ends.max().unwrap_or(Offset::ZERO))?;
         self.sync_snapshots()?;
+        self.repair_snapshot_copy();
         self.leave_journal()?;
         if self.durable.place.is_some_and(|(segment, _)| segment != self.active.base_offset) {
             self.durable.place = None;

@@ -410,6 +410,15 @@ fn another_logs_snapshot_is_not_used_in_place_of_one_or_beside_them() {
 }
 
 #[test]
+fn a_compacted_log_does_not_fall_back_to_an_earlier_snapshot() {
+    let (disk, mut log, _) = history(true, Moment::Running);
+    log.close(&[]).unwrap();
+    let end = log.log_end_offset();
+    disk.remove_file(&path(end.get(), "snapshot")).unwrap();
+    assert_eq!(open(&disk, config(true), clean(end)).0.producers().offset, end);
+}
+
+#[test]
 fn seals_that_are_all_older_cost_no_segment() {
     let (disk, log, model) = history(false, Moment::CleanStop);
     let seals = |files: Files| {
