@@ -99,7 +99,11 @@ const TOUR: &[(&str, &str)] = &[
     ("txn list", ""),
     ("txn describe open", ""),
     ("txn find-hanging --open-for 0", ""),
+    ("explain txn open", ""),
+    ("explain group classic", ""),
     ("txn abort open", ""),
+    ("user set clerk", "a long password\n"),
+    ("user delete clerk", ""),
     ("user list", ""),
     ("produce dead --json", DEAD_LETTER),
     ("dlq list dead", ""),
@@ -142,6 +146,7 @@ const TOUR_OF_ACLS: &[&str] = &[
     "acl grant shop --producer --topic orders",
     "acl list",
     "acl explain alice read --topic orders",
+    "acl explain bob write --topic orders",
     "acl remove alice read --topic orders",
 ];
 

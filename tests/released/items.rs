@@ -119,7 +119,7 @@ fn names(item: &Item) -> Vec<String> {
         Item::Use(item) if is_public(&item.vis) => return imported(&item.tree),
         Item::Const(item) => (&item.vis, &item.ident),
         Item::Enum(item) => (&item.vis, &item.ident),
-        Item::Fn(item) => (&item.vis, &item.sig.ident),
+        Item::Fn(item) if !item.attrs.iter().any(is_for_tests) => (&item.vis, &item.sig.ident),
         Item::Mod(item) => (&item.vis, &item.ident),
         Item::Static(item) => (&item.vis, &item.ident),
         Item::Struct(item) => (&item.vis, &item.ident),
@@ -157,10 +157,12 @@ fn members(item: &Item) -> Option<(String, Vec<String>)> {
             });
             (&item.ident, members.collect())
         }
-        Item::Impl(item) => {
+        Item::Impl(item) if !item.attrs.iter().any(is_for_tests) => {
             let Type::Path(owner) = &*item.self_ty else { return None };
             let members = item.items.iter().filter_map(|member| match member {
-                ImplItem::Fn(one) if is_public(&one.vis) => Some(format!("{}()", one.sig.ident)),
+                ImplItem::Fn(one) if is_public(&one.vis) && !one.attrs.iter().any(is_for_tests) => {
+                    Some(format!("{}()", one.sig.ident))
+                }
                 ImplItem::Const(one) if is_public(&one.vis) => Some(one.ident.to_string()),
                 _ => None,
             });

@@ -84,6 +84,25 @@ fn configuration_files_still_start_a_cluster() -> Result<()> {
     Ok(())
 }
 
+/// `in-force.txt` has the values that the release took from the file.
+#[test]
+fn server_properties_still_mean_the_same() -> Result<()> {
+    let config = released("../831b725/config");
+    let mut today = BTreeSet::new();
+    for role in ["controller", "broker", "transaction-coordinator", "group-coordinator"] {
+        let mut command = Programs::default().command(&format!("semel-{role}"))?;
+        command.args(["--check-config", "--config"]).arg(config.join("server.properties"));
+        let printed = tools::run(command, None, LIMIT)?.ok()?;
+        today.extend(
+            printed.lines().filter_map(|line| Some(format!("{role}: {}", line.split_once('#')?.0.trim()))),
+        );
+    }
+    for line in fs::read_to_string(config.join("in-force.txt"))?.lines() {
+        ensure!(today.contains(line), "released, and gone or changed: {line}");
+    }
+    Ok(())
+}
+
 fn write_certificates(dir: &Path) -> Result<()> {
     let own = rcgen::generate_simple_self_signed(["semel.test".to_owned(), "127.0.0.1".to_owned()])?;
     fs::write(dir.join("tls.key"), own.signing_key.serialize_pem())?;

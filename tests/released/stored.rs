@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use semel_tests::programs::Programs;
 use semel_tests::site::{Shape, Site};
 use semel_tests::tools::{self, kcat};
-use semel_tests::{clock, node};
+use semel_tests::{clock, node, wait};
 
 use crate::tables::Tables;
 use crate::{LIMIT, contents, released, report};
@@ -50,9 +50,14 @@ fn a_cluster_that_was_killed_and_postgresql_tables() -> Result<()> {
     open(&released(""), ARCHIVES[3])
 }
 
+/// As after a power cut, the records of one partition are only in the journal.
 #[test]
 fn a_killed_node_of_the_second_release() -> Result<()> {
-    open(&released("../831b725"), ARCHIVES[1])
+    open_prepared(&released("../831b725"), ARCHIVES[1], |dir| {
+        fs::write(dir.join("data/log/payments-0/00000000000000000000.log"), "")?;
+        let checkpoint = dir.join("data/log/recovery-point-offset-checkpoint");
+        Ok(fs::write(&checkpoint, fs::read_to_string(&checkpoint)?.replace("payments 0 7", "payments 0 0"))?)
+    })
 }
 
 #[test]
@@ -138,7 +143,15 @@ fn write(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     tools::run(tar, None, LIMIT)?.ok().map(drop)
 }
 
-fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
+fn open(folder: &Path, archive: (&str, Shape)) -> Result<()> {
+    open_prepared(folder, archive, |_| Ok(()))
+}
+
+fn open_prepared(
+    folder: &Path,
+    (name, shape): (&str, Shape),
+    prepare: fn(&Path) -> Result<()>,
+) -> Result<()> {
     let text = fs::read_to_string(folder.join(format!("{name}.txt")))?;
     let (written, report) =
         text.strip_prefix(WRITTEN).and_then(|rest| rest.split_once('\n')).context("a report")?;
@@ -152,6 +165,7 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
                 .concat();
         let mut site = Site::planned(shape, programs.clone(), settings)?;
         unpack(&folder.join(format!("{name}.tar.gz")), &site)?;
+        prepare(&site.dir())?;
         site.start()?;
         anyhow::Ok(site)
     };
@@ -168,6 +182,7 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
         contents::recall(&site)?;
     }
     Tables::open(shape, &site.dir())?.resume(&site)?;
+    restore_deleted_topic(&site)?;
     site.stop()?;
 
     let site = unpacked(&[("sasl.enabled.mechanisms", "SCRAM-SHA-512")])?;
@@ -179,6 +194,23 @@ fn open(folder: &Path, (name, shape): (&str, Shape)) -> Result<()> {
     ]);
     let listed = tools::run(login, None, LIMIT)?.ok().context("logging in with the stored password")?;
     ensure!(listed.contains("topic \"orders\""), "{listed}");
+    Ok(())
+}
+
+/// Where a single node has kept a deleted topic, a restore takes that directory back.
+fn restore_deleted_topic(site: &Site) -> Result<()> {
+    let is_trashed = || {
+        let mut entries = fs::read_dir(site.dir().join("data/log")).into_iter().flatten().flatten();
+        entries.any(|entry| entry.file_name().to_string_lossy().ends_with("-trashed"))
+    };
+    if is_trashed() {
+        site.semel("topic restore gone")?;
+        wait::until(
+            "the deleted topic's directory is restored",
+            LIMIT,
+            || Ok((!is_trashed()).then_some(())),
+        )?;
+    }
     Ok(())
 }
 
