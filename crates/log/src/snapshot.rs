@@ -15,6 +15,7 @@ use semel_record::ProducerSnapshotEntry;
 use crate::{
     error::{Doing, StorageError},
     names::{SNAPSHOT, segment_file},
+    snapshot_seal::copy_path,
 };
 
 const VERSION: i16 = 1;
@@ -105,9 +106,9 @@ pub(crate) fn write_unsynced<D: Disk>(
     written.inspect_err(|_| drop(disk.remove_file(path))).doing("write producer snapshot", path)
 }
 
-/// Syncs the snapshots of these offsets that are still there, but not their names.
+/// Syncs the snapshots of these offsets that are still there and their copies, but not their names.
 pub(crate) fn sync<D: Disk>(disk: &D, dir: &Path, offsets: &[Offset]) -> Result<(), StorageError> {
-    for path in offsets.iter().map(|offset| segment_file(dir, *offset, SNAPSHOT)) {
+    for path in offsets.iter().flat_map(|at| [segment_file(dir, *at, SNAPSHOT), copy_path(dir, *at)]) {
         match disk.open(&path, Open::Write) {
             Err(cause) if cause.kind() == std::io::ErrorKind::NotFound => {}
             opened => opened.and_then(|file| file.sync_data()).doing("sync", &path)?,

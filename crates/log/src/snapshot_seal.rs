@@ -184,8 +184,11 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     fn write_copy(&self, at: Offset, entries: &[ProducerSnapshotEntry]) {
+        // That of a roll is synced together with its snapshot.
+        let write =
+            if self.unsynced_snapshots.contains(&at) { snapshot::write_unsynced } else { snapshot::write };
         // It must hold up neither an append nor retention on a full disk. A start or a scrub makes up for it.
-        let _ = snapshot::write_unsynced(&self.disk, &copy_path(&self.dir, at), entries);
+        let _ = write(&self.disk, &copy_path(&self.dir, at), entries);
     }
 
     /// Compaction counts too: an earlier snapshot may have an open transaction whose marker it has removed.
@@ -221,7 +224,7 @@ fn path(dir: &Path, at: Offset, crc: u32) -> PathBuf {
     dir.join(format!("{SEAL}snapshot-{at}-{crc:08x}"))
 }
 
-fn copy_path(dir: &Path, at: Offset) -> PathBuf {
+pub(crate) fn copy_path(dir: &Path, at: Offset) -> PathBuf {
     dir.join(format!("{COPY}{at}"))
 }
 

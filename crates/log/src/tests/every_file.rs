@@ -413,6 +413,7 @@ fn another_logs_snapshot_is_not_used_in_place_of_one_or_beside_them() {
 fn a_compacted_log_does_not_fall_back_to_an_earlier_snapshot() {
     let (disk, mut log, _) = history(true, Moment::Running);
     log.close(&[]).unwrap();
+    disk.crash();
     let end = log.log_end_offset();
     disk.remove_file(&path(end.get(), "snapshot")).unwrap();
     assert_eq!(open(&disk, config(true), clean(end)).0.producers().offset, end);
