@@ -124,6 +124,9 @@ class Node:
     def send(self, number: signal.Signals) -> None:
         if self.process:
             self.process.send_signal(number)
+            if number == signal.SIGSTOP and self.process.returncode is None:
+                # Its threads change files until the last one has stopped.
+                os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def last_words(self) -> str:
         return " | ".join(self.log.read_text(errors="replace").splitlines()[-2:])
