@@ -97,3 +97,21 @@ fn the_only_replica_has_a_copy_of_its_only_snapshot() -> Result<()> {
     }
     cluster.stop()
 }
+
+#[test]
+fn a_snapshot_without_a_seal_gets_one_and_a_copy() -> Result<()> {
+    let (mut cluster, batches) = deleted_batches()?;
+    leave_alone(&cluster, 1)?;
+    for lost in [&["semel-seal-snapshot-", "semel-producers-"][..], &[".snapshot"]] {
+        cluster.kill_broker(0)?;
+        for file in fs::read_dir(cluster.path("b1/t-0"))? {
+            let file = file?;
+            if lost.iter().any(|kind| file.file_name().to_string_lossy().contains(kind)) {
+                fs::remove_file(file.path())?;
+            }
+        }
+        cluster.start_broker(0)?;
+        assert_eq!(offset_of_retry(&cluster, &batches[2])?, 2);
+    }
+    cluster.stop()
+}

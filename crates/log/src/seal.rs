@@ -241,7 +241,9 @@ impl<D: Disk> PartitionLog<D> {
     /// Has the log seal its files from now on, also after later starts: for a cluster that no earlier release can join any more.
     #[doc(hidden)]
     pub fn enable_seals(&mut self) {
-        self.seals.is_enabled = true;
+        if !std::mem::replace(&mut self.seals.is_enabled, true) {
+            self.repair_snapshot_copy();
+        }
         let first_base = self.segments().next().max(self.seals.first_base).unwrap_or(Offset::ZERO);
         // The next checkpoint names the start too.
         let _ = self.seal_first(first_base);

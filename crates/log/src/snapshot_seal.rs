@@ -167,14 +167,23 @@ impl<D: Disk> PartitionLog<D> {
         Ok(())
     }
 
-    pub(crate) fn repair_snapshot_copy(&self) {
-        if let Some(latest) = self.snapshots.last().filter(|_| self.may_lack_batches()) {
-            self.copy_snapshot(*latest);
+    pub(crate) fn repair_snapshot_copy(&mut self) {
+        if let Some(&latest) = self.snapshots.last().filter(|_| self.may_lack_batches()) {
+            self.copy_snapshot(latest);
         }
     }
 
-    /// Gives a sealed snapshot its copy, if it lacks an intact one.
-    fn copy_snapshot(&self, at: Offset) {
+    /// Gives a snapshot its seal and its copy, if it lacks intact ones.
+    fn copy_snapshot(&mut self, at: Offset) {
+        // Later ones first: a start distrusts a snapshot without a seal that follows a sealed one.
+        let is_unsealed =
+            |at: &Offset| self.seals.is_enabled && !self.seals.snapshots.checksums.contains_key(at);
+        for at in self.snapshots.range(at..).rev().copied().filter(is_unsealed).collect::<Vec<_>>() {
+            if let Some(entries) = self.read_snapshot(at) {
+                // The next start tries again.
+                let _ = self.seal_snapshot(at, &entries);
+            }
+        }
         if self.seals.snapshots.checksums.contains_key(&at)
             && let Some(entries) = self.read_snapshot(at)
             && snapshot::read(&self.disk, &copy_path(&self.dir, at)).as_ref() != Some(&entries)
