@@ -118,6 +118,8 @@ struct State {
     recent: verified::RecentAppends,
     holes: holes::KnownHoles,
     moved_keys: moved_keys::MovedKeys,
+    /// Whether a leader has told of producers that are in no snapshot yet.
+    has_unstored_producers: bool,
     /// When something was first seen that is not synced yet; for `flush.ms`.
     unflushed_from: Option<Timestamp>,
     /// The partition is no longer this broker's: its directory has another name or another owner by now, and nothing
@@ -175,6 +177,7 @@ impl Partition {
                 lowest_fetch: verified::LowestFetch::default(),
                 unflushed_from: None,
                 retired: false,
+                has_unstored_producers: false,
             }),
             clock,
         }

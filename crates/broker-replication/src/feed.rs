@@ -159,9 +159,12 @@ impl Feed {
             Some(last) => {
                 let partition = self.leader.partitions.by_id(id)?;
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
-                let core = feed::Flow::new(position.flow, &at).with_keys(keys_end(position));
+                let producers = partition.producers_for(self.follower, at.log_end_offset);
+                let core = feed::Flow::new(position.flow, &at)
+                    .with_keys(keys_end(position))
+                    .lacking_producers(position.lacks_producers && !producers.is_empty());
                 match partition.begin_flow_of(self.follower, at.leader_epoch, tip)? {
-                    FlowStart::Agrees => self.begin(id, core, &partition, position.take_max),
+                    FlowStart::Agrees => self.begin(id, core, &partition, position.take_max, producers),
                     FlowStart::Diverges(end) => {
                         let end = Divergence {
                             leader_epoch: end.leader_epoch.get(),
@@ -182,6 +185,9 @@ impl Feed {
                     if flow.take_max != position.take_max {
                         flow.take_max = position.take_max;
                         flow.subscription.tell();
+                    }
+                    if !position.lacks_producers {
+                        flow.core = flow.core.lacking_producers(false);
                     }
                     (flow.partition.clone(), flow.core)
                 }
@@ -206,7 +212,14 @@ impl Feed {
         Ok(())
     }
 
-    fn begin(&self, id: TopicPartition, core: feed::Flow, partition: &Arc<Partition>, take_max: Option<u64>) {
+    fn begin(
+        &self,
+        id: TopicPartition,
+        core: feed::Flow,
+        partition: &Arc<Partition>,
+        take_max: Option<u64>,
+        producers: Bytes,
+    ) {
         self.drop_flow(id);
         let subscription = self.inbox.subscribe(id);
         partition.subscribe(&subscription);
@@ -217,7 +230,7 @@ impl Feed {
             sent: 0,
             take_max,
             export: None,
-            producers: partition.producers_for(self.follower, core.next_offset),
+            producers,
         };
         self.flows.lock().insert(id, flow);
         subscription.tell();

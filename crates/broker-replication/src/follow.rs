@@ -105,6 +105,8 @@ struct Following {
     subscription: Arc<Subscription>,
     /// What the leader may send in this flow.
     allowance: Allowance,
+    /// The last flow whose producers of deleted batches are stored.
+    has_producers_of: Option<u64>,
 }
 
 /// The snapshots of idempotency keys that arrive through one stream, by partition and flow.
@@ -213,8 +215,12 @@ impl Fetcher {
                 subscription
             }
         };
-        let following =
-            Following { partition: Arc::downgrade(partition), subscription, allowance: Allowance::default() };
+        let following = Following {
+            partition: Arc::downgrade(partition),
+            subscription,
+            allowance: Allowance::default(),
+            has_producers_of: None,
+        };
         followed.core.insert(id, leader_epoch, following, self.started.elapsed());
         drop(followed);
         self.inbox.nudge();
@@ -310,8 +316,7 @@ impl Fetcher {
             let positions = tokio::select! {
                 message = parts.message() => {
                     let Some(message) = message? else { return Err(Status::unavailable("closed by the leader")) };
-                    self.take_all(message.parts, &mut imports).await;
-                    continue;
+                    self.take_all(message.parts, &mut imports).await
                 }
                 news = self.inbox.news() => self.positions(&news),
                 _ = reminders.tick() => {
@@ -422,24 +427,57 @@ impl Fetcher {
         told.into_iter().filter_map(progress).collect()
     }
 
-    /// Batches come first: producers may wait for them, and keys wait for the disk.
-    async fn take_all(self: &Arc<Self>, mut parts: Vec<ReplicaPart>, imports: &mut Imports) {
+    /// Batches come first: producers may wait for them, and keys wait for the disk. Returns the positions that the leader waits for.
+    async fn take_all(
+        self: &Arc<Self>,
+        mut parts: Vec<ReplicaPart>,
+        imports: &mut Imports,
+    ) -> Vec<ReplicaPosition> {
         let chunks: Vec<_> = parts.extract_if(.., |part| !part.keys.is_empty()).collect();
-        {
+        let positions = {
             let _wakeups = DeferredWakeups::begin();
-            parts.into_iter().for_each(|part| self.take(part, imports));
-        }
+            let take = |part: ReplicaPart| {
+                let position = self.take_producers(&part);
+                self.take(part, imports);
+                position
+            };
+            parts.into_iter().filter_map(take).collect()
+        };
         for part in chunks {
             self.take_keys(part, imports).await;
         }
+        positions
+    }
+
+    /// Confirms the producers of deleted batches if they are stored already. Otherwise it stores them, which ends the flow.
+    fn take_producers(self: &Arc<Self>, part: &ReplicaPart) -> Option<ReplicaPosition> {
+        if part.producers.is_empty() {
+            return None;
+        }
+        let id = partition_of(part)?;
+        let (partition, leader_epoch) = {
+            let mut followed = self.followed.lock();
+            let known = followed.core.in_flow(id, part.flow)?;
+            (known.handle.partition.upgrade()?, known.leader_epoch())
+        };
+        if partition.is_outdated_by(&part.batches) {
+            return None;
+        }
+        match partition.learn_producers(leader_epoch, &part.producers, self.common.clock.now()) {
+            Ok(false) => {}
+            Ok(true) => self.change(partition, move |partition| partition.store_producers(leader_epoch)),
+            Err(failure) => self.failed(id, &partition, &failure),
+        }
+        let core = &mut self.followed.lock().core;
+        let known = core.in_flow(id, part.flow)?;
+        known.handle.has_producers_of = Some(part.flow);
+        let report = known.progress(known.handle.offsets())?;
+        Some(position(core, id, report))
     }
 
     /// Counts a part against its flow's allowance. Gives its replica and the leadership that it follows; `None` if the flow is over.
     fn arrived(&self, part: &ReplicaPart) -> Option<(Arc<Partition>, LeaderEpoch)> {
-        let id = TopicPartition {
-            topic: topic_id(&part.topic_id).ok()?,
-            partition: PartitionIndex(part.partition),
-        };
+        let id = partition_of(part)?;
         let mut followed = self.followed.lock();
         let known = followed.core.in_flow(id, part.flow)?;
         match known.handle.allowance.take((part.batches.len() + part.keys.len()) as u64) {
@@ -475,9 +513,6 @@ impl Fetcher {
         match part.end {
             None if partition.is_outdated_by(&part.batches) => {
                 self.change(partition, move |partition| partition.copy_again(leader_epoch, now));
-            }
-            None if partition.learn_producers(leader_epoch, &part.producers, now) => {
-                self.change(partition, move |partition| partition.store_producers(leader_epoch));
             }
             None => {
                 let leader = LeaderOffsets {
@@ -547,6 +582,10 @@ impl Following {
     }
 }
 
+fn partition_of(part: &ReplicaPart) -> Option<TopicPartition> {
+    Some(TopicPartition { topic: topic_id(&part.topic_id).ok()?, partition: PartitionIndex(part.partition) })
+}
+
 /// Encodes a report, with what the partition's throttle allows.
 fn position(core: &ReplicaFetcher<Following>, id: TopicPartition, report: Report) -> ReplicaPosition {
     let named = ReplicaPosition {
@@ -564,6 +603,7 @@ fn position(core: &ReplicaFetcher<Following>, id: TopicPartition, report: Report
         flushed_end: at.flushed_end.get(),
         last_epoch: matches!(report, Report::Begin(..)).then_some(at.tip.leader_epoch.get()),
         take_max: core.get(id).and_then(|followed| followed.handle.allowance.max()),
+        lacks_producers: core.get(id).is_none_or(|followed| followed.handle.has_producers_of != Some(flow)),
         durable_log_start_offset: Some(at.durable_log_start.get()),
         keys_end: match at.keys_end {
             KeysEnd::Off => None,

@@ -30,6 +30,8 @@ pub struct Flow {
     sent_offsets: Option<LeaderOffsets>,
     /// As the follower told it when the flow began.
     keys_end: KeysEnd,
+    /// Whether the follower has yet to store the producers of deleted batches.
+    lacks_producers: bool,
 }
 
 /// When a follower is sent a message about a partition.
@@ -53,6 +55,7 @@ impl Flow {
             next_offset: position.log_end_offset,
             sent_offsets: None,
             keys_end: KeysEnd::Off,
+            lacks_producers: false,
         }
     }
 
@@ -60,6 +63,13 @@ impl Flow {
     #[must_use]
     pub const fn with_keys(self, keys_end: KeysEnd) -> Self {
         Self { keys_end, ..self }
+    }
+
+    /// The same flow to a follower that may have to store the [producers of deleted batches](Replica::producers_for) first.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn lacking_producers(self, lacks_producers: bool) -> Self {
+        Self { lacks_producers, ..self }
     }
 
     /// Whether the follower gets a snapshot of the leader's idempotency keys, which ends the flow, in place of the next batches.
@@ -87,11 +97,13 @@ impl Flow {
         matches!((self.keys_end, removed_below), (KeysEnd::Off, Some(_)))
     }
 
-    /// What counts of the follower's position. One that lacks keys counts as having nothing, so that it is not elected: it would store
-    /// duplicates.
+    /// What counts of the follower's position. One that lacks keys or producers counts as having nothing, so that it is not elected: it
+    /// would store duplicates.
     #[must_use]
     pub fn counted(&self, position: FollowerPosition) -> FollowerPosition {
-        if self.keys_end == KeysEnd::Missing && !Regression::InSyncWithoutKeys.is_planted() {
+        if self.lacks_producers
+            || self.keys_end == KeysEnd::Missing && !Regression::InSyncWithoutKeys.is_planted()
+        {
             FollowerPosition { log_end_offset: Offset::ZERO, flushed_end: Offset::ZERO, ..position }
         } else {
             position
@@ -213,7 +225,8 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_that_lacks_keys_counts_as_empty() {
+    fn a_follower_that_lacks_keys_or_producers_counts_as_empty() {
+        assert_eq!(Flow::new(1, &at(4)).lacking_producers(true).counted(at(4)), at(0));
         let counted = |keys_end| Flow::new(1, &at(4)).with_keys(keys_end).counted(at(4));
         assert_eq!(
             [KeysEnd::Off, KeysEnd::At(Offset(4)), KeysEnd::Missing].map(counted),

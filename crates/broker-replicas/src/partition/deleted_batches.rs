@@ -1,6 +1,7 @@
 //! What a leader tells a follower of the producers whose batches were deleted.
 
 use bytes::Bytes;
+use semel_kafka_wire::ErrorCode;
 use semel_log::{decode_snapshot, encode_snapshot};
 use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
 
@@ -16,9 +17,19 @@ impl Partition {
     }
 
     /// A follower takes them in; whether it has to [store](Self::store_producers) them.
-    pub fn learn_producers(&self, leader_epoch: LeaderEpoch, rows: &[u8], now: Timestamp) -> bool {
-        decode_snapshot(rows)
-            .is_ok_and(|rows| self.lock().store.replica.learn_producers(leader_epoch, &rows, now))
+    pub fn learn_producers(
+        &self,
+        leader_epoch: LeaderEpoch,
+        rows: &[u8],
+        now: Timestamp,
+    ) -> Result<bool, Failure> {
+        let rows = decode_snapshot(rows).map_err(|error| {
+            Failure::new(ErrorCode::CorruptMessage, format!("the leader's producers cannot be read: {error}"))
+        })?;
+        let mut state = self.lock();
+        self.check_follows(&state.store.replica, leader_epoch)?;
+        state.has_unstored_producers |= state.store.replica.learn_producers(leader_epoch, &rows, now);
+        Ok(state.has_unstored_producers)
     }
 
     /// Writes a snapshot of a follower's producers. Blocks.
@@ -27,6 +38,7 @@ impl Partition {
         let store = &mut state.store;
         self.check_follows(&store.replica, leader_epoch)?;
         let stored = store.log.snapshot_producers(&store.replica.snapshot_producers());
+        state.has_unstored_producers &= stored.is_err();
         drop(state);
         stored.map_err(|cause| self.read_failed(&cause.into()))
     }
