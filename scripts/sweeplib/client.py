@@ -12,6 +12,8 @@ from .model import Finding, Model, Record
 GROUPS, WRITERS = ("group-0", "group-1"), ("writer-0", "writer-1")
 # What a finding is about, if not about one partition.
 TRANSACTIONS, OFFSETS, METADATA = "transactions", "offsets", "metadata"
+# Beyond every log's end: an offset that only dropped duplicates follow is fetched as that end.
+FIRST_GROUP_OFFSET = 1_000_000
 SINGLES_TRANSACTIONS = "transactions with one replica"
 VALUE_BYTES = 150
 # A setting without an effect here, which is changed to write to the metadata.
@@ -136,7 +138,7 @@ class Client:
             acknowledged = self.send(writer, records.items())
             if len(acknowledged) < len(records) or end == "open":
                 return
-            offset = self.model.next_serial()
+            offset = FIRST_GROUP_OFFSET + self.model.next_serial()
             if position:
                 member = self.consumer(position[0])
                 group = member.consumer_group_metadata()
@@ -171,7 +173,7 @@ class Client:
             return None
 
     def commit(self, group: str, partition: str) -> None:
-        offset = self.model.next_serial()
+        offset = FIRST_GROUP_OFFSET + self.model.next_serial()
         self.model.offsets.setdefault((group, partition), {self.kafka.OFFSET_INVALID}).add(offset)
         # Not by the admin client, which can abort when a request to a coordinator times out.
         errors: list[Any] = []
