@@ -159,7 +159,8 @@ impl Feed {
             Some(last) => {
                 let partition = self.leader.partitions.by_id(id)?;
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
-                let producers = partition.producers_for(self.follower, at.log_end_offset);
+                let producers =
+                    partition.producers_for(self.follower, Offset(position.damaged_end), at.log_end_offset);
                 let core = feed::Flow::new(position.flow, &at)
                     .with_keys(keys_end(position))
                     .lacking_producers(position.lacks_producers && !producers.is_empty());

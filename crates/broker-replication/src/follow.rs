@@ -603,6 +603,11 @@ fn position(core: &ReplicaFetcher<Following>, id: TopicPartition, report: Report
         flushed_end: at.flushed_end.get(),
         last_epoch: matches!(report, Report::Begin(..)).then_some(at.tip.leader_epoch.get()),
         take_max: core.get(id).and_then(|followed| followed.handle.allowance.max()),
+        damaged_end: (core.get(id).filter(|_| matches!(report, Report::Begin(..))))
+            .and_then(|followed| {
+                followed.handle.partition.upgrade()?.damaged().iter().map(|range| range.end.get()).max()
+            })
+            .unwrap_or(0),
         lacks_producers: core.get(id).is_none_or(|followed| followed.handle.has_producers_of != Some(flow)),
         durable_log_start_offset: Some(at.durable_log_start.get()),
         keys_end: match at.keys_end {

@@ -83,10 +83,7 @@ impl SnapshotSeals {
         let are_lost =
             first_base > Offset::ZERO && !found.is_empty() && !snapshots.iter().rev().any(is_usable);
         if are_lost {
-            tracing::error!(
-                log = %dir.display(), below = %first_base,
-                "no producer snapshot is intact, so only another replica can recognise retries of deleted batches"
-            );
+            report_lost(dir, first_base);
         }
         Ok(Self { are_lost, ..seals })
     }
@@ -118,6 +115,15 @@ impl<D: Disk> PartitionLog<D> {
     #[must_use]
     pub const fn has_lost_producers(&self) -> bool {
         self.seals.snapshots.are_lost
+    }
+
+    /// At a start: batches below `end` cannot be read, and no record is lost with them. Their producers may be.
+    pub(crate) fn miss_deleted_batches(&mut self, end: Offset) {
+        let is_covered = || self.snapshots.range(end..).any(|at| self.read_snapshot(*at).is_some());
+        if end > Offset::ZERO && !self.has_lost_producers() && !is_covered() {
+            report_lost(&self.dir, end);
+            self.seals.snapshots.are_lost = true;
+        }
     }
 
     /// Ends [that](Self::has_lost_producers): no other replica has more to tell.
@@ -227,6 +233,13 @@ impl<D: Disk> PartitionLog<D> {
         }
         Ok(())
     }
+}
+
+fn report_lost(dir: &Path, below: Offset) {
+    tracing::error!(
+        log = %dir.display(), %below,
+        "no producer snapshot is intact, so only another replica can recognise retries of deleted batches"
+    );
 }
 
 fn path(dir: &Path, at: Offset, crc: u32) -> PathBuf {

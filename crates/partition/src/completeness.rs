@@ -13,7 +13,7 @@ pub struct Evidence {
     pub tip: Option<EpochEnd>,
     /// As it was last checkpointed.
     pub high_watermark: Offset,
-    /// Whether offsets that were on stable storage are gone from its end.
+    /// Whether offsets that were on stable storage are gone from its end, or what it knew of the producers of deleted batches.
     pub has_lost_end: bool,
     /// Whether its directory may be an older copy, or may have failed, by what the controllers know.
     pub is_doubted: bool,

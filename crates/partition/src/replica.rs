@@ -172,15 +172,20 @@ impl Replica {
         }
     }
 
-    /// What a leader tells a follower that begins at `log_end_offset` of the producers whose batches were deleted. One that is in sync
-    /// knows them.
+    /// What a leader tells a follower that begins at `log_end_offset` of the producers whose batches were deleted, or lie before the
+    /// end of its damage. One that is in sync knows them.
     #[doc(hidden)]
     #[must_use]
-    pub fn producers_for(&self, follower: BrokerId, log_end_offset: Offset) -> Vec<ProducerSnapshotEntry> {
+    pub fn producers_for(
+        &self,
+        follower: BrokerId,
+        damaged_end: Offset,
+        log_end_offset: Offset,
+    ) -> Vec<ProducerSnapshotEntry> {
         if self.isr().is_none_or(|isr| isr.contains(&follower)) {
             return Vec::new();
         }
-        self.producers.with_deleted_batches(self.log_start_offset, log_end_offset)
+        self.producers.with_deleted_batches(self.log_start_offset.max(damaged_end), log_end_offset)
     }
 
     /// A follower takes in [those](Self::producers_for) before any batch of that flow; whether a new snapshot is due.

@@ -275,6 +275,7 @@ impl ClosedLog {
             tip,
             high_watermark,
             has_lost_end: recovery.lost.is_some()
+                || log.has_lost_producers()
                 || is_outdated
                 || foreign.zip(tip).is_some_and(|(range, tip)| range.start < tip.end_offset),
             is_doubted: self.history.is_doubted,

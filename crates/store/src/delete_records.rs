@@ -50,6 +50,10 @@ impl<D: Disk> Store<D> {
         if offset < Offset::ZERO || offset > high_watermark {
             return Err(DeleteRecordsError::OffsetOutOfRange { offset, high_watermark });
         }
+        if self.log.corrupt_ranges().iter().any(|range| range.start < offset) {
+            // Otherwise a start after a crash meets the damage again, and reports the loss of its producers.
+            let _ = self.log.snapshot_producers(&self.replica.snapshot_producers());
+        }
         let deleted = self.log.delete_before(offset, high_watermark);
         self.replica.log_start_moved(self.log.log_start_offset());
         deleted?;

@@ -320,8 +320,6 @@ impl<D: Disk> Store<D> {
         high_watermark: Offset,
         log_start_offset: Offset,
     ) -> Result<Option<Offset>, FollowError> {
-        // The first message of a flow has brought them.
-        self.log.forget_lost_producers();
         let moved = self.replica.leader_high_watermark(high_watermark);
         // Not beyond what is known to be committed here: the rest goes when the high watermark has come.
         let start = log_start_offset.min(self.replica.high_watermark());

@@ -27,13 +27,24 @@ impl<D: Disk> Store<D> {
         self.replica.truncation_rules = TruncationRules::of(id, me, image);
         self.replica.truncation_rules.precedes_restore = self.precedes_restore(image);
         if state.leader.is_none() {
-            return Some(self.replica_log());
+            let mut log = self.replica_log();
+            if let Completeness::Incomplete { tip, .. } = &mut log.completeness {
+                // That it has every record must not get it elected in silence, where no other replica can be preferred.
+                tip.take_if(|_| state.replicas.len() == 1 && self.log.has_lost_producers());
+            }
+            return Some(log);
         }
         self.note_lost_markers(id, image);
         // A restart or a failure takes it out of the ISR of a partition that has a leader, so it has caught up or been elected since.
         let is_known = image.has_registration(me, broker_epoch) && !is_untold && !image.is_offline(id, me);
         if is_known && state.isr.contains(&me) && self.replica.leader_epoch() == state.leader_epoch {
             self.replica.completeness = Completeness::Complete;
+            // It knows all that is left to know. Without a snapshot the next start would find the same loss.
+            if self.log.has_lost_producers()
+                && self.log.snapshot_producers(&self.replica.snapshot_producers()).is_ok()
+            {
+                self.log.forget_lost_producers();
+            }
         }
         None
     }

@@ -11,8 +11,8 @@ use crate::failure::Failure;
 #[doc(hidden)]
 impl Partition {
     /// See [`semel_partition::Replica::producers_for`]. Empty if there are none.
-    pub fn producers_for(&self, follower: BrokerId, log_end_offset: Offset) -> Bytes {
-        let rows = self.lock().store.replica.producers_for(follower, log_end_offset);
+    pub fn producers_for(&self, follower: BrokerId, damaged_end: Offset, log_end_offset: Offset) -> Bytes {
+        let rows = self.lock().store.replica.producers_for(follower, damaged_end, log_end_offset);
         if rows.is_empty() { Bytes::new() } else { encode_snapshot(&rows).into() }
     }
 

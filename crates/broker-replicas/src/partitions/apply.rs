@@ -117,6 +117,8 @@ impl Partitions {
             for waiting in self.all().iter().filter(|partition| partition.was_opened_damaged()) {
                 self.take_role(waiting.id, after);
             }
+            // Before a replica that keeps its damage is in sync, and so could be elected.
+            self.count_damaged();
         }
         *obeyed = after.clone();
     }

@@ -125,7 +125,11 @@ impl<D: Disk> Opening<D> {
             self.disk.sync_dir(&self.dir).doing("sync", &self.dir)?;
         }
         log.forget_truncation();
+        let ends =
+            log.corrupt_ranges().into_iter().map(|range| range.end).chain((!was_there).then_some(first_base));
+        let unreadable_end = ends.filter(|end| *end <= log.log_start_offset).max();
         self.settle_ends(&mut log)?;
+        log.miss_deleted_batches(unreadable_end.unwrap_or(Offset::ZERO));
         self.rebuild_closed(&log)?;
         let noted = self.noted.take().unwrap_or_default();
         let was_damaged = |base: &Offset| {

@@ -36,6 +36,9 @@ impl ProducerTable {
                 batch.last_offset < oldest.first_offset()
                     && batch.last_sequence.next() == oldest.first_sequence()
             };
+            if producer.epoch < row.producer_epoch {
+                producer.move_to(row.producer_epoch);
+            }
             if producer.epoch != row.producer_epoch {
                 continue;
             }
