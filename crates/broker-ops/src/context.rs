@@ -7,6 +7,7 @@ use std::{
 };
 
 use semel_proto::internal::v1 as internal;
+use semel_service::budget::Principal;
 
 /// The sender of a request. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -95,6 +96,12 @@ impl RequestContext {
             listener: self.listener.to_string(),
             client_id: self.client_id.to_string(),
         }
+    }
+}
+
+impl From<&RequestContext> for Principal {
+    fn from(context: &RequestContext) -> Self {
+        if context.is_client() { Self::User(context.principal.clone()) } else { Self::Node }
     }
 }
 

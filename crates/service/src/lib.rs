@@ -19,6 +19,8 @@
 
 pub mod access;
 pub mod audit;
+#[doc(hidden)]
+pub mod budget;
 pub mod caller;
 pub mod config;
 pub mod controllers;

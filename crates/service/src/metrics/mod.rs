@@ -106,6 +106,7 @@ impl Registry {
             }),
         };
         process::register(&registry);
+        crate::budget::metrics::register(&registry);
         registry
     }
 
