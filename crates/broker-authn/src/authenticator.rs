@@ -1,12 +1,16 @@
 //! The verification of one listener's logins.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_broker_membership::Membership;
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
 use semel_metadata::{ClusterImage, config::Effective};
-use semel_model::ANONYMOUS;
+use semel_model::{ANONYMOUS, Millis};
 use semel_sasl::{
     Bearer, Credential, Denied, Greeting, InvalidMessage, Mechanism, Plain,
     jwt::{InvalidToken, KeySet, Validator, Verified},
@@ -29,6 +33,9 @@ pub struct Authenticator {
     image: Box<dyn Fn() -> Arc<ClusterImage> + Send + Sync>,
     issuer: Option<(Arc<Validator>, Jwks)>,
     clock: RealClock,
+    /// By user: the digest of the password that was verified last. Guesses, which keep the workers busy, then delay no user that is at work.
+    verified: Mutex<BTreeMap<Arc<str>, Vec<u8>>>,
+    digest_key: String,
 }
 
 /// A verified user.
@@ -110,7 +117,14 @@ impl Authenticator {
             let keys = Jwks::start(listener, oauthbearer.source, oauthbearer.refresh, metrics);
             (Arc::new(oauthbearer.validator), keys)
         });
-        Self { config, image, issuer, clock: RealClock::new() }
+        Self {
+            config,
+            image,
+            issuer,
+            clock: RealClock::new(),
+            verified: Mutex::default(),
+            digest_key: RealEntropy.uuid().to_string(),
+        }
     }
 
     /// Whether [`new`](Self::new) would succeed. Contacts nobody.
@@ -150,6 +164,17 @@ impl Authenticator {
 
     /// Verifies the `authorization` header of a gRPC call. `Basic` takes milliseconds, so its result is worth keeping.
     pub async fn login(&self, authorization: &str, is_encrypted: bool) -> Result<Login, Refused> {
+        self.review(authorization, is_encrypted, None).await
+    }
+
+    /// The same for a header that was accepted `age` ago: whether its user still has that password, or its issuer that key.
+    #[doc(hidden)]
+    pub async fn review(
+        &self,
+        authorization: &str,
+        is_encrypted: bool,
+        age: Option<Duration>,
+    ) -> Result<Login, Refused> {
         let (scheme, rest) = authorization.split_once(' ').ok_or(Refused::Malformed)?;
         let decode = |text: &str| BASE64.decode(text.trim()).map_err(|_| Refused::Malformed);
         if scheme.eq_ignore_ascii_case("Bearer") {
@@ -158,14 +183,19 @@ impl Authenticator {
             if !is_encrypted {
                 return Err(Refused::Unencrypted);
             }
-            self.verify_password(Plain::parse_basic(&decode(rest)?)?).await
+            let plain = Plain::parse_basic(&decode(rest)?)?;
+            // One that is not recognised was changed or deleted, and busy workers must not keep it alive.
+            let is_final =
+                |why| if age.is_some() && why == Refused::Busy { Denied::Credentials.into() } else { why };
+            self.verify_password(plain).await.map_err(is_final)
         } else {
             let mechanism = Mechanism::named(&scheme.to_ascii_uppercase()).ok_or(Refused::Malformed)?;
             let (first, last) = rest.split_once(' ').ok_or(Refused::Malformed)?;
             let first = decode(first)?;
             let (greeting, credential) = self.greet(mechanism, &first)?;
             let user = greeting.user().to_owned();
-            stateless::check(greeting, credential, &decode(last)?, self.clock.now())?;
+            let age = i64::try_from(age.unwrap_or_default().as_millis()).unwrap_or(0);
+            stateless::check(greeting, credential, &decode(last)?, self.clock.now().plus(Millis(-age)))?;
             Ok(self.accept(&user, mechanism.name(), None))
         }
     }
@@ -187,9 +217,19 @@ impl Authenticator {
             return Err(Refused::NotEnabled(Plain::NAME));
         }
         let (login, image) = (self.accept(plain.user(), Plain::NAME, None), (self.image)());
-        let is_right =
-            PASSWORDS.run(move || plain.matches(|mechanism| stored(&image, plain.user(), mechanism))).await?;
-        if is_right { Ok(login) } else { Err(Denied::Credentials.into()) }
+        let keys = Mechanism::ALL.map(|mechanism| {
+            image.user_configs(plain.user()).get(mechanism.name()).map(|keys| keys.to_string())
+        });
+        let digest = plain.digest(&format!("{}{keys:?}", self.digest_key));
+        let verified = || self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        if verified().get(&login.user) == Some(&digest) {
+            return Ok(login);
+        }
+        if !PASSWORDS.run(move || plain.matches(|mechanism| stored(&image, plain.user(), mechanism))).await? {
+            return Err(Denied::Credentials.into());
+        }
+        verified().insert(login.user.clone(), digest);
+        Ok(login)
     }
 
     /// Verifies a token. One that is signed by an unknown key waits for a new fetch of the keys.

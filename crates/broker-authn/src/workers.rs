@@ -2,7 +2,7 @@
 
 use std::{sync::LazyLock, time::Duration};
 
-use tokio::sync::Semaphore;
+use semel_service::budget::{Budget, Principal};
 
 use crate::Refused;
 
@@ -10,17 +10,16 @@ use crate::Refused;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each kind has its own, so that a flood of guessed passwords holds up no token.
-pub(crate) static PASSWORDS: Workers = Workers::new();
-pub(crate) static TOKENS: Workers = Workers::new();
+pub(crate) static PASSWORDS: LazyLock<Workers> = LazyLock::new(|| Workers::new("password_checks"));
+pub(crate) static TOKENS: LazyLock<Workers> = LazyLock::new(|| Workers::new("token_checks"));
 
 /// A bound of the process: a quarter of its cores, and at least one.
-pub(crate) struct Workers(LazyLock<Semaphore>);
+pub(crate) struct Workers(Budget);
 
 impl Workers {
-    const fn new() -> Self {
-        Self(LazyLock::new(|| {
-            Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4)))
-        }))
+    fn new(name: &'static str) -> Self {
+        // Unauthenticated callers get an eighth.
+        Self(Budget::new(name, std::thread::available_parallelism().map_or(1, |cores| 2 * cores.get())))
     }
 
     /// Runs `work` on a blocking thread, in the order of the calls.
@@ -28,8 +27,9 @@ impl Workers {
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refused> {
-        let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.0.acquire()).await;
-        let permit = turn.ok().and_then(Result::ok).ok_or(Refused::Busy)?;
+        let turn =
+            tokio::time::timeout(QUEUE_TIMEOUT, self.0.of(Principal::Unauthenticated).acquire(1)).await;
+        let permit = turn.map_err(|_| Refused::Busy)?;
         // The permit goes along: the work goes on when its caller hangs up.
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;

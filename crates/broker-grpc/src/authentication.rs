@@ -65,6 +65,24 @@ impl AuthenticationApi {
 #[tonic::async_trait]
 impl LoginVerifier for AuthenticationApi {
     async fn verify(&self, request: VerifyLoginRequest) -> Result<VerifyLoginResponse, Status> {
+        self.outcome(request, None).await
+    }
+
+    async fn review(
+        &self,
+        request: VerifyLoginRequest,
+        age: Duration,
+    ) -> Result<VerifyLoginResponse, Status> {
+        self.outcome(request, Some(age)).await
+    }
+}
+
+impl AuthenticationApi {
+    async fn outcome(
+        &self,
+        request: VerifyLoginRequest,
+        age: Option<Duration>,
+    ) -> Result<VerifyLoginResponse, Status> {
         let Opened { authenticator, failure_delay } = self.opened()?;
         let login = |user: &str, lifetime: Option<Duration>| {
             Outcome::Login(Login { user: user.to_owned(), lifetime_ms: lifetime.map(millis) })
@@ -79,7 +97,7 @@ impl LoginVerifier for AuthenticationApi {
         let refused = |why: Refused| refusal(why.to_string(), None);
         let outcome = match request.credential {
             Some(Credential::Authorization(header)) => {
-                match authenticator.login(&header, request.encrypted).await {
+                match authenticator.review(&header, request.encrypted, age).await {
                     Ok(verified) => login(&verified.user, verified.lifetime),
                     // Clients do not repeat a login that was refused.
                     Err(why) if why.is_transient() => return Err(unavailable(why.to_string())),

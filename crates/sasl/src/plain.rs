@@ -66,6 +66,13 @@ impl Plain {
         })
     }
 
+    /// A quick hash of the password, by which a server recognises one that it has verified. `key` must be its secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(&self, key: &str) -> Vec<u8> {
+        Mechanism::ALL[0].sign(&self.password, key)
+    }
+
     fn new(user: &[u8], password: &[u8]) -> Result<Self, InvalidMessage> {
         let fits =
             !user.is_empty() && !password.is_empty() && user.len() + password.len() <= MESSAGE_BYTES_MAX;

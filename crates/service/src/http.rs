@@ -41,7 +41,7 @@ pub fn serve(
     stop: CancellationToken,
 ) -> impl Future<Output = io::Result<()>> + Send {
     let cut = CancellationToken::new();
-    let acceptor = Acceptor::new(listener, CONNECTIONS_MAX, cut.clone());
+    let acceptor = Acceptor::shared("http_connections", listener, CONNECTIONS_MAX, cut.clone());
     let cut = cut.drop_guard();
     let server = axum::serve(acceptor, routes).with_graceful_shutdown(stop.clone().cancelled_owned());
     crate::runtime::boxed(async move {

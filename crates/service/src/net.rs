@@ -4,7 +4,6 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -15,11 +14,11 @@ use semel_tls::{Socket, Speaks, Tls};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpListener,
-    sync::{OwnedSemaphorePermit, Semaphore},
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    budget::Connections,
     grpc::{Handshake, Peer},
     node::{self, Transport},
     shutdown::Watcher,
@@ -62,7 +61,10 @@ pub fn is_connection_error(error: &io::Error) -> bool {
 #[derive(Debug)]
 pub struct Acceptor {
     listener: TcpListener,
-    permits: Arc<Semaphore>,
+    connections: Connections,
+    has_logins: bool,
+    /// Whether what HTTP/2 buffers for its connections is counted.
+    is_metered: bool,
     cut: CancellationToken,
     tls: Option<(Tls, Speaks)>,
     /// Whether plain text is taken beside TLS.
@@ -73,9 +75,23 @@ impl Acceptor {
     /// `cut` ends all its connections, whatever they are doing.
     #[must_use]
     pub fn new(listener: TcpListener, connections_max: usize, cut: CancellationToken) -> Self {
+        Self { has_logins: false, ..Self::shared("connections", listener, connections_max, cut) }
+    }
+
+    /// The same, where a connection makes room for a new one unless it [belongs to](Peer::belongs_to) a principal within its share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shared(
+        budget: &'static str,
+        listener: TcpListener,
+        connections_max: usize,
+        cut: CancellationToken,
+    ) -> Self {
         Self {
             listener,
-            permits: Arc::new(Semaphore::new(connections_max.clamp(1, Semaphore::MAX_PERMITS))),
+            connections: Connections::new(budget, connections_max.max(1)),
+            has_logins: true,
+            is_metered: false,
             cut,
             tls: None,
             takes_both: false,
@@ -91,14 +107,19 @@ impl Acceptor {
     /// With the certificates of this process, if it has any. An open node has nothing but a caller's certificate to keep strangers out.
     pub(crate) fn for_grpc(self) -> Self {
         let takes_both = matches!(node::own().transport(), Transport::AcceptsTls | Transport::PrefersTls);
-        let speaks = if node::own().is_closed() { Speaks::GrpcRequested } else { Speaks::Grpc };
-        Self { tls: crate::tls::own().map(|tls| (tls.clone(), speaks)), takes_both, ..self }
+        let has_logins = node::own().is_closed();
+        let speaks = if has_logins { Speaks::GrpcRequested } else { Speaks::Grpc };
+        Self {
+            tls: crate::tls::own().map(|tls| (tls.clone(), speaks)),
+            takes_both,
+            has_logins,
+            is_metered: has_logins,
+            ..self
+        }
     }
 
     /// The next connection. Never fails: an error is logged and waited out.
     pub async fn next(&mut self) -> Connection {
-        // The semaphore is never closed, so acquiring can't fail; a `None` permit would merely not be counted.
-        let permit = self.permits.clone().acquire_owned().await.ok();
         let mut failures = 0_u32;
         loop {
             let error = match self.listener.accept().await {
@@ -111,8 +132,10 @@ impl Acceptor {
                         Some(tls) if self.takes_both => Socket::accepted_or_plain(stream, tls),
                         tls => Socket::accepted(stream, tls.as_ref()),
                     };
-                    let (peer, cut) = (Peer::new(peer), Watcher::new(self.cut.clone()));
-                    return Connection { stream, peer, cut, _permit: permit };
+                    let cut = self.cut.child_token();
+                    let seat = self.connections.admit(self.has_logins, cut.clone()).await;
+                    let peer = Peer::new(peer, Some(seat), cut.clone());
+                    return Connection { stream, peer, cut: Watcher::new(cut), is_metered: self.is_metered };
                 }
                 Err(error) => error,
             };
@@ -157,13 +180,26 @@ pub struct Connection {
     stream: Socket,
     peer: Peer,
     cut: Watcher,
-    _permit: Option<OwnedSemaphorePermit>,
+    is_metered: bool,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.peer.closed();
+    }
 }
 
 impl Connection {
+    /// Its other end.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.cut.poll(cx) {
-            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "server is stopping"));
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "closed by the server"));
         }
         Ok(())
     }
@@ -176,7 +212,14 @@ impl AsyncRead for Connection {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check(cx)?;
+        let (is_metered, before) = (self.is_metered && !self.peer.is_node(), buf.filled().len());
+        if is_metered {
+            ready!(self.peer.buffers().poll_room(cx));
+        }
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        if is_metered {
+            self.peer.buffers().received(&buf.filled()[before..]);
+        }
         let Self { stream, peer, .. } = &*self;
         peer.greeted(|| Handshake { is_encrypted: stream.is_encrypted(), subject: stream.peer_subject() });
         Poll::Ready(Ok(()))

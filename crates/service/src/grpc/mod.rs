@@ -1,5 +1,6 @@
 //! gRPC servers and client channels, set up alike in every process.
 
+mod admission;
 mod authenticate;
 mod calls;
 mod client;
@@ -10,12 +11,14 @@ mod probe;
 mod reflection;
 mod server;
 
+#[doc(hidden)]
+pub use admission::{Grants, ResponseShare, admit_messages};
 pub(crate) use authenticate::Handshake;
 pub use authenticate::{LoginVerifier, Peer};
 pub use calls::{CallError, Calls, Outgoing, answer_calls};
 pub use client::{Channel, ChannelConfig, ChannelError, NodeHeaders, channel, connect_locally, was_not_sent};
 pub use delegation::Delegation;
-pub use probe::probe_process;
+pub use probe::{OPEN_NODE_HEADER, probe_process};
 pub use server::{GrpcError, Server, ServerConfig};
 
 /// The most one message may hold, in bytes, unless a service says otherwise: pass it to a generated service's

@@ -16,10 +16,11 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES, STREAM_WINDOW_BYTES,
+    admission::Admit,
     authenticate::{Authenticate, LoginVerifier},
     observe::ObserveLayer,
 };
-use crate::{health::Health, metrics::Registry, net::Acceptor};
+use crate::{budget::Budget, health::Health, metrics::Registry, net::Acceptor};
 
 /// Of a request to health or reflection, which need no login.
 const PUBLIC_MESSAGE_BYTES_MAX: usize = 8 << 10;
@@ -34,7 +35,7 @@ pub struct ServerConfig {
     /// The most streams a client may have open on one connection. Default 65,536: a reader may have one for each partition.
     pub streams_per_connection_max: u32,
     /// The most requests and streams of all connections; further ones are refused with `RESOURCE_EXHAUSTED`. Default
-    /// 262,144.
+    /// 262,144. One user may have a quarter.
     pub in_flight_max: usize,
     /// How often a silent connection is probed. Default 10 s.
     pub keepalive_interval: Duration,
@@ -125,7 +126,8 @@ impl Server {
     ) -> impl Future<Output = Result<(), GrpcError>> + Send {
         let Self { config, health, registry, mut routes, names, verifier } = self;
         let cut = CancellationToken::new();
-        let acceptor = Acceptor::new(listener, config.connections_max, cut.clone()).for_grpc();
+        let acceptor =
+            Acceptor::shared("grpc_connections", listener, config.connections_max, cut.clone()).for_grpc();
         let guard = cut.clone().drop_guard();
         crate::runtime::boxed(async move {
             let _guard = guard;
@@ -134,6 +136,7 @@ impl Server {
             routes.add_service(ProcessProbeServiceServer::new(super::probe::ProcessProbe));
             super::reflection::add_to(&mut routes, PUBLIC_MESSAGE_BYTES_MAX);
 
+            let calls = Budget::new("grpc_calls", config.in_flight_max.div_ceil(4));
             let server = tonic::transport::Server::builder()
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -147,7 +150,7 @@ impl Server {
                 .http2_keepalive_timeout(Some(config.keepalive_timeout))
                 .layer(ObserveLayer::new(&registry, config.in_flight_max))
                 .layer(tower::layer::layer_fn(move |inner| Authenticate {
-                    inner,
+                    inner: Admit { inner, calls: calls.clone(), is_closed: crate::node::own().is_closed() },
                     identity: crate::node::own(),
                     verifier: verifier.clone(),
                 }))

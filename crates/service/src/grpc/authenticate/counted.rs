@@ -11,7 +11,7 @@ use tonic::{Status, body::Body, codegen::Bytes};
 
 pub(super) struct Counted {
     pub(super) body: Body,
-    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) _permits: (OwnedSemaphorePermit, super::Waiting),
 }
 
 impl http_body::Body for Counted {

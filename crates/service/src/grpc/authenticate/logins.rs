@@ -10,6 +10,7 @@ use semel_proto::internal::v1::{
 };
 use subtle::ConstantTimeEq as _;
 use tokio::{sync::Semaphore, time::Instant};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::Status;
 
 use super::{Peer, REFUSAL_DELAY, unauthenticated};
@@ -17,6 +18,8 @@ use crate::audit;
 
 /// After this long a login is verified again, so that a user who was deleted begins no further call.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
+/// How often the login of open calls is verified, so that they too end within that time.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(20);
 /// A proxy's connection may have the calls of several users.
 const REMEMBERED_MAX: usize = 16;
 const DELAY_MAX: Duration = Duration::from_secs(60);
@@ -26,6 +29,16 @@ const DELAY_MAX: Duration = Duration::from_secs(60);
 pub trait LoginVerifier: Send + Sync + 'static {
     /// Errors: it cannot be said at present. The client gets that status.
     async fn verify(&self, request: VerifyLoginRequest) -> Result<VerifyLoginResponse, Status>;
+
+    /// The same for calls that began with this credential `age` ago: a challenge that has expired since then ends no stream.
+    #[doc(hidden)]
+    async fn review(
+        &self,
+        request: VerifyLoginRequest,
+        _age: Duration,
+    ) -> Result<VerifyLoginResponse, Status> {
+        self.verify(request).await
+    }
 }
 
 /// What a client logs in by. Without `Debug`: a header may hold a password.
@@ -94,7 +107,47 @@ impl Credential<String> {
 #[derive(Clone)]
 pub(super) struct Login {
     pub(super) user: Arc<str>,
-    pub(super) ends: Option<Instant>,
+    /// Cancelled when it expires or is revoked.
+    pub(super) ended: CancellationToken,
+    _reviews: Arc<AbortOnDropHandle<()>>,
+}
+
+impl Login {
+    fn new(
+        user: Arc<str>,
+        ends: Option<Instant>,
+        revoked: impl Future<Output = ()> + Send + 'static,
+    ) -> Self {
+        let ended = CancellationToken::new();
+        let guard = ended.clone().drop_guard();
+        let reviews = tokio::spawn(async move {
+            let _guard = guard;
+            match ends {
+                Some(ends) => drop(tokio::time::timeout_at(ends, revoked).await),
+                None => revoked.await,
+            }
+        });
+        Self { user, ended, _reviews: Arc::new(AbortOnDropHandle::new(reviews)) }
+    }
+}
+
+/// Ends when a header that was good at `since` is refused.
+async fn revoked(
+    verifier: Arc<dyn LoginVerifier>,
+    credential: Credential<String>,
+    encrypted: bool,
+    since: Instant,
+) {
+    let Credential::Header(header) = credential else { return std::future::pending().await };
+    let credential = Some(verify_login_request::Credential::Authorization(header));
+    loop {
+        tokio::time::sleep(REVIEW_INTERVAL).await;
+        let review = verifier
+            .review(VerifyLoginRequest { credential: credential.clone(), encrypted }, since.elapsed());
+        if matches!(review.await, Ok(VerifyLoginResponse { outcome: Some(Outcome::Refusal(_)) })) {
+            return;
+        }
+    }
 }
 
 pub(super) struct Logins {
@@ -133,14 +186,15 @@ impl Logins {
     fn outcome(&self, credential: Credential<&str>, at: Instant) -> Option<(Result<Login, Status>, Instant)> {
         let remembered = self.remembered.lock();
         let verified = remembered.iter().find(|one| at < one.until && credential.is(&one.credential))?;
-        Some((verified.outcome.clone(), verified.until))
+        let has_ended = verified.outcome.as_ref().is_ok_and(|login| login.ended.is_cancelled());
+        (!has_ended).then(|| (verified.outcome.clone(), verified.until))
     }
 
     /// Errors, after their delay: UNAUTHENTICATED, or the verifier's. `is_refused`: the call ends by an error, which is then audited.
     pub(super) async fn log_in(
         &self,
         credential: Credential<String>,
-        verifier: &dyn LoginVerifier,
+        verifier: &Arc<dyn LoginVerifier>,
         peer: &Peer,
         is_refused: bool,
     ) -> Result<Login, Status> {
@@ -164,7 +218,7 @@ impl Logins {
     async fn verify(
         &self,
         credential: Credential<String>,
-        verifier: &dyn LoginVerifier,
+        verifier: &Arc<dyn LoginVerifier>,
         peer: &Peer,
         is_refused: bool,
     ) -> (Result<Login, Status>, Instant) {
@@ -175,14 +229,15 @@ impl Logins {
         let (asked, mechanism, host) =
             (Instant::now(), credential.as_ref().mechanism(), Some(peer.address()));
         let encrypted = peer.0.handshake.get().is_some_and(|handshake| handshake.is_encrypted);
-        let (outcome, until) = match ask(verifier, credential.clone(), encrypted).await {
+        let (outcome, until) = match ask(&**verifier, credential.clone(), encrypted).await {
             Ok(Outcome::Login(login)) => {
                 let ends = login.lifetime_ms.and_then(|ms| asked.checked_add(Duration::from_millis(ms)));
                 if !matches!(credential, Credential::Anonymous) && !self.has_seen(&credential) {
                     audit::login(&login.user, mechanism, GRPC, host);
                 }
                 let until = ends.into_iter().fold(asked + REMEMBERED_FOR, Instant::min);
-                (Ok(Login { user: login.user.into(), ends }), until)
+                let revoked = revoked(verifier.clone(), credential.clone(), encrypted, asked);
+                (Ok(Login::new(login.user.into(), ends, revoked)), until)
             }
             Ok(Outcome::Refusal(refusal)) => {
                 let until = Instant::now() + Duration::from_millis(refusal.delay_ms).min(DELAY_MAX);

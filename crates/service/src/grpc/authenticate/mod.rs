@@ -6,17 +6,14 @@
 mod counted;
 mod expiring;
 mod logins;
+mod peer;
 mod policy;
 #[cfg(test)]
 mod tests;
 
 use std::{
     convert::Infallible,
-    net::SocketAddr,
-    sync::{
-        Arc, LazyLock, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, LazyLock},
     task::{Context, Poll},
     time::Duration,
 };
@@ -25,25 +22,27 @@ use futures::future::{BoxFuture, Either};
 use semel_metadata::listeners::GRPC;
 use semel_model::ANONYMOUS;
 use semel_proto::v1::{Error, ErrorCode};
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 use tonic::{
     Status,
     body::Body,
     codegen::{
         Service,
-        http::{HeaderMap, Request, Response, header::AUTHORIZATION},
+        http::{Request, Response, header::AUTHORIZATION},
     },
     transport::server::TcpConnectInfo,
 };
 
-pub use self::logins::LoginVerifier;
+pub(crate) use self::peer::Handshake;
 use self::{
     counted::Counted,
-    expiring::{Expiring, has_one_response},
-    logins::{Login, Logins},
+    expiring::Expiring,
+    logins::Login,
+    peer::Waiting,
     policy::{Audience, Decision, Refusal, Shown},
 };
-use super::Delegation;
+pub use self::{logins::LoginVerifier, peer::Peer};
+use super::{Delegation, admission::Method};
 use crate::{audit, caller::Caller, node::Identity};
 
 /// How long a caller that is no node waits to hear so.
@@ -51,77 +50,6 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Calls that need no login, at a time on one connection of a closed node. They share the server's bound with the nodes' own.
 const PUBLIC_CALLS_MAX: usize = 32;
-
-/// The other end of a connection. Each of its requests has it as an extension.
-#[derive(Clone, Debug)]
-pub struct Peer(Arc<PeerState>);
-
-#[derive(Debug)]
-struct PeerState {
-    address: SocketAddr,
-    /// Set by the first byte that arrives, and so before any request.
-    handshake: OnceLock<Handshake>,
-    logins: Logins,
-    public_calls: Arc<Semaphore>,
-    /// What holds for the whole connection is logged once.
-    was_reported: AtomicBool,
-}
-
-/// What a connection's start has shown.
-#[derive(Debug, Default)]
-pub(crate) struct Handshake {
-    pub(crate) is_encrypted: bool,
-    /// Of a certificate that a trusted CA has issued.
-    pub(crate) subject: Option<String>,
-}
-
-impl Peer {
-    pub(crate) fn new(address: SocketAddr) -> Self {
-        let (handshake, logins, was_reported) = Default::default();
-        Self(Arc::new(PeerState {
-            address,
-            handshake,
-            logins,
-            public_calls: Arc::new(Semaphore::new(PUBLIC_CALLS_MAX)),
-            was_reported,
-        }))
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.0.address
-    }
-
-    /// Calls `handshake` the first time only.
-    pub(crate) fn greeted(&self, handshake: impl FnOnce() -> Handshake) {
-        self.0.handshake.get_or_init(handshake);
-    }
-
-    fn shown<'a>(&'a self, headers: &'a HeaderMap) -> Shown<'a> {
-        // A header that is no text is a wrong one, not an absent one.
-        let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
-        let handshake = self.0.handshake.get();
-        Shown {
-            node: text(semel_sasl::node::HEADER),
-            authorization: text(AUTHORIZATION.as_str()),
-            subject: handshake.and_then(|handshake| handshake.subject.as_deref()),
-        }
-    }
-
-    fn is_first_report(&self) -> bool {
-        !self.0.was_reported.swap(true, Ordering::Relaxed)
-    }
-
-    fn report_tolerated(&self, path: &str) {
-        if self.is_first_report() {
-            let (host, subject) =
-                (self.address(), self.0.handshake.get().and_then(|one| one.subject.as_ref()));
-            tracing::warn!(
-                target: audit::TARGET, event = "would_deny", %host, ?subject, method = ?cut(path),
-                "a caller that is no node is served as one, since semel.node.authentication is log"
-            );
-        }
-    }
-}
 
 /// Marks the response to a call that never reached a service: its path may be anything.
 #[derive(Clone, Copy)]
@@ -159,6 +87,9 @@ where
         request
             .extensions_mut()
             .insert(TcpConnectInfo { local_addr: None, remote_addr: Some(peer.address()) });
+        if self.identity.is_closed() && !peer.is_node() {
+            request = request.map(|body| peer.buffers().request(body));
+        }
         let (path, shown) = (request.uri().path(), peer.shown(request.headers()));
         if shown.node.is_some() && !self.identity.is_closed() && peer.is_first_report() {
             tracing::error!(
@@ -176,9 +107,10 @@ where
                     );
                     return Either::Right(Box::pin(async { not_served(Status::resource_exhausted(why)) }));
                 };
+                let Some(waiting) = peer.wait(request.headers()) else { return Either::Right(busy()) };
                 let response = self.inner.call(called_by(anonymous(), request));
                 return Either::Right(Box::pin(async move {
-                    Ok(response.await?.map(|body| Body::new(Counted { body, _permit: permit })))
+                    Ok(response.await?.map(|body| Body::new(Counted { body, _permits: (permit, waiting) })))
                 }));
             }
             Decision::Anonymous => anonymous(),
@@ -186,17 +118,20 @@ where
                 peer.report_tolerated(path);
                 Caller::Node
             }
-            Decision::Refuse(refusal) => return Either::Right(refuse(refusal, &peer, path, &shown)),
+            Decision::Refuse(refusal) => {
+                return Either::Right(refuse(refusal, &peer, path, &shown, peer.wait(request.headers())));
+            }
             Decision::Verify { credential, or_tolerate } => {
-                match peer.0.logins.known(credential, Instant::now()) {
-                    Some(Login { user, ends: None }) => Caller::User(user),
-                    _ => {
-                        let call = self.log_in(peer.clone(), credential.owned(), or_tolerate);
-                        return Either::Right(call.serve(request));
-                    }
+                if let Some(login) = peer.0.logins.known(credential, Instant::now()) {
+                    return Either::Right(serve(&mut self.inner, peer, login, request));
                 }
+                let Some(waiting) = peer.wait(request.headers()) else { return Either::Right(busy()) };
+                let call = self.log_in(peer.clone(), credential.owned(), or_tolerate);
+                return Either::Right(call.serve(request, waiting));
             }
         };
+        peer.belongs_to(caller.clone());
+        request.extensions_mut().insert(peer);
         // An open node takes everybody for a node.
         if caller == Caller::Node || !self.identity.is_closed() {
             match Delegation::claimed(request.uri().path(), request.headers()) {
@@ -223,7 +158,7 @@ impl<S: Clone> Authenticate<S> {
     }
 }
 
-/// A call that waits for its login, or that ends with it.
+/// A call that waits for its login.
 struct LoggingIn<S> {
     inner: S,
     verifier: Option<Arc<dyn LoginVerifier>>,
@@ -237,28 +172,46 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,
     S::Future: Send + 'static,
 {
-    fn serve(self, request: Request<Body>) -> Responding {
+    fn serve(self, request: Request<Body>, waiting: Waiting) -> Responding {
         let Self { mut inner, verifier, peer, credential, or_tolerate } = self;
         Box::pin(async move {
             let Some(verifier) = verifier else {
                 return not_served(unauthenticated("this node serves nodes only"));
             };
-            let (caller, ends) = match peer.0.logins.log_in(credential, &*verifier, &peer, !or_tolerate).await
-            {
-                Ok(Login { user, ends }) => (Caller::User(user), ends),
+            let login = peer.0.logins.log_in(credential, &verifier, &peer, !or_tolerate).await;
+            drop(waiting);
+            match login {
+                Ok(login) => serve(&mut inner, peer, login, request).await,
                 Err(_) if or_tolerate => {
                     peer.report_tolerated(request.uri().path());
-                    (Caller::Node, None)
+                    peer.belongs_to(Caller::Node);
+                    inner.call(called_by(Caller::Node, request)).await
                 }
-                Err(status) => return not_served(status),
-            };
-            let request = called_by(caller, request);
-            let Some(ends) = ends else { return inner.call(request).await };
-            let is_stream = !has_one_response(request.uri().path());
-            let response = inner.call(request.map(|body| Expiring::request(body, ends))).await?;
-            Ok(response.map(|body| if is_stream { Expiring::response(body, ends) } else { body }))
+                Err(status) => not_served(status),
+            }
         })
     }
+}
+
+/// Serves a user's call for as long as its login lasts.
+fn serve<S>(inner: &mut S, peer: Peer, login: Login, mut request: Request<Body>) -> Responding
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    let caller = Caller::User(login.user.clone());
+    peer.belongs_to(caller.clone());
+    request.extensions_mut().insert(peer);
+    // A single response tells of work that is done, so to cut it off would invite the caller to repeat it.
+    let is_stream = Method::at(request.uri().path()).is_none_or(|method| method.streams_responses);
+    let response = inner.call(called_by(caller, request).map(|body| Expiring::request(body, &login)));
+    Box::pin(async move {
+        Ok(response.await?.map(|body| if is_stream { Expiring::response(body, &login) } else { body }))
+    })
+}
+
+fn busy() -> Responding {
+    Box::pin(async { not_served(Status::unavailable("too many calls wait for their logins")) })
 }
 
 /// Services see the caller, and none of its credentials.
@@ -282,7 +235,13 @@ fn anonymous() -> Caller {
     Caller::User(NAME.clone())
 }
 
-fn refuse(refusal: Refusal, peer: &Peer, path: &str, shown: &Shown<'_>) -> Responding {
+fn refuse(
+    refusal: Refusal,
+    peer: &Peer,
+    path: &str,
+    shown: &Shown<'_>,
+    waiting: Option<Waiting>,
+) -> Responding {
     let host = peer.address();
     let status = match refusal {
         Refusal::NodesOnly => {
@@ -298,7 +257,9 @@ fn refuse(refusal: Refusal, peer: &Peer, path: &str, shown: &Shown<'_>) -> Respo
         }
     };
     Box::pin(async move {
-        tokio::time::sleep(REFUSAL_DELAY).await;
+        if waiting.is_some() {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
         not_served(status)
     })
 }

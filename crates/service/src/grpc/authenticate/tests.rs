@@ -1,4 +1,8 @@
-use std::{future::poll_fn, pin::Pin, sync::atomic::AtomicUsize};
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use futures::future::join_all;
 use http_body::{Body as _, Frame};
@@ -70,7 +74,7 @@ type Kept = Arc<parking_lot::Mutex<Body>>;
 
 impl Connection {
     fn new(identity: Identity, subject: Option<&str>) -> Self {
-        let peer = Peer::new(([127, 0, 0, 1], 1).into());
+        let peer = Peer::new(([127, 0, 0, 1], 1).into(), None, Default::default());
         peer.greeted(|| Handshake { is_encrypted: subject.is_some(), subject: subject.map(str::to_owned) });
         Self { identity: Box::leak(Box::new(identity)), verifier: Some(Arc::default()), peer }
     }
