@@ -7,13 +7,13 @@ use axum::{
     extract::{FromRequest, FromRequestParts, Query, Request},
     http::request::Parts,
 };
+use semel_service::budget::Permit;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::{
     auth::Session,
     error::{Failure, Reply, Result},
-    limit::Permit,
     state::Shared,
 };
 

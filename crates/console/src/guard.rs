@@ -65,12 +65,14 @@ pub(crate) enum Cookie {
 pub(crate) async fn check(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let session = shared.site.session_id(request.headers()).map(str::to_owned);
     let mut response = match admit(&shared, &request) {
-        Ok(()) => tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
-            Failure::unavailable(
-                "the cluster did not respond in time; a change may have been made all the same",
-            )
-            .into_response()
-        }),
+        Ok(()) => tokio::time::timeout(REQUEST_TIMEOUT, serve(&shared, session.as_deref(), request, next))
+            .await
+            .unwrap_or_else(|_| {
+                Failure::unavailable(
+                    "the cluster did not respond in time; a change may have been made all the same",
+                )
+                .into_response()
+            }),
         Err(failure) => failure.into_response(),
     };
     // The cluster no longer takes its login: the password was changed, or the token has expired.
@@ -81,6 +83,18 @@ pub(crate) async fn check(State(shared): State<Arc<Shared>>, request: Request, n
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
+}
+
+/// Serves a user within its shares of connections and requests.
+async fn serve(shared: &Shared, session: Option<&str>, request: Request, next: Next) -> Response {
+    let Some(session) = session.and_then(|id| shared.sessions.get(id, shared.monotonic())) else {
+        return next.run(request).await;
+    };
+    if let Some(peer) = request.extensions().get::<semel_service::grpc::Peer>() {
+        peer.belongs_to(&*session);
+    }
+    let _permit = shared.requests.of(&*session).acquire(1).await;
+    next.run(request).await
 }
 
 fn admit(shared: &Shared, request: &Request) -> Result<()> {
@@ -227,11 +241,12 @@ fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 fn public_url(url: &str) -> Result<Endpoint, String> {
+    let shown = semel_service::config::redacted_url(url);
     let endpoint =
-        Endpoint::parse(url, None).map_err(|why| format!("the console's URL {url:?} is invalid: {why}"))?;
+        Endpoint::parse(url, None).map_err(|why| format!("the console's URL {shown:?} is invalid: {why}"))?;
     if endpoint.uri().path() != "/" || endpoint.uri().query().is_some() {
         return Err(format!(
-            "the console's URL {url:?} has a path: it needs a host name or a port of its own"
+            "the console's URL {shown:?} has a path: it needs a host name or a port of its own"
         ));
     }
     Ok(endpoint)

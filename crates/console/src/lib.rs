@@ -18,7 +18,6 @@ mod config;
 mod error;
 mod extract;
 mod guard;
-mod limit;
 mod page;
 mod records;
 mod routes;

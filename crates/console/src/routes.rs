@@ -18,11 +18,13 @@ use crate::{
 
 /// Enough for a record of 1 MiB in base64.
 const BODY_BYTES_MAX: usize = 2 << 20;
+/// The only body that a caller without a session may send.
+const LOGIN_BYTES_MAX: usize = 16 << 10;
 
 pub(crate) fn router(shared: &Arc<Shared>) -> Router {
     Router::new()
         .route("/api/session", get(auth::session))
-        .route("/api/login", post(auth::login))
+        .route("/api/login", post(auth::login).layer(DefaultBodyLimit::max(LOGIN_BYTES_MAX)))
         .route("/api/logout", post(auth::logout))
         .route("/auth/login", get(auth::begin))
         .route(auth::CALLBACK_PATH, get(auth::callback))

@@ -21,7 +21,6 @@ use crate::{Config, Logins, routes, state::Shared};
 
 /// The port of a console that is told no other.
 pub const DEFAULT_PORT: u16 = 9390;
-/// Further connections wait in the kernel's queue.
 const CONNECTIONS_MAX: usize = 1024;
 /// A connection is closed if the head of its next request takes longer.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -92,7 +91,8 @@ impl Console {
 
     /// Serves until `stop` is cancelled, which cuts every connection.
     pub fn serve(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let mut acceptor = Acceptor::new(self.listener, CONNECTIONS_MAX, stop.clone());
+        let mut acceptor =
+            Acceptor::shared("console_connections", self.listener, CONNECTIONS_MAX, stop.clone());
         if let Some(tls) = self.https {
             acceptor = acceptor.with_tls(tls, Speaks::ToAnybody);
         }
@@ -120,8 +120,10 @@ impl Console {
 }
 
 async fn serve_connection(connection: Connection, peer: IpAddr, router: Router) {
+    let other_end = connection.peer().clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(other_end.clone());
         router.clone().oneshot(request)
     });
     let served = http1::Builder::new()

@@ -5,25 +5,26 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use semel_client::{Cluster, Connector, Credentials, Tls};
 use semel_env::{Clock as _, Entropy as _, RealClock, RealEntropy};
+use semel_service::budget::{Budget, Permit, Principal};
 
 use crate::{
     Config, Logins, StartError,
     auth::{Provider, Session, Sessions},
     error::{Failure, Result},
     guard::Site,
-    limit::{Limit, Permit},
 };
 
 /// For one call to the cluster, with its retries.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Where the command line connects without `--server`.
 const CLI_DEFAULT_SERVER: &str = "127.0.0.1:9190";
-/// Searches, exports, live views, and lists and replays of dead letters: in all, and of one user who has logged in.
+/// Searches, exports, live views, and lists and replays of dead letters; those of one person who has logged in.
 const JOBS_MAX: usize = 32;
 const JOBS_OF_USER_MAX: usize = 8;
-/// Logins that are checked at a time: in all, and from one address. Further ones wait.
-const LOGINS_MAX: usize = 8;
-const LOGINS_OF_ADDRESS_MAX: usize = 2;
+/// Other requests of users; further ones wait.
+const REQUESTS_MAX: usize = 32;
+/// Logins that are checked at a time; further ones wait. Each address has a share.
+const LOGINS_MAX: usize = 4;
 const LOGIN_QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
@@ -33,8 +34,9 @@ pub(crate) struct Shared {
     pub(crate) sessions: Sessions,
     pub(crate) takes_passwords: bool,
     pub(crate) oidc: Option<Arc<Provider>>,
-    jobs: Limit<String>,
-    logins: Limit<IpAddr>,
+    pub(crate) requests: Budget,
+    jobs: Budget,
+    logins: Budget,
     /// The session of everybody who has not logged in; `None` where all must.
     anonymous: Option<Arc<Session>>,
     connector: Connector,
@@ -60,8 +62,9 @@ impl Shared {
             sessions: Sessions::new(config.session_lifetime),
             takes_passwords,
             oidc: oidc.map(Provider::new).transpose().map_err(StartError::Invalid)?.map(Arc::new),
-            jobs: Limit::new(JOBS_MAX, JOBS_OF_USER_MAX),
-            logins: Limit::new(LOGINS_MAX, LOGINS_OF_ADDRESS_MAX),
+            requests: Budget::new("console_requests", REQUESTS_MAX),
+            jobs: Budget::new("console_jobs", JOBS_MAX),
+            logins: Budget::new("console_logins", LOGINS_MAX),
             anonymous: (!matches!(config.logins, Logins::Required { .. }))
                 .then(|| Arc::new(Session::new(anonymous, None))),
             connector,
@@ -85,13 +88,19 @@ impl Shared {
     }
 
     pub(crate) fn job_permit(&self, session: &Session) -> Result<Permit> {
-        let permit = self.jobs.try_acquire(session.principal.clone());
+        let permit = self.jobs.of(session).try_acquire(1);
+        let permit =
+            permit.filter(|one| session.principal.is_none() || one.share().held() <= JOBS_OF_USER_MAX);
         permit.ok_or_else(|| Failure::busy("too many searches, exports and live views are running: stop one"))
     }
 
     pub(crate) async fn login_permit(&self, peer: IpAddr) -> Result<Permit> {
-        let permit = tokio::time::timeout(LOGIN_QUEUE_TIMEOUT, self.logins.acquire(peer)).await;
-        permit.ok().flatten().ok_or_else(|| Failure::busy("too many logins are being checked: try again"))
+        let permit = tokio::time::timeout(
+            LOGIN_QUEUE_TIMEOUT,
+            self.logins.of(Principal::User(peer.to_string().into())).acquire(1),
+        )
+        .await;
+        permit.map_err(|_| Failure::busy("too many logins are being checked: try again"))
     }
 
     /// A client that has logged in, and the principal that the cluster takes it for.

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use semel_client::Cluster;
+use semel_service::budget::Principal;
 use sha2::{Digest as _, Sha256};
 
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,12 @@ impl Session {
             traffic: Mutex::default(),
             lag: Mutex::default(),
         }
+    }
+}
+
+impl From<&Session> for Principal {
+    fn from(session: &Session) -> Self {
+        Self::User(session.principal.as_deref().unwrap_or_default().into())
     }
 }
 

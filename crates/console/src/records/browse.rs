@@ -60,8 +60,11 @@ pub(crate) async fn page(
     Params(paging): Params<Paging>,
 ) -> Result<Json<RecordPage>> {
     let (cluster, limit) = (&session.cluster, paging.limit());
-    let selector =
-        &Selector { filter: Arc::new(Filter::all(markers.unwrap_or(true))), bytes_max: PREVIEW_BYTES };
+    let selector = &Selector {
+        principal: (&*session).into(),
+        filter: Arc::new(Filter::all(markers.unwrap_or(true))),
+        bytes_max: PREVIEW_BYTES,
+    };
     let Logs { available: logs, unavailable } = selection.logs(cluster).await?;
     let start = selection.start(cluster, &logs, Position::Latest).await?;
     let reads: Vec<_> = logs.iter().map(|log| Read { cluster, log, selector, limit }.run(&start)).collect();
@@ -92,7 +95,11 @@ pub(crate) async fn page(
 pub(crate) async fn one(Caller(session): Caller, Params(place): Params<Place>) -> Result<Json<LogRecord>> {
     let (cluster, Place { topic, partition, offset }) = (&session.cluster, place);
     let logs = Logs::inspect(cluster, &topic, &[partition], 1).await?.available;
-    let selector = &Selector { filter: Arc::new(Filter::all(true)), bytes_max: WHOLE_BYTES_MAX };
+    let selector = &Selector {
+        principal: (&*session).into(),
+        filter: Arc::new(Filter::all(true)),
+        bytes_max: WHOLE_BYTES_MAX,
+    };
     let missing =
         || Failure::not_found(format!("there is no record at offset {offset} of {topic}-{partition}"));
     let log = logs

@@ -55,7 +55,7 @@ pub(crate) async fn start(
             "an export has 1 to {RECORDS_MAX} records; `semel consume` has no limit"
         )));
     }
-    let mut search = Search::begin(&session.cluster, &selection, &filter, PART_BYTES_MAX).await?;
+    let mut search = Search::begin(&session, &selection, &filter, PART_BYTES_MAX).await?;
     // Before the response begins, so that the lack of a right is an error and not a broken file.
     let mut next = search.step(limit).await?;
     let (content_type, extension) = match format {

@@ -70,7 +70,11 @@ pub(crate) async fn start(
     Params(filter): Params<FilterParams>,
 ) -> Result<Response> {
     let cluster = session.cluster.clone();
-    let selector = Selector { filter: Arc::new(filter.compile(true)?), bytes_max: PREVIEW_BYTES };
+    let selector = Selector {
+        principal: (&*session).into(),
+        filter: Arc::new(filter.compile(true)?),
+        bytes_max: PREVIEW_BYTES,
+    };
     let logs = selection.logs(&cluster).await?.available;
     // A cursor is taken as it is, so that the first round tells of a gap if the log has moved on.
     let start = match selection.cursor()? {

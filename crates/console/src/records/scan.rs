@@ -1,10 +1,10 @@
 //! Reading a range of one partition: with read_committed as far as that goes, and with read_uncommitted from there.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, sync::LazyLock};
 
 use semel_client::{Cluster, Isolation, Offset, PartitionIndex, ReadOptions, Reader};
 use semel_record::Outcome;
-use tokio::sync::Semaphore;
+use semel_service::budget::Budget;
 
 use super::{
     outcomes::{self, LookAhead, MarkedBatch},
@@ -18,7 +18,7 @@ const SHORT_RANGE: i64 = 1000;
 const SHORT_FETCH_BYTES: i32 = 64 << 10;
 
 /// The steps that decode at a time in this process: each may hold a batch that is far larger once it is decompressed.
-static DECODERS: Semaphore = Semaphore::const_new(4);
+static DECODERS: LazyLock<Budget> = LazyLock::new(|| Budget::new("console_decoders", 4));
 
 #[derive(Debug)]
 pub(super) struct Scan {
@@ -93,7 +93,7 @@ impl Scan {
         let (selector, partition, rest) =
             (self.selector.clone(), self.source.partition.get(), self.rest.clone());
         let mut batches = std::mem::take(&mut self.batches);
-        let permit = DECODERS.acquire().await;
+        let permit = DECODERS.of(selector.principal.clone()).acquire(1).await;
         let select = move || {
             let _permit = permit;
             selector.step(partition, &mut batches, &rest, count).map(|selected| (selected, batches))

@@ -55,7 +55,7 @@ pub(crate) async fn start(
     Params(filter): Params<FilterParams>,
     Params(Limit { limit }): Params<Limit>,
 ) -> Result<Response> {
-    let search = Search::begin(&session.cluster, &selection, &filter, PREVIEW_BYTES).await?;
+    let search = Search::begin(&session, &selection, &filter, PREVIEW_BYTES).await?;
     let limit = limit.unwrap_or(MATCHES_DEFAULT).clamp(1, MATCHES_MAX);
     stream::respond(&session, permit, Format::Events, 2 * TIME_MAX, |output| search.report(limit, output))
 }
@@ -63,12 +63,14 @@ pub(crate) async fn start(
 impl Search {
     /// `bytes_max`: see [`Selector`].
     pub(super) async fn begin(
-        cluster: &Cluster,
+        session: &crate::auth::Session,
         selection: &Selection,
         filter: &FilterParams,
         bytes_max: usize,
     ) -> Result<Self> {
-        let selector = Selector { filter: Arc::new(filter.compile(false)?), bytes_max };
+        let cluster = &session.cluster;
+        let selector =
+            Selector { principal: session.into(), filter: Arc::new(filter.compile(false)?), bytes_max };
         let logs = selection.logs(cluster).await?.complete()?.available;
         let cursor =
             Cursor { is_backward: false, ..selection.start(cluster, &logs, Position::Earliest).await? };

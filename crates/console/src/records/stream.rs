@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
+use semel_service::budget::Permit;
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -17,7 +18,6 @@ use super::record::LogRecord;
 use crate::{
     auth::Session,
     error::{Failure, Result},
-    limit::Permit,
 };
 
 /// The sending end of a response.
