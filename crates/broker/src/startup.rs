@@ -7,7 +7,7 @@ use semel_metadata::{
     config::{Effective, StaticConfigs, broker::*},
     listeners::Override,
 };
-use semel_service::config::without_userinfo;
+use semel_service::config::redacted_url;
 
 use crate::{
     config::{Config, are_named},
@@ -41,8 +41,7 @@ pub(crate) fn static_configs(config: &Config, listeners: &[Told<'_>]) -> StaticC
     // Listeners have taken theirs, and DescribeConfigs shows the rest.
     settings.retain(|name, _| Override::parse(name).is_none());
     if let Some(url) = settings.get_mut(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name()) {
-        // A query may hold a secret too.
-        *url = without_userinfo(url.split('?').next().unwrap_or_default());
+        *url = redacted_url(url);
     }
     // By it the heartbeats know whether the addresses are published.
     if !are_named(&settings) {
@@ -163,7 +162,7 @@ mod tests {
         let mut config = crate::config::tests::config();
         for prefix in ["", "listener.name.grpc."] {
             let name = format!("{prefix}sasl.oauthbearer.jwks.endpoint.url");
-            config.settings.insert(name, "https://user:hunter2@issuer.example/keys".to_owned());
+            config.settings.insert(name, "https://user:hunter2@issuer.example/keys#hunter2".to_owned());
         }
         let told = format!("{:?}", static_configs(&config, &[]));
         assert!(told.contains("issuer.example/keys") && !told.contains("hunter2"), "{told}");

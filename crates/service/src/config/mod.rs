@@ -32,7 +32,7 @@ use serde::de::DeserializeOwned;
 pub use self::{
     key::{Key, Kind, host_of},
     listeners::Listeners,
-    report::{Report, without_userinfo},
+    report::{Report, redacted_url, without_userinfo},
     sources::{Origin, Setting, Sources},
     topology::Topology,
 };

@@ -98,11 +98,25 @@ fn without_secrets(name: &str, value: &str) -> String {
     // A collector's address may lack the scheme by which a user name is found, and may have a token in its path or query.
     let (scheme, rest) = value.split_once("://").unwrap_or(("", value));
     let hides_token = name == "telemetry.otlp-endpoint"
-        && (rest.trim_end_matches('/').contains(['/', '?']) || scheme.is_empty() && rest.contains('@'));
+        && (rest.trim_end_matches('/').contains(['/', '?', '#']) || scheme.is_empty() && rest.contains('@'));
     if is_secret || hides_token || value.to_lowercase().contains("password") {
         return HIDDEN.to_owned();
     }
-    without_userinfo(value)
+    let is_url = value.contains("://") || name.split(['.', '-']).any(|word| matches!(word, "url" | "uri"));
+    if is_url { redacted_url(value) } else { value.to_owned() }
+}
+
+/// A URL as it may be shown: without user, password, query and fragment. It need not be valid, nor have a scheme.
+#[doc(hidden)]
+#[must_use]
+pub fn redacted_url(url: &str) -> String {
+    let (base, rest) = url.split_at(url.find(['?', '#']).unwrap_or(url.len()));
+    // Either the query has an `@` or the password has a `?`, so both sides may be secret.
+    if rest.contains('@') || base.contains('@') && !base.contains("://") {
+        return HIDDEN.to_owned();
+    }
+    let rest = rest.chars().next().map(|separator| format!("{separator}{HIDDEN}"));
+    without_userinfo(base) + &rest.unwrap_or_default()
 }
 
 /// A URL without the user and password in front of its host; any other text as it is.
@@ -111,5 +125,27 @@ pub fn without_userinfo(value: &str) -> String {
     match value.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1))) {
         Some((scheme, host)) => format!("{scheme}://{HIDDEN}@{host}"),
         None => value.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_url_shows_its_user_query_or_fragment() {
+        for (name, value, expected) in [
+            ("a.url", "https://h/keys", "https://h/keys"),
+            ("a.url", "https://u:S@h/keys?k=S#S", "https://[hidden]@h/keys?[hidden]"),
+            ("a.url", "https://h/keys?mail=a@b&k=S", HIDDEN),
+            ("a.url", "https://u:S?S@h/keys", HIDDEN),
+            ("a.url", "h/keys?k=S", "h/keys?[hidden]"),
+            ("a.url", "u:S@h", HIDDEN),
+            ("issuer", "https://h#S", "https://h#[hidden]"),
+            ("telemetry.otlp-endpoint", "h:4317#S", HIDDEN),
+            ("rules", "RULE:^CN=(.*?)@x/$1/", "RULE:^CN=(.*?)@x/$1/"),
+        ] {
+            assert_eq!(without_secrets(name, value), expected);
+        }
     }
 }
