@@ -32,6 +32,7 @@ scripts! {
     a_cluster_on_one_machine: "operations.sh",
     kcat_logs_in_over_tls: "logins.sh",
     kcat_logs_in_and_sees_what_acls_allow: "security.sh",
+    kcat_writes_to_a_new_secure_cluster: "secure-cluster.sh",
     python_processes_exactly_once: "python.sh",
     go_processes_exactly_once: "go.sh",
     long_java_processes_exactly_once: "java.sh",
