@@ -39,7 +39,10 @@ impl BrokerProbeService for HealthApi {
         &self,
         request: Request<ProbeBrokerRequest>,
     ) -> Result<Response<ProbeBrokerResponse>, Status> {
-        Ok(Response::new(self.gate.get()?.health.probe(&context(&request)).await))
+        let (operations, context) = (self.gate.get()?, context(&request));
+        let mut response = Response::new(operations.health.probe(&context).await);
+        *response.metadata_mut() = operations.health.probe_headers(&context);
+        Ok(response)
     }
 }
 );

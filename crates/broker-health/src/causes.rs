@@ -1,5 +1,6 @@
 //! Decides the causes of ill health from the facts of one check. Pure: no clock, socket or disk.
 
+mod logins;
 mod recoveries;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use std::{
 
 use crate::{
     kind::{self, Kind},
+    logins::ListenerLogins,
     sample::sample,
 };
 
@@ -55,6 +57,29 @@ pub(crate) struct Facts {
     pub(super) brokers: BTreeMap<BrokerId, Probed<ProbeBrokerResponse>>,
     /// By producer id.
     pub(super) transactional_ids: BTreeMap<i64, String>,
+    pub(super) logins: BTreeMap<BrokerId, ListenerLogins>,
+    /// The addresses of the nodes that serve a caller without a node identity as a node.
+    pub(super) open_nodes: BTreeSet<String>,
+    /// `semel.open.listeners`.
+    pub(super) intended_open: Vec<String>,
+}
+
+impl Facts {
+    /// The nodes' names by their addresses.
+    fn nodes(&self) -> BTreeMap<&str, String> {
+        let image = &self.image;
+        // One name for a process that has several roles: the last.
+        let mut nodes = BTreeMap::new();
+        for role in CoordinatorKind::ALL {
+            let addresses = image.coordinators(role).map(|one| &*one.grpc_address);
+            nodes.extend(
+                addresses.map(|address| (address, format!("{} coordinator {address}", role_name(role)))),
+            );
+        }
+        nodes.extend(image.controllers().map(|one| (&*one.grpc_address, format!("controller {}", one.id.0))));
+        nodes.extend(image.brokers().map(|one| (&*one.grpc_address, format!("broker {}", one.id))));
+        nodes
+    }
 }
 
 /// The thresholds that a request may set.
@@ -83,6 +108,7 @@ pub(crate) fn diagnose(facts: &Facts, thresholds: &Thresholds) -> v1::CheckHealt
     diagnosis.recoveries();
     CoordinatorKind::ALL.into_iter().for_each(|kind| diagnosis.coordinators(kind));
     diagnosis.certificates();
+    diagnosis.open_listeners();
     let mut causes = diagnosis.causes;
     causes.sort_by_key(|cause| Reverse(cause.severity));
     v1::CheckHealthResponse { causes, broker_id: facts.me.get(), controllers }
@@ -96,16 +122,7 @@ struct Diagnosis<'a> {
 
 impl Diagnosis<'_> {
     fn add(&mut self, kind: Kind, subject: &str, message: String, affected: Option<NameSample>) {
-        let NameSample { names, count } = affected.unwrap_or_default();
-        self.causes.push(v1::HealthCause {
-            kind: kind.name.to_owned(),
-            severity: kind.severity.into(),
-            subject: subject.to_owned(),
-            message,
-            affected: names,
-            affected_count: count,
-            remedy: kind.remedy.to_owned(),
-        });
+        self.causes.push(cause(kind, subject, message, affected));
     }
 
     /// A cause that is there only if it affects something.
@@ -405,18 +422,8 @@ impl Diagnosis<'_> {
     }
 
     fn certificates(&mut self) {
-        let Facts { image, processes, now, .. } = self.facts;
-        // One name for a process that has several roles: the last.
-        let mut nodes = BTreeMap::new();
-        for role in CoordinatorKind::ALL {
-            let addresses = image.coordinators(role).map(|one| &*one.grpc_address);
-            nodes.extend(
-                addresses.map(|address| (address, format!("{} coordinator {address}", role_name(role)))),
-            );
-        }
-        nodes.extend(image.controllers().map(|one| (&*one.grpc_address, format!("controller {}", one.id.0))));
-        nodes.extend(image.brokers().map(|one| (&*one.grpc_address, format!("broker {}", one.id))));
-        for (address, node) in nodes {
+        let Facts { processes, now, .. } = self.facts;
+        for (address, node) in self.facts.nodes() {
             let Some(Ok(process)) = processes.get(address) else { continue };
             if !process.certificate_error.is_empty() {
                 let message =
@@ -436,6 +443,19 @@ impl Diagnosis<'_> {
                 }
             }
         }
+    }
+}
+
+fn cause(kind: Kind, subject: &str, message: String, affected: Option<NameSample>) -> v1::HealthCause {
+    let NameSample { names, count } = affected.unwrap_or_default();
+    v1::HealthCause {
+        kind: kind.name.to_owned(),
+        severity: kind.severity.into(),
+        subject: subject.to_owned(),
+        message,
+        affected: names,
+        affected_count: count,
+        remedy: kind.remedy.to_owned(),
     }
 }
 

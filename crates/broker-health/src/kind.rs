@@ -86,6 +86,8 @@ kinds! {
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
         "create the dead-letter topic, mend its settings, grant the missing right, or bring back its leader; see docs/share-groups.md";
+    LISTENER_OPEN = "listener_open", Warning,
+        "see \"Open listeners\" in docs/security.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,
         "replace the file; no restart is needed";
     CERTIFICATE_EXPIRING = "certificate_expiring", Warning,

@@ -7,6 +7,7 @@ mod causes;
 mod dead_letters;
 mod disk;
 mod kind;
+mod logins;
 mod metadata_lag;
 mod monitor;
 mod probe;
@@ -15,6 +16,8 @@ mod replicas;
 mod sample;
 
 pub use dead_letters::LetterFailure;
+#[doc(hidden)]
+pub use logins::ListenerLogins;
 pub use monitor::monitor;
 pub use probe::HealthCheck;
 pub use recoveries::describe_recoveries;

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{Partition, Partitions};
 use semel_env::Clock;
-use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind};
+use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, config::broker::SEMEL_OPEN_LISTENERS};
 use semel_model::{MetadataIndex, causes::one_line};
 use semel_proto::{
     internal::v1::{
@@ -22,14 +22,18 @@ use semel_proto::{
     },
     v1::{self, ErrorCode, transaction_service_client::TransactionServiceClient},
 };
-use semel_service::grpc::{Channel, ChannelConfig, channel, probe_process};
+use semel_service::{
+    grpc::{Channel, ChannelConfig, OPEN_NODE_HEADER, channel, probe_process},
+    node,
+};
 use tokio::{sync::Semaphore, time::Instant};
-use tonic::{Response, Status};
+use tonic::{Response, Status, metadata::MetadataMap};
 
 use crate::{
     causes::{Facts, Probed, diagnose},
     dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
+    logins::ListenerLogins,
     metadata_lag::MetadataLag,
     replicas::{Fault, FaultKind, of_kind},
     sample::{LISTED_MAX, sample},
@@ -55,6 +59,7 @@ pub struct HealthCheck {
     checks: Semaphore,
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
+    logins: ListenerLogins,
     /// Gives `max.connections` while that is reached.
     connection_limit: Box<dyn Fn() -> Option<usize> + Send + Sync>,
 }
@@ -104,14 +109,15 @@ impl Prober {
             let call = |channel| async {
                 ProcessProbeServiceClient::new(channel).probe_process(internal::ProbeProcessRequest {}).await
             };
-            let probed = self.call(&address, call).await;
-            (address, probed)
+            let (probed, headers) = self.call_for_headers(&address, call).await;
+            ((address, probed), headers.contains_key(OPEN_NODE_HEADER))
         }));
         let brokers = join_all(peers.into_iter().map(|peer| async move {
             let call = |channel| async {
                 BrokerProbeServiceClient::new(channel).probe_broker(internal::ProbeBrokerRequest {}).await
             };
-            (peer.id, self.call(&peer.grpc_address, call).await)
+            let (probed, headers) = self.call_for_headers(&peer.grpc_address, call).await;
+            ((peer.id, probed), (peer.id, ListenerLogins::from_headers(&headers)))
         }));
         let transactional_ids = async {
             match scope {
@@ -134,6 +140,15 @@ impl Prober {
             health.metadata_lag.observe(committed, membership.metadata.image().index(), Instant::now());
         }
         let own_process = image.broker(membership.id).map(|me| (me.grpc_address.to_string(), own_process));
+        let own_process = own_process.map(|probed| (probed, !node::own().is_enforced()));
+        let processes: Vec<_> = processes.into_iter().chain(own_process).collect();
+        let open_nodes = processes
+            .iter()
+            .filter(|(_, is_open)| *is_open)
+            .map(|((address, _), _)| address.clone())
+            .collect();
+        let own = ((membership.id, Ok(own)), (membership.id, health.logins.clone()));
+        let (brokers, logins) = brokers.into_iter().chain([own]).unzip();
         Facts {
             me: membership.id,
             now: health.clock.now(),
@@ -142,8 +157,11 @@ impl Prober {
             stalled_controllers: quorum.iter().filter_map(|(_, stalled)| *stalled).collect(),
             quorum: quorum.into_iter().map(|(probed, _)| probed).collect(),
             shards,
-            processes: processes.into_iter().chain(own_process).collect(),
-            brokers: brokers.into_iter().chain([(membership.id, Ok(own))]).collect(),
+            processes: processes.into_iter().map(|(probed, _)| probed).collect(),
+            brokers,
+            logins,
+            open_nodes,
+            intended_open: membership.settings.value(SEMEL_OPEN_LISTENERS),
             transactional_ids,
         }
     }
@@ -223,8 +241,22 @@ impl Prober {
     where
         Call: Future<Output = Result<Response<T>, Status>>,
     {
-        let channel = self.channel(address)?;
-        within(call(channel)).await.map(Response::into_inner)
+        self.call_for_headers(address, call).await.0
+    }
+
+    async fn call_for_headers<T, Call>(
+        &self,
+        address: &str,
+        call: impl FnOnce(Channel) -> Call,
+    ) -> (Probed<T>, MetadataMap)
+    where
+        Call: Future<Output = Result<Response<T>, Status>>,
+    {
+        let response = async { within(call(self.channel(address)?)).await };
+        match response.await.map(Response::into_parts) {
+            Ok((headers, message, _)) => (Ok(message), headers),
+            Err(error) => (Err(error), MetadataMap::new()),
+        }
     }
 
     fn channel(&self, address: &str) -> Probed<Channel> {
@@ -267,6 +299,7 @@ impl HealthCheck {
             checks,
             letter_failures,
             metadata_lag: MetadataLag::default(),
+            logins: ListenerLogins::default(),
             connection_limit: Box::new(|| None),
         }
     }
@@ -276,6 +309,20 @@ impl HealthCheck {
     #[must_use]
     pub fn with_connection_limit(self, reached: impl Fn() -> Option<usize> + Send + Sync + 'static) -> Self {
         Self { connection_limit: Box::new(reached), ..self }
+    }
+
+    /// Sets which of this broker's listeners need a login.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_logins(self, logins: ListenerLogins) -> Self {
+        Self { logins, ..self }
+    }
+
+    /// The headers that go with [`report`](Self::report).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn report_headers(&self) -> MetadataMap {
+        self.logins.to_headers()
     }
 
     /// Makes `failure` a cause of ill health for as long as the result is kept.

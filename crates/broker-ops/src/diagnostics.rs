@@ -34,4 +34,11 @@ impl Diagnostics {
     pub async fn probe(&self, _context: &RequestContext) -> ProbeBrokerResponse {
         self.check.report().await
     }
+
+    /// The headers of the response to a [`probe`](Self::probe).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn probe_headers(&self, _context: &RequestContext) -> tonic::metadata::MetadataMap {
+        self.check.report_headers()
+    }
 }

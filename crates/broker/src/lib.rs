@@ -128,7 +128,7 @@ impl Broker {
         let Layers { membership, partitions, clock, tasks, .. } = &layers;
         let limits = listener.limits.clone();
         let check = HealthCheck::new(membership.clone(), partitions.clone(), clock.clone());
-        let check = Arc::new(check.with_connection_limit(move || limits.reached()));
+        let check = Arc::new(check.with_logins(plans.logins).with_connection_limit(move || limits.reached()));
         let operations = Operations::new(
             membership,
             partitions,

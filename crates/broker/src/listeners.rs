@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use semel_broker_health::ListenerLogins;
 use semel_kafka_gateway::ListenerConfig;
 use semel_metadata::{
     ClusterImage,
@@ -21,6 +22,7 @@ pub(crate) struct ListenerPlans {
     pub(crate) kafka: Vec<ListenerPlan>,
     /// The settings by which gRPC clients log in.
     pub(crate) grpc: Effective,
+    pub(crate) logins: ListenerLogins,
     /// What is doubtful, and does not keep the broker from starting.
     pub(crate) warnings: Vec<String>,
 }
@@ -58,8 +60,9 @@ impl ListenerPlans {
             return Err(invalid(format!("ssl.client.auth needs {needs}")));
         }
         let grpc = planner.grpc(&kafka)?;
-        let warnings = planner.warnings(&kafka, &grpc);
-        Ok(Self { kafka, grpc, warnings })
+        let logins = planner.logins(&kafka, &grpc);
+        let warnings = planner.warnings(&kafka, &logins);
+        Ok(Self { kafka, grpc, logins, warnings })
     }
 }
 
@@ -81,8 +84,8 @@ impl ListenerPlan {
         has_mechanisms(&self.settings)
     }
 
-    fn verifies_certificates(&self) -> bool {
-        self.speaks.is_some_and(|speaks| speaks != Speaks::ToAnybody)
+    fn asks_for_login(&self) -> bool {
+        self.has_sasl() || self.speaks.is_some_and(|speaks| speaks != Speaks::ToAnybody)
     }
 }
 
@@ -212,24 +215,57 @@ impl Planner<'_> {
         !matches!(self.value(SSL_CLIENT_AUTH.name()), "" | "none")
     }
 
-    fn warnings(&self, kafka: &[ListenerPlan], grpc: &Effective) -> Vec<String> {
+    fn is_moving_to_tls(&self) -> bool {
+        matches!(self.value(SEMEL_TLS_MODE.name()), "accept" | "prefer")
+    }
+
+    fn grpc_needs_tls(&self) -> bool {
+        self.has_tls && !self.is_moving_to_tls()
+    }
+
+    fn logins(&self, kafka: &[ListenerPlan], grpc: &Effective) -> ListenerLogins {
+        let grpc_needs_login =
+            node::closes(&self.settings) && (self.grpc_needs_tls() || has_mechanisms(grpc));
+        let open = kafka.iter().filter(|one| !one.has_sasl() && one.speaks != Some(Speaks::ToCertified));
+        let open = open.map(|one| one.config.name.as_str()).chain((!grpc_needs_login).then_some(GRPC));
+        ListenerLogins {
+            are_configured: grpc_needs_login
+                || has_mechanisms(grpc)
+                || kafka.iter().any(ListenerPlan::asks_for_login),
+            open: open.map(str::to_owned).collect(),
+        }
+    }
+
+    fn warnings(&self, kafka: &[ListenerPlan], logins: &ListenerLogins) -> Vec<String> {
         const STEPS: &str = "docs/security.md has the steps";
         let mut warnings = Vec::new();
-        let is_moving_to_tls = matches!(self.value(SEMEL_TLS_MODE.name()), "accept" | "prefer");
-        let grpc_needs_tls = self.has_tls && !is_moving_to_tls;
-        let has_logins = kafka.iter().any(|one| one.has_sasl() || one.verifies_certificates());
-        if has_logins && !node::closes(&self.settings) {
-            let who = if grpc_needs_tls { "every certificate of ca.crt is" } else { "whoever reaches it is" };
+        let is_intended = |name: &str| {
+            semel_input::list(self.value(SEMEL_OPEN_LISTENERS.name()))
+                .any(|one| one.eq_ignore_ascii_case(name))
+        };
+        let open: Vec<_> = logins.open.iter().map(String::as_str).filter(|name| !is_intended(name)).collect();
+        let kafka_has_logins = kafka.iter().any(ListenerPlan::asks_for_login);
+        let grpc_bypasses_logins = kafka_has_logins && open.contains(&GRPC);
+        if grpc_bypasses_logins && !node::closes(&self.settings) {
+            let who = if self.grpc_needs_tls() {
+                "every certificate of ca.crt is"
+            } else {
+                "whoever reaches it is"
+            };
             warnings.push(format!(
                 "Kafka clients must log in, but gRPC is open: {who} taken for a node, and may do everything. \
                  Set semel.node.secret.file on every node; {STEPS}"
             ));
-        } else if has_logins && !grpc_needs_tls && !has_mechanisms(grpc) {
+        } else if grpc_bypasses_logins {
             warnings.push(format!(
                 "Kafka clients must log in, but gRPC serves anonymous clients: set listener.name.grpc.sasl.enabled.mechanisms; {STEPS}"
             ));
+        } else if logins.are_configured && !kafka_has_logins && open.iter().any(|name| *name != GRPC) {
+            warnings.push(format!(
+"gRPC asks for logins, but Kafka clients need none: set sasl.enabled.mechanisms or ssl.client.auth; {STEPS}"
+));
         }
-        if is_moving_to_tls && !are_named(&self.settings) {
+        if self.is_moving_to_tls() && !are_named(&self.settings) {
             warnings.push(format!(
                 "semel.tls.mode is for gRPC, and the Kafka listener takes TLS only: name a PLAINTEXT listener for older clients; {STEPS}"
             ));
@@ -313,6 +349,32 @@ mod tests {
         .unwrap();
         assert_eq!(spoken(&plans), [(Some(Speaks::ToCertified), "SCRAM-SHA-512")]);
         assert!(matches!(&plans.warnings[..], [only] if only.contains("gRPC is open: every certificate")));
+    }
+
+    #[test]
+    fn the_listeners_that_bypass_logins_are_known() {
+        let (scram, secret) = ("sasl.enabled.mechanisms=SCRAM-SHA-512", "semel.node.secret.file=/s");
+        for (has_tls, settings, expected) in [
+            (true, String::new(), None),
+            (false, secret.to_owned(), None),
+            (false, scram.to_owned(), Some("GRPC")),
+            (true, "ssl.client.auth=required".to_owned(), Some("GRPC")),
+            (false, format!("{scram} {secret}"), Some("")),
+            (false, format!("{scram} {secret} listener.name.grpc.sasl.enabled.mechanisms="), Some("GRPC")),
+            (false, format!("{secret} listener.name.grpc.{scram}"), Some("PLAINTEXT")),
+            (true, secret.to_owned(), Some("PLAINTEXT")),
+            (true, format!("{secret} ssl.client.auth=requested"), Some("PLAINTEXT")),
+            (true, format!("{secret} ssl.client.auth=required"), Some("")),
+            (true, format!("{secret} ssl.client.auth=required semel.tls.mode=prefer"), Some("GRPC")),
+            (true, format!("{NAMED} {scram} {secret}"), Some("A,B")),
+        ] {
+            let logins = plans(has_tls, &settings).unwrap().logins;
+            assert_eq!(
+                logins.are_configured.then(|| logins.open.join(",")).as_deref(),
+                expected,
+                "{settings}"
+            );
+        }
     }
 
     #[test]

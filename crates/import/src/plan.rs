@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result, ensure};
 use semel_env::RealDisk;
 use semel_log::survey::{KAFKA_METADATA, segments};
 use semel_metadata::{
-    ClusterImage, CoordinatorKind, PartitionState, Record, Shard, ShardLease, feature::FEATURES,
+    ClusterImage, CoordinatorKind, PartitionState, Record, Shard, ShardLease,
+    feature::{FEATURES, OPEN_LISTENER_CHECK},
 };
 use semel_model::{
     BrokerEpoch, BrokerId, ControllerEpoch, CoordinatorEpoch, LeaderEpoch, MetadataIndex, PartitionEpoch,
@@ -63,6 +64,8 @@ impl Plan {
             plan.push(&Record::FeatureLevel { name: feature.name.into(), level: *feature.levels.end() });
         }
         if source.is_kafkas() {
+            // To Semel this is a new cluster; one that is rebuilt from its logs is not.
+            plan.push(&Record::FeatureLevel { name: OPEN_LISTENER_CHECK.into(), level: 1 });
             translate::kafkas_metadata(source, &mut plan)?;
         } else {
             rebuild::from_logs(source, &mut plan)?;

@@ -21,6 +21,10 @@ pub const SHARE_VERSION: &str = "share.version";
 pub const STREAMS_VERSION: &str = "streams.version";
 /// How transactions are verified and fenced (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
+/// Whether a listener that lets clients bypass logins makes the cluster unhealthy. Only a new cluster gets it, so that an upgrade fails
+/// nobody's health check. It is not among [`FEATURES`]: no client sees or sets it, and earlier builds keep its record without using it.
+#[doc(hidden)]
+pub const OPEN_LISTENER_CHECK: &str = "semel.open.listener.check";
 
 /// A feature that this version of Semel knows.
 #[derive(Clone, Debug, PartialEq, Eq)]

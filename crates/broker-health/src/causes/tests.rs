@@ -57,6 +57,9 @@ fn healthy() -> Facts {
         brokers: [(ME, Ok(ProbeBrokerResponse { directories: vec![directory], ..Default::default() }))]
             .into(),
         transactional_ids: BTreeMap::new(),
+        logins: BTreeMap::new(),
+        open_nodes: BTreeSet::new(),
+        intended_open: Vec::new(),
     }
 }
 
@@ -242,4 +245,25 @@ fn transactions_and_certificates_are_judged_at_their_thresholds() {
 fn lists_of_names_are_bounded() {
     let many = sample(0..1000, |number| number.to_string());
     assert_eq!((many.names.len(), many.count), (20, 1000));
+}
+
+#[test]
+fn an_open_listener_counts_only_in_a_new_cluster_with_logins() {
+    for (is_new, are_configured, intended, expected) in [
+        (true, true, "B", "listener_open listener_open"),
+        (true, true, "grpc", "listener_open"),
+        (true, true, "GRPC,A", ""),
+        (true, false, "B", ""),
+        (false, true, "B", ""),
+    ] {
+        let change = |facts: &mut Facts| {
+            let name = semel_metadata::feature::OPEN_LISTENER_CHECK.into();
+            Arc::make_mut(&mut facts.image)
+                .apply(MetadataIndex(5), &Record::FeatureLevel { name, level: is_new.into() });
+            facts.logins.insert(ME, ListenerLogins { are_configured, open: vec!["A".into(), "GRPC".into()] });
+            facts.open_nodes.insert("b1".into());
+            facts.intended_open = intended.split(',').map(str::to_owned).collect();
+        };
+        check(change, expected);
+    }
 }

@@ -369,6 +369,9 @@ settings! {
     SEMEL_NODE_SECRET_FILE: String = plain("semel.node.secret.file", UNSET).of_node();
     /// A PEM file with the CAs that sasl.oauthbearer.jwks.endpoint.url is trusted by; unless set, the system's.
     SEMEL_OAUTHBEARER_JWKS_CA_FILE: String = plain("semel.oauthbearer.jwks.ca.file", UNSET).of_node();
+    /// The listeners that are meant to serve clients without a login while others ask for one, by name; GRPC is gRPC. Any other such
+    /// listener makes the cluster unhealthy. This setting opens nothing.
+    SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
     /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused
     /// until others expire.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();

@@ -7,9 +7,13 @@ use semel_proto::internal::v1::{
     process_probe_service_server::ProcessProbeService,
 };
 use tokio::{sync::Mutex, time::Instant};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, metadata::MetadataValue};
 
 use crate::tls::{self, Tls};
+
+/// In the response of a node that serves a caller without a node identity as a node. A new field would change a released struct.
+#[doc(hidden)]
+pub const OPEN_NODE_HEADER: &str = "semel-open-node";
 
 /// Every broker asks every few seconds; the files are read once for all of them.
 const CACHED_FOR: Duration = Duration::from_secs(1);
@@ -24,7 +28,11 @@ impl ProcessProbeService for ProcessProbe {
         &self,
         _: Request<ProbeProcessRequest>,
     ) -> Result<Response<ProbeProcessResponse>, Status> {
-        probe_process().await.map(Response::new)
+        let mut response = Response::new(probe_process().await?);
+        if !crate::node::own().is_enforced() {
+            response.metadata_mut().insert(OPEN_NODE_HEADER, MetadataValue::from_static("true"));
+        }
+        Ok(response)
     }
 }
 

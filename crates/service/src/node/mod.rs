@@ -192,6 +192,13 @@ impl Identity {
         self.secrets.is_some() || !self.principals.is_empty()
     }
 
+    /// Whether it is closed, and refuses other callers instead of logging them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_enforced(&self) -> bool {
+        self.is_closed() && !self.only_logs
+    }
+
     /// What gRPC speaks.
     #[must_use]
     pub const fn transport(&self) -> Transport {

@@ -1569,6 +1569,14 @@ spec:
             summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
             description: 'Replace the files; no restart is needed. Its log names them.'
             runbook: docs/runbooks.md#semelcertificateexpired
+        - alert: SemelListenerOpen
+          expr: max by (namespace) (semel_health_causes{cause="listener_open"}) > 0
+          for: 30m
+          labels: {severity: ticket}
+          annotations:
+            summary: Clients can bypass logins through an open listener
+            description: 'Secure it, or name it in semel.open.listeners. See which: semel cluster health.'
+            runbook: docs/runbooks.md#semellisteneropen
         - alert: SemelLoginsFail
           expr: sum by (namespace, listener) (rate(semel_kafka_logins_total{result!="accepted"}[5m])) > 1
           for: 5m
