@@ -18,6 +18,7 @@
 //! Start with [`machine`] (the state and the one `match`), then [`classic`], [`offsets`], [`consumer`], [`streams`] and
 //! [`share`]; [`records`] is how the state stands in the log.
 
+mod bounds;
 pub mod classic;
 mod config;
 pub mod consumer;
@@ -35,6 +36,8 @@ pub mod streams;
 #[cfg(test)]
 mod testing;
 
+#[doc(hidden)]
+pub use bounds::MemberFootprint;
 pub use config::{Config, ConfigError, Membership, StreamsConfig};
 pub use error::Error;
 pub use ids::{GroupId, InstanceId, MemberId};

@@ -320,6 +320,7 @@ impl StateMachine for Group {
     type Effect = std::convert::Infallible;
 
     fn handle(&self, ctx: &Ctx, request: Request) -> Result<Outcome<Self>, Error> {
+        request.check_bounds()?;
         let mut outcome = match request {
             Request::Activated(image) => Ok(self.activated(ctx, *image)),
             Request::Metadata(image) => Ok(self.metadata(ctx, *image)),

@@ -321,7 +321,7 @@ pub(crate) fn versioned(version: i16, message: &impl Message) -> Vec<u8> {
 }
 
 fn prefixed(prefix: i16, message: &impl Message, version: i16) -> Vec<u8> {
-    // Every text came in by the protocol, whose strings are as long as the log's at the most.
+    // A request with a longer string than the log's was refused (`bounds.rs`).
     let body = encode_body(message, version).expect("the protocol's strings fit the log's");
     [&prefix.to_be_bytes()[..], &body].concat()
 }

@@ -42,10 +42,20 @@ pub enum ReadError {
 }
 
 /// The stored form of a decision's records.
-pub(crate) fn written<M: Stored>(records: &[M::Record]) -> Result<Written, NotAlike> {
-    let mut written = Written::Nothing;
+///
+/// It ends with the record that exceeds `bytes_max`, for the outbox to refuse: each key repeats a name that the request had once, so the
+/// whole could take gigabytes.
+pub(crate) fn written<M: Stored>(records: &[M::Record], bytes_max: usize) -> Result<Written, NotAlike> {
+    let (mut written, mut bytes) = (Written::Nothing, 0);
     for record in records {
-        written = match (written, M::encode(record)) {
+        if bytes > bytes_max {
+            break;
+        }
+        let entry = M::encode(record);
+        if let Entry::Plain { key, value } | Entry::InTransaction { key, value, .. } = &entry {
+            bytes += key.len() + value.as_ref().map_or(0, Vec::len);
+        }
+        written = match (written, entry) {
             (written, Entry::Soft) => written,
             (Written::Nothing, Entry::Plain { key, value }) => Written::Plain(vec![(key, value)]),
             (Written::Plain(mut pairs), Entry::Plain { key, value }) => {

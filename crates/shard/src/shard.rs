@@ -573,7 +573,10 @@ impl<R: Role, T> Shard<R, T> {
             entropy: (self.draw)(),
         };
         let (appending, mut step) = self.driver.handle(&ctx, request, caller);
-        let decision = appending.map(|batch| (batch.number, codec::written::<R::Machine>(batch.records)));
+        // Beyond both limits the outbox takes nothing, so a truncated decision is never written.
+        let bytes_max = self.bytes_max.max(self.limits.batch_bytes);
+        let decision =
+            appending.map(|batch| (batch.number, codec::written::<R::Machine>(batch.records, bytes_max)));
         if let Some((number, written)) = decision {
             let pushed = written.map_err(|error| {
                 tracing::error!(%error, shard = %self.id.index, "internal error in the coordinator");

@@ -354,6 +354,7 @@ impl ClassicGroup {
     }
 }
 
+/// Truncated as Kafka's clients do: the group's history keeps it.
 fn client_reason(request: &JoinGroup) -> String {
-    request.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default()
+    request.reason.as_ref().map(|reason| format!(": {reason:.255}")).unwrap_or_default()
 }

@@ -83,7 +83,7 @@ impl Turn<'_> {
 fn reason(asked: &[Leaving], results: &[Result<(), Error>]) -> Option<String> {
     let left = asked.iter().zip(results).filter(|(_, result)| result.is_ok()).map(|(leaving, _)| {
         let name = leaving.member_id.as_deref().or(leaving.instance_id.as_deref()).unwrap_or_default();
-        let reason = leaving.reason.as_ref().map(|reason| format!(" ({reason})")).unwrap_or_default();
+        let reason = leaving.reason.as_ref().map(|reason| format!(" ({reason:.255})")).unwrap_or_default();
         format!("{name}{reason}")
     });
     let left: Vec<String> = left.collect();

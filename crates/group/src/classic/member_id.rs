@@ -4,7 +4,7 @@
 //! member by the id of its earlier life. `FENCED_INSTANCE_ID` would end a consumer that nobody has replaced; so the ids of static
 //! members say when they were given out, and a later one than the owner knows is told to join again.
 
-use crate::ids::MemberId;
+use crate::{bounds::STRING_BYTES_MAX, ids::MemberId};
 
 /// Versions of UUIDs (RFC 9562): all random, and with fields of one's own.
 const RANDOM: u128 = 4;
@@ -41,5 +41,6 @@ fn written(stem: &str, version: u128, bits: u128) -> MemberId {
     let bits = bits & !(0xf << 76 | 0x3 << 62) | version << 76 | 0x2 << 62;
     let hex = format!("{bits:032x}");
     let uuid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
+    let stem = &stem[..stem.floor_char_boundary(STRING_BYTES_MAX - 1 - UUID_LENGTH)];
     MemberId::from(format!("{stem}-{uuid}"))
 }

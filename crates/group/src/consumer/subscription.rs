@@ -15,6 +15,8 @@ use crate::{error::Error, ids::fingerprint};
 const COMPILED_MAX: usize = 1 << 20;
 /// Longest expression, in bytes.
 const LENGTH_MAX: usize = 16 * 1024;
+/// Different expressions in a group: one heartbeat may have to compile them all.
+const EXPRESSIONS_MAX: usize = 100;
 /// A group with expressions looks at the cluster's topics this often at the most, since it must look at them all.
 const RESOLVE_INTERVAL: Millis = Millis(1000);
 
@@ -69,6 +71,10 @@ impl Turn<'_> {
             let known = self.group().regexes.get(&regex);
             if known.is_some_and(|known| known.version == self.image.index()) {
                 continue;
+            }
+            if known.is_none() && self.group().regexes.len() >= EXPRESSIONS_MAX {
+                let why = format!("the group has {EXPRESSIONS_MAX} other expressions, which is the limit");
+                return Err(Error::InvalidRegularExpression(why));
             }
             let topics = match resolve(&regex, self.image, self.viewer.as_ref()) {
                 Ok(topics) => topics,

@@ -1,6 +1,6 @@
 //! ListGroups.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_rsm::Outcome;
 
@@ -33,10 +33,12 @@ pub struct ListedGroup {
 
 impl Group {
     pub(crate) fn list(&self, request: &ListGroups) -> Outcome<Self> {
-        let accepts = |filter: &[String], value: &str| {
-            filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
+        // Sets, so that a long filter is not read again for each group.
+        let accepts = |filter: &BTreeSet<String>, value: &str| {
+            filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
         };
-        let states: Vec<_> = request.states.iter().map(|state| state.trim().to_owned()).collect();
+        let states = request.states.iter().map(|state| state.trim().to_ascii_lowercase()).collect();
+        let types = request.types.iter().map(|name| name.to_ascii_lowercase()).collect();
         let none: Arc<str> = Arc::from("");
         let with_protocol = self.groups.iter().map(|(group_id, group)| {
             let (group_type, state) = group.names();
@@ -55,7 +57,7 @@ impl Group {
         });
         let groups = with_protocol
             .chain(bare)
-            .filter(|group| accepts(&states, group.state) && accepts(&request.types, group.group_type));
+            .filter(|group| accepts(&states, group.state) && accepts(&types, group.group_type));
         Outcome::read(Reply::Listed(groups.collect()))
     }
 }

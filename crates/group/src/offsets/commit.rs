@@ -7,6 +7,7 @@ use semel_model::{LeaderEpoch, Millis, Offset, PartitionIndex, Timestamp, TopicI
 use semel_rsm::{Ctx, Outcome};
 
 use crate::{
+    bounds::STRING_BYTES_MAX,
     classic::{ClassicGroup, ClassicState, heartbeat::session},
     error::Error,
     ids::{GroupId, InstanceId, MemberId},
@@ -132,8 +133,10 @@ impl Group {
     ) -> (Vec<Result<(), Error>>, impl Iterator<Item = Kept>) {
         let max = self.config.offset_metadata_max;
         // Kafka counts the units of a Java string.
-        let fits =
-            move |new: &NewOffset| new.metadata.len() <= max || new.metadata.encode_utf16().count() <= max;
+        let fits = move |new: &NewOffset| {
+            new.metadata.len() <= STRING_BYTES_MAX
+                && (new.metadata.len() <= max || new.metadata.encode_utf16().count() <= max)
+        };
         let results =
             offsets.iter().map(|new| if fits(new) { Ok(()) } else { Err(Error::OffsetMetadataTooLarge) });
         let results = results.collect();

@@ -1,5 +1,7 @@
 //! The way of a TxnOffsetCommit: verified once for each transaction, by the transaction's coordinator, before its first
 //! offsets enter the group (KIP-890).
+//!
+//! The shard knows producers by their ids alone, so the caller must have established that the producer id is the client's own.
 
 use std::time::Duration;
 

@@ -93,6 +93,10 @@ impl Transactions {
         if request.id.as_str().is_empty() {
             return Err(Error::InvalidRequest("the transactional id is empty"));
         }
+        // The log's records can't hold it, and gRPC has no such limit.
+        if i16::try_from(request.id.as_str().len()).is_err() {
+            return Err(Error::InvalidRequest("the transactional id is longer than 32767 bytes"));
+        }
         if request.keep_prepared {
             return Err(Error::KeepPreparedUnsupported);
         }
