@@ -12,6 +12,7 @@ use semel_proto::{
     internal::v1::{ClientConnection, CoordinatorCallRequest, CoordinatorCallResponse},
     v1::{Error, ErrorCode},
 };
+use semel_service::budget::Principal;
 use tonic::Status;
 
 use semel_shard::{
@@ -19,7 +20,7 @@ use semel_shard::{
     sent::{Connection, Sent},
 };
 
-use crate::error::status_of;
+use crate::{error::status_of, principal};
 
 /// What comes with a request.
 #[derive(Clone, Debug)]
@@ -58,8 +59,13 @@ where
     R: ApiRequest + Send + 'a,
     F: Future<Output = Result<R::Response, Unavailable>> + Send + 'a,
 {
+    let sender = if call.principal.is_empty() {
+        Principal::Node
+    } else {
+        Principal::User(call.principal.as_str().into())
+    };
     // Boxed one by one: else each request moves and allocates as much as the largest kind needs.
-    Box::pin(decode_and_answer(front, call, answer))
+    Box::pin(principal::scope(sender, decode_and_answer(front, call, answer)))
 }
 
 async fn decode_and_answer<'a, T, R, F>(

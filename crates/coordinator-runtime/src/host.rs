@@ -11,6 +11,7 @@ use semel_proto::internal::v1::{
     transaction_probe_service_server::TransactionProbeServiceServer,
 };
 use semel_service::{
+    budget::{Budget, Permit},
     controllers::{ControllerClient, MetadataWatcher, Proofs},
     critical,
     grpc::{LoginVerifier, Server},
@@ -19,23 +20,29 @@ use semel_service::{
 use semel_shard::{
     CallError, Limits, Phase, Refusal, Reply, Request, Role, Shard, Unavailable, location::hosted_by,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     checkpoints::Checkpoints,
     config::{Config, Surroundings},
     error::StartError,
+    inbox::{InboxSender, TOTAL_PER_LIMIT, inbox},
     log::ShardLog,
     logins::BrokerLogins,
     membership::{Membership, Standings, Wish, keep_up},
     metrics::{self, Gauge, Metrics},
     nodes::Nodes,
     perform::Perform,
+    principal,
     probe::{ShardProbe, ShardStatus},
     worker::{Asked, Worker},
 };
 
+/// Requests at work that look at all groups, transactions or topics.
+const SCANS_MAX: usize = 4;
+/// A scan that takes longer is waiting for a shard, and must not keep the other shards' scans waiting.
+const SCAN_PERMIT_HELD_MAX: Duration = Duration::from_millis(250);
 /// How long tasks may take to end.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
@@ -53,6 +60,7 @@ struct Inner<R: Role> {
     controllers: ControllerClient,
     image: watch::Sender<ClusterImage>,
     shards: Arc<Shards<R>>,
+    scans: Budget,
     wish: watch::Sender<Wish>,
     may_leave: watch::Receiver<bool>,
     handover: Duration,
@@ -66,7 +74,9 @@ struct Inner<R: Role> {
 type Shards<R> = RwLock<BTreeMap<PartitionIndex, Handle<R>>>;
 
 struct Handle<R: Role> {
-    inbox: mpsc::Sender<Asked<R>>,
+    inbox: InboxSender<Asked<R>>,
+    /// Requests without a response. Any of them may be parked.
+    unanswered: Budget,
     gauge: Arc<Gauge>,
     status: Arc<ShardStatus>,
     ended: CancellationToken,
@@ -124,6 +134,7 @@ impl<R: Role> Host<R> {
             controllers: controllers.clone(),
             image,
             shards: Arc::default(),
+            scans: Budget::new("coordinator_scans", SCANS_MAX),
             wish,
             may_leave,
             handover: limits.handover,
@@ -134,10 +145,7 @@ impl<R: Role> Host<R> {
         let shards = inner.shards.clone();
         metrics::on_scrape(&surroundings.registry, kind, move || {
             let shards = shards.read();
-            shards
-                .values()
-                .map(|shard| (shard.gauge.clone(), shard.inbox.max_capacity() - shard.inbox.capacity()))
-                .collect()
+            shards.values().map(|shard| (shard.gauge.clone(), shard.inbox.queued())).collect()
         });
         let supervisor = Supervisor {
             inner: inner.clone(),
@@ -200,16 +208,39 @@ impl<R: Role> Host<R> {
         request: Request<R>,
     ) -> Result<Reply<R>, CallError<Refusal<R>>> {
         let (caller, answer) = oneshot::channel();
-        {
-            let shards = self.inner.shards.read();
-            let handle = shards.get(&shard).ok_or(Unavailable::NotCoordinator)?;
-            handle.inbox.try_send(Asked::Request(request, caller)).map_err(|error| match error {
-                mpsc::error::TrySendError::Full(_) => Unavailable::Busy,
-                mpsc::error::TrySendError::Closed(_) => Unavailable::NotCoordinator,
-            })?;
-        }
+        let _permit = self.send(shard, Asked::Request(request, caller))?;
         // A loop that ended before it took the request has dropped it.
         answer.await.unwrap_or_else(|_| Err(Unavailable::NotCoordinator.into()))
+    }
+
+    fn send(&self, shard: PartitionIndex, asked: Asked<R>) -> Result<Permit, Unavailable> {
+        let (shards, principal) = (self.inner.shards.read(), principal::current());
+        let handle = shards.get(&shard).ok_or(Unavailable::NotCoordinator)?;
+        let permit = handle.unanswered.of(principal.clone()).try_acquire(1).ok_or(Unavailable::Busy)?;
+        handle.inbox.send(principal, asked)?;
+        Ok(permit)
+    }
+
+    /// Waits for the current principal's turn to look at all groups, transactions or topics.
+    #[doc(hidden)]
+    pub async fn scan_permit(&self) -> Permit {
+        self.inner.scans.of(principal::current()).acquire(1).await
+    }
+
+    /// As [`call`](Self::call), for a request that needs a [`scan_permit`](Self::scan_permit).
+    #[doc(hidden)]
+    pub async fn scan(
+        &self,
+        shard: PartitionIndex,
+        request: Request<R>,
+    ) -> Result<Reply<R>, CallError<Refusal<R>>> {
+        let permit = self.scan_permit().await;
+        let mut call = std::pin::pin!(self.call(shard, request));
+        if let Ok(answer) = tokio::time::timeout(SCAN_PERMIT_HELD_MAX, &mut call).await {
+            return answer;
+        }
+        drop(permit);
+        call.await
     }
 
     /// Asks every shard that is held here, one after the other: what a broker's request with shard -1 means.
@@ -219,7 +250,7 @@ impl<R: Role> Host<R> {
     ) -> Vec<(PartitionIndex, Result<Reply<R>, CallError<Refusal<R>>>)> {
         let mut answers = Vec::new();
         for shard in self.shards() {
-            answers.push((shard, self.call(shard, request(shard)).await));
+            answers.push((shard, self.scan(shard, request(shard)).await));
         }
         answers
     }
@@ -228,8 +259,7 @@ impl<R: Role> Host<R> {
     /// here, or is busy or being loaded.
     pub async fn state(&self, shard: PartitionIndex) -> Option<R::Machine> {
         let (to, state) = oneshot::channel();
-        let inbox = self.inner.shards.read().get(&shard)?.inbox.clone();
-        inbox.try_send(Asked::State(to)).ok()?;
+        let _permit = self.send(shard, Asked::State(to)).ok()?;
         state.await.ok().flatten()
     }
 
@@ -242,9 +272,7 @@ impl<R: Role> Host<R> {
         }
         let served = |shard| async move {
             let (to, state) = oneshot::channel();
-            let inbox =
-                self.inner.shards.read().get(&shard).ok_or(Unavailable::NotCoordinator)?.inbox.clone();
-            inbox.try_send(Asked::Served(to)).map_err(|_| Unavailable::Busy)?;
+            let _permit = self.send(shard, Asked::Served(to))?;
             state.await.ok().flatten().ok_or(Unavailable::Loading)
         };
         futures::future::try_join_all(shards.into_iter().map(served)).await
@@ -371,7 +399,10 @@ impl<R: Role> Supervisor<R> {
     }
 
     fn begin(&self, index: PartitionIndex) -> Handle<R> {
-        let (to, inbox) = mpsc::channel(self.limits.queued);
+        let (to, inbox) = inbox(self.limits.queued);
+        let unanswered = Budget::new("shard_requests", self.limits.parked);
+        // The budget refuses first, and only the principal that has used up its share.
+        let limits = Limits { parked: self.limits.parked.saturating_mul(TOTAL_PER_LIMIT), ..self.limits };
         let (gauge, ended) = (Arc::new(Gauge::default()), CancellationToken::new());
         let inner = &self.inner;
         let (entropy, status) = (self.entropy.clone(), Arc::new(ShardStatus::default()));
@@ -386,7 +417,7 @@ impl<R: Role> Supervisor<R> {
         });
         let worker = Worker {
             performer: inner.performer.clone(),
-            shard: Shard::new(inner.role.clone(), inner.id, index, self.limits, draw),
+            shard: Shard::new(inner.role.clone(), inner.id, index, limits, draw),
             log: ShardLog {
                 shard: ShardId { kind: R::KIND, index },
                 nodes: inner.nodes.clone(),
@@ -408,6 +439,6 @@ impl<R: Role> Supervisor<R> {
             ended: ended.clone(),
         };
         inner.workers.spawn("shard", critical::task("shard", worker.run()));
-        Handle { inbox: to, gauge, status, ended }
+        Handle { inbox: to, unanswered, gauge, status, ended }
     }
 }

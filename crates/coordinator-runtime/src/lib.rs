@@ -9,6 +9,7 @@
 //! - one append of a shard is under way at a time, and a retry sends the same bytes for the same place: nothing is doubled;
 //! - an owner that lost its lease is refused by the partition's leader, and answers nobody any more;
 //! - queues, parked requests, appends and connections are bounded; at the bound the caller gets [`Unavailable::Busy`];
+//! - each principal has its own share of a shard's queue and of its parked requests;
 //! - a shard that cannot be loaded is tried again without end, and a health check is told why;
 //! - a checkpoint is a cache: deleting or damaging it costs time at the next load, nothing else.
 //!
@@ -20,12 +21,15 @@ pub mod config;
 mod config_file;
 pub mod error;
 pub mod host;
+mod inbox;
 mod log;
 mod logins;
 mod membership;
 mod metrics;
 pub mod nodes;
 pub mod perform;
+#[doc(hidden)]
+pub mod principal;
 mod probe;
 pub mod process;
 pub mod settings;

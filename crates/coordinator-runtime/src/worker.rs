@@ -26,12 +26,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     checkpoints::Checkpoint,
+    inbox::Inbox,
     log::ShardLog,
     membership::{self, Standings},
     metrics::{Gauge, Metrics},
     perform::{Perform, Tenure},
 };
 
+/// After such a turn the thread's other tasks come first: tokio counts turns, not their time.
+const LONG_TURN: Duration = Duration::from_millis(1);
 /// Messages of the log that wait for the shard.
 const READS: usize = 2;
 /// After a log that can't be read, before it is tried again at the same leader.
@@ -77,7 +80,7 @@ pub(crate) struct Worker<R: Role> {
     pub(crate) linger: Duration,
     pub(crate) proofs: Proofs,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) inbox: mpsc::Receiver<Asked<R>>,
+    pub(crate) inbox: Inbox<Asked<R>>,
     pub(crate) standings: watch::Sender<Arc<Standings>>,
     pub(crate) gauge: Arc<Gauge>,
     pub(crate) metrics: Metrics,
@@ -144,7 +147,6 @@ impl<R: Role> Worker<R> {
                 ended = true;
                 // Who asked too late learns it by the end of their channels.
                 self.inbox.close();
-                while self.inbox.try_recv().is_ok() {}
             }
             let has_failed = matches!(event, Event::Appended(Err(_)));
             self.tell(at, event, &mut errands);
@@ -156,6 +158,9 @@ impl<R: Role> Worker<R> {
                 self.show(at, &mut errands);
             } else if !self.shard.is_draining() {
                 break;
+            }
+            if self.clock.monotonic().saturating_sub(at.monotonic) > LONG_TURN {
+                tokio::task::yield_now().await;
             }
             event = self.next(&mut errands, ended).await;
         }

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_group::{
-    Error, GroupRole, Reply, Request,
+    Error, GroupRole, Reply, Request, consumer,
     offsets::{
         joining::{Joining, Next},
         transaction::TxnOffsetCommit,
@@ -15,8 +15,9 @@ use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::{Offset, PartitionIndex, TopicPartition};
 
 use crate::{
+    members::{MEMBER_BYTES_MAX, MemberBudget},
     metrics::Metrics,
-    transactions::{Agreed, Membership},
+    transactions::{Agreed, Membership, ProducerOwners},
 };
 
 /// The shards: the runtime's host, or a test's.
@@ -72,11 +73,13 @@ impl Failure {
 pub(crate) struct Front<S> {
     shards: S,
     metrics: Metrics,
+    owners: ProducerOwners,
+    pub(crate) members: MemberBudget,
 }
 
 impl<S: Shards> Front<S> {
     pub(crate) fn new(shards: S, metrics: Metrics) -> Self {
-        Self { shards, metrics }
+        Self { shards, metrics, owners: ProducerOwners::new(), members: MemberBudget::new(MEMBER_BYTES_MAX) }
     }
 
     pub(crate) fn shards(&self) -> &S {
@@ -85,7 +88,21 @@ impl<S: Shards> Front<S> {
 
     /// Asks a shard, as long as it takes.
     pub(crate) async fn ask(&self, shard: PartitionIndex, request: Request) -> Result<Reply, Failure> {
-        match GroupRole::outcome(self.shards.call(shard, request).await) {
+        let member = request.member_footprint();
+        let charge = member.as_ref().map(|member| self.members.admit(shard, member)).transpose()?;
+        let answer = GroupRole::outcome(self.shards.call(shard, request).await);
+        if let Some((member, charge)) = member.filter(|member| member.name.is_none()).zip(charge) {
+            let given = match &answer {
+                Err(CallError::Refused(Error::MemberIdRequired(id))) => Some(id),
+                Ok(Reply::Joined(joined)) => Some(&joined.member_id),
+                Ok(Reply::Consumer(consumer::Reply::Heartbeat(result))) => Some(&result.member_id),
+                Ok(_) | Err(_) => None,
+            };
+            if let Some(id) = given {
+                self.members.keep(shard, member.group_id, id.0.clone(), charge);
+            }
+        }
+        match answer {
             Err(CallError::Refused(error)) => Err(error.into()),
             Ok(reply) => Ok(reply),
             Err(CallError::Unavailable(why)) => Err(why.into()),
@@ -123,6 +140,12 @@ impl<S: Shards> Front<S> {
             shard,
             may_join,
         };
+        // The ACLs were checked for the transactional id, but the shard goes by the producer id. This does not replace the verification
+        // below, which must begin at the shard to notice a marker that comes in between.
+        if !self.owners.knows(&membership) {
+            self.shards.agree(membership.clone()).await.map_err(Failure::Transaction)?;
+            self.owners.remember(&membership);
+        }
         let mut joining = Joining::new(commit, may_join);
         let mut next = joining.begin();
         loop {

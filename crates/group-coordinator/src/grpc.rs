@@ -9,7 +9,10 @@ use semel_service::{
     audit,
     caller::Caller,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use semel_coordinator_runtime::{Unavailable, status_of};
 use semel_group::{
@@ -38,6 +41,10 @@ use crate::front::{Failure, Front, Shards, partitions_of, unexpected};
 const CLIENT_ID: &str = "grpc";
 /// A member's client id is stored, and a classic member's id begins with it.
 const CLIENT_ID_BYTES_MAX: usize = 256;
+/// For the entries of a response about partitions that do not exist or are hidden. Each repeats a name that the request has once.
+const UNKNOWN_BYTES_MAX: usize = 4 << 20;
+/// Such an entry without its topic's name.
+const ENTRY_BYTES: usize = 128;
 
 /// The service.
 pub(crate) struct Groups<S> {
@@ -74,6 +81,35 @@ impl<S: Shards> Groups<S> {
         let partitions = partitions_of(&self.front.shards().image(), CoordinatorKind::Group);
         // Nobody has used a group yet: finding the coordinator creates what is missing.
         shard_of(group_id, partitions).ok_or_else(|| status_of(Unavailable::NotCoordinator))
+    }
+
+    /// Removes repeated partitions, so that a response is bounded by what the caller may see.
+    fn distinct(
+        &self,
+        mut topics: Vec<GroupPartitions>,
+        rights: &Rights,
+    ) -> Result<Vec<GroupPartitions>, Status> {
+        let image = self.front.shards().image();
+        let (mut seen, mut unknown_bytes) = (BTreeMap::<&str, BTreeSet<i32>>::new(), 0);
+        for GroupPartitions { topic, partitions } in &mut topics {
+            let topic: &str = topic;
+            let seen = seen.entry(topic).or_default();
+            let count = image
+                .topic_by_name(topic)
+                .filter(|_| rights.sees(topic))
+                .map_or(0, |known| known.partition_count());
+            for index in std::mem::take(partitions).into_iter().filter(|index| seen.insert(*index)) {
+                if !(0..count).contains(&index) {
+                    unknown_bytes += ENTRY_BYTES + topic.len();
+                }
+                if unknown_bytes > UNKNOWN_BYTES_MAX {
+                    let why = "too many partitions that do not exist, or that the caller may not describe";
+                    return Err(Failure::Refused(Error::InvalidRequest(why.to_owned())).into());
+                }
+                partitions.push(index);
+            }
+        }
+        Ok(topics)
     }
 
     async fn ask(&self, group_id: &str, request: Ask) -> Result<Reply, Status> {
@@ -272,9 +308,14 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.group_id)?;
+        let (rights, request) = (self.rights(&request), request.into_inner());
+        let group = Resource::group(&request.group_id);
+        let named = request.partitions.iter().map(|one| &*one.topic);
+        if request.partitions.is_empty() || !rights.sees_replay(group, named) {
+            rights.require(Operation::Describe, group)?;
+        }
 
-        let topics = request.partitions.into_iter().map(|topic| {
+        let topics = self.distinct(request.partitions, &rights)?.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(PartitionIndex).collect();
             (Arc::from(topic.topic), partitions)
         });
@@ -327,7 +368,7 @@ impl<S: Shards> GroupService for Groups<S> {
         let (request, rights) = self.admit(request, Operation::Delete, |asked| &asked.group_id)?;
 
         let (mut partitions, mut denied) = (Vec::new(), Vec::new());
-        for (topic, partition) in places(request.partitions) {
+        for (topic, partition) in places(self.distinct(request.partitions, &rights)?) {
             match rights.require(Operation::Read, Resource::topic(&topic)) {
                 Ok(()) => partitions.push((topic, partition)),
                 Err(why) => denied.push(GroupOffset {
@@ -474,8 +515,11 @@ fn host<T>(request: &Request<T>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use semel_coordinator_runtime::principal;
+    use semel_service::budget::Principal;
+
     use super::*;
-    use crate::testing::Memory;
+    use crate::{members::MemberBudget, testing::Memory};
 
     fn offset(partition: i32, offset: i64) -> GroupOffset {
         GroupOffset { topic: "t".into(), partition, offset, leader_epoch: -1, ..Default::default() }
@@ -542,5 +586,128 @@ mod tests {
         assert_eq!(code(&groups.describe_group(describe()).await.unwrap_err()), ErrorCode::GroupIdNotFound);
         let listed = groups.list_groups(Request::new(v1::ListGroupsRequest::default())).await.unwrap();
         assert_eq!(listed.into_inner().groups, []);
+    }
+
+    fn joining(member_id: &str) -> v1::GroupHeartbeatRequest {
+        v1::GroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: member_id.into(),
+            rebalance_timeout_ms: 10_000,
+            topics: vec!["t".into()],
+            ..Default::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_foreign_producer_id_changes_nothing_and_tells_nothing() {
+        let groups = Groups::new(Memory::front(), crate::testing::authorizer());
+        let commit = |tenant: &str, producer_epoch| {
+            let mut request = v1::CommitOffsetsRequest {
+                group_id: tenant.into(),
+                member_epoch: -1,
+                offsets: vec![offset(0, 5)],
+                ..Default::default()
+            };
+            let transaction = request.transaction.get_or_insert_default();
+            transaction.transactional_id = tenant.into();
+            transaction.producer = Some(v1::Producer { producer_id: 7, producer_epoch });
+            groups.commit_offsets(Request::new(request))
+        };
+        commit("b", 3).await.unwrap();
+        let shards = groups.front.shards();
+        let before = format!("{:?}", shards.committed());
+        shards.agrees(Err(semel_kafka_wire::ErrorCode::InvalidProducerIdMapping));
+        for epoch in 2..=4 {
+            assert_eq!(code(&commit("a", epoch).await.unwrap_err()), ErrorCode::InvalidProducerIdMapping);
+        }
+        assert_eq!(format!("{:?}", shards.committed()), before);
+        commit("b", 3).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn repeated_and_unknown_partitions_do_not_multiply() {
+        let groups = Groups::new(Memory::front(), crate::testing::authorizer());
+        let fetch = |topic: String, partitions: Vec<i32>| {
+            let partitions = vec![GroupPartitions { topic, partitions }; 3];
+            groups.fetch_offsets(Request::new(v1::FetchOffsetsRequest {
+                group_id: "g".into(),
+                partitions,
+                ..Default::default()
+            }))
+        };
+        let fetched = fetch("t".into(), vec![1, 9, 1, 0, 9]).await.unwrap().into_inner().offsets;
+        assert_eq!(fetched, [offset(1, -1), offset(9, -1), offset(0, -1)]);
+        let refused = fetch("t".repeat(10_000), (0..1000).collect()).await.unwrap_err();
+        assert_eq!(code(&refused), ErrorCode::InvalidRequest);
+    }
+
+    #[tokio::test]
+    async fn what_a_shard_cannot_store_or_afford_is_refused() {
+        let groups = Groups::new(Memory::front(), crate::testing::authorizer());
+        let long = || "x".repeat(32_768);
+        for request in [
+            joining(&long()),
+            v1::GroupHeartbeatRequest { group_id: long(), ..joining("m") },
+            v1::GroupHeartbeatRequest { instance_id: Some(long()), ..joining("m") },
+            v1::GroupHeartbeatRequest { rack: Some(long()), ..joining("m") },
+            v1::GroupHeartbeatRequest { topics: vec![long()], ..joining("m") },
+        ] {
+            assert_eq!(
+                code(&groups.group_heartbeat(Request::new(request)).await.unwrap_err()),
+                ErrorCode::InvalidRequest
+            );
+        }
+        for (group_id, count) in [(long(), 1), ("x".repeat(30_000), 3000)] {
+            let commit = v1::CommitOffsetsRequest {
+                group_id,
+                member_epoch: -1,
+                offsets: vec![offset(0, 5); count],
+                ..Default::default()
+            };
+            assert_eq!(
+                code(&groups.commit_offsets(Request::new(commit)).await.unwrap_err()),
+                ErrorCode::InvalidRequest
+            );
+        }
+        let join = v1::JoinGroupRequest {
+            group_id: "g".into(),
+            protocols: vec![Default::default(); 101],
+            ..Default::default()
+        };
+        assert_eq!(
+            code(&groups.join_group(Request::new(join)).await.unwrap_err()),
+            ErrorCode::InvalidRequest
+        );
+        for number in 0..=100 {
+            let request = v1::GroupHeartbeatRequest {
+                topic_regex: Some(number.to_string()),
+                ..joining(&number.to_string())
+            };
+            assert_eq!(groups.group_heartbeat(Request::new(request)).await.is_ok(), number < 100);
+        }
+    }
+
+    #[tokio::test]
+    async fn members_are_charged_to_their_principal_until_they_are_gone() {
+        let mut front = Memory::front();
+        Arc::get_mut(&mut front).unwrap().members = MemberBudget::new(3000);
+        let groups = Groups::new(front.clone(), crate::testing::authorizer());
+        let join = |user: &str, member_id| {
+            principal::scope(
+                Principal::User(user.into()),
+                groups.group_heartbeat(Request::new(joining(member_id))),
+            )
+        };
+        let sweep =
+            || (0..2).for_each(|_| front.members.sweep(PartitionIndex(0), &front.shards().committed()));
+        for member_id in ["1", "2", "1"] {
+            join("a", member_id).await.unwrap();
+        }
+        sweep();
+        assert_eq!(code(&join("a", "3").await.unwrap_err()), ErrorCode::GroupMaxSizeReached);
+        join("b", "4").await.unwrap();
+        front.shards().wait(60_000);
+        sweep();
+        join("a", "3").await.unwrap();
     }
 }

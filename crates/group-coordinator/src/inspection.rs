@@ -14,16 +14,12 @@ use semel_proto::v1::{
     self, group_inspection as wire, group_inspection_service_server::GroupInspectionService,
 };
 use semel_service::access::{Authorizer, Rights};
-use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::front::{Failure, partitions_of};
 
 /// The offsets in one response.
 const POSITIONS_MAX: usize = 500_000;
-
-/// Scans of whole shards that run at the same time in this process; others wait.
-static SCANS: Semaphore = Semaphore::const_new(4);
 
 pub(crate) struct Inspection {
     pub(crate) host: Host<GroupRole>,
@@ -49,7 +45,7 @@ impl GroupInspectionService for Inspection {
                 Some(shard.ok_or_else(|| status_of(Unavailable::NotCoordinator))?)
             }
         };
-        let permit = SCANS.acquire().await;
+        let permit = self.host.scan_permit().await;
         let states = self.host.states(shard).await.map_err(status_of)?;
         let inspector = Inspector {
             rights,

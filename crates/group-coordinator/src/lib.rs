@@ -5,6 +5,7 @@
 //!
 //! Invariants:
 //! - an answer leaves only when what it says is in the shard's log;
+//! - a shard hears of a producer id only from a client whose transactional id has it;
 //! - the first offsets of a transaction enter a group only after the transaction's coordinator has agreed, and not if the
 //!   transaction has ended meanwhile (KIP-890).
 //!
@@ -15,6 +16,7 @@ mod grpc;
 mod inspection;
 mod kafka;
 mod markers;
+mod members;
 mod metrics;
 mod role;
 mod settings;
@@ -27,7 +29,9 @@ use semel_service::access::Authorizer;
 use semel_service::critical;
 use std::{future::Future, sync::Arc, time::Duration};
 
-use semel_coordinator_runtime::{Config, Coordinator, Host, NothingOwed, StartError, Surroundings};
+use semel_coordinator_runtime::{
+    Config, Coordinator, Host, NothingOwed, StartError, Surroundings, principal::ChargedToCaller,
+};
 use semel_group::GroupRole;
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
@@ -76,7 +80,8 @@ impl Coordinator for GroupCoordinator {
         let conflicts = semel_coordinator_runtime::settings::report_conflicts(derived, host.follow());
         tokio::spawn(critical::task("setting conflicts", conflicts));
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
-        let counting = tokio::spawn(critical::task("coordinator metrics", count(host.clone(), metrics)));
+        let counting =
+            tokio::spawn(critical::task("coordinator metrics", count(host.clone(), front.clone(), metrics)));
         Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
@@ -93,11 +98,11 @@ impl Coordinator for GroupCoordinator {
         self.host
             .add_probe_to(server)
             .add_service(calls)
-            .add_service(GroupInspectionServiceServer::new(inspection))
-            .add_service(
+            .add_service(ChargedToCaller(GroupInspectionServiceServer::new(inspection)))
+            .add_service(ChargedToCaller(
                 GroupServiceServer::new(Groups::new(self.front.clone(), self.authorizer.clone()))
                     .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
-            )
+            ))
     }
 
     fn login_verifier(&self) -> Arc<dyn LoginVerifier> {
@@ -113,17 +118,19 @@ impl Coordinator for GroupCoordinator {
     }
 }
 
-async fn count(host: Host<GroupRole>, metrics: Metrics) {
+async fn count(host: Host<GroupRole>, front: Arc<Front<Hosted>>, metrics: Metrics) {
     let mut every = tokio::time::interval(COUNT_EVERY);
     let mut counted = std::collections::BTreeMap::new();
     loop {
         every.tick().await;
         let (shards, mut counts) = (host.shards(), Vec::new());
         counted.retain(|shard, _| shards.contains(shard));
+        front.members.retain_shards(&shards);
         for shard in shards {
             let changed = host
                 .state(shard)
                 .await
+                .inspect(|now| front.members.sweep(shard, now))
                 .filter(|now| !counted.get(&shard).is_some_and(|then| now.counts_like(then)));
             counts.push((shard, changed.as_ref().map(semel_group::Group::count)));
             counted.extend(changed.map(|now| (shard, now)));

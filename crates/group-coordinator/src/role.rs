@@ -3,32 +3,43 @@
 use std::time::Duration;
 
 use semel_coordinator_runtime::{CallError, Host};
-use semel_group::{Error, GroupRole, Reply, Request};
+use semel_group::{Error, GroupRole, Reply, Request, consumer};
 use semel_metadata::ClusterImage;
 use semel_model::{Offset, PartitionIndex, TopicPartition};
 use semel_proto::v1::{
     Isolation, ListOffsetsRequest,
     list_offsets_request::{Position, Query, query::At},
 };
+use semel_service::budget::Budget;
 
 use crate::{
     front::Shards,
     transactions::{Agreed, Membership, agree},
 };
 
+/// Requests to transaction coordinators. They share a stream, which has room for those of all principals.
+const VERIFICATIONS_MAX: usize = 1024;
+
 /// The shards that this process holds.
 pub(crate) struct Hosted {
     host: Host<GroupRole>,
+    verifications: Budget,
 }
 
 impl Hosted {
     pub(crate) fn new(host: Host<GroupRole>) -> Self {
-        Self { host }
+        Self { host, verifications: Budget::new("offset_verifications", VERIFICATIONS_MAX) }
     }
 }
 
 impl Shards for Hosted {
     async fn call(&self, shard: PartitionIndex, request: Request) -> Result<Reply, CallError<Error>> {
+        if let Request::Consumer(consumer::Request::Heartbeat(heartbeat)) = &request
+            && heartbeat.regex.as_ref().is_some_and(|regex| !regex.is_empty())
+        {
+            // Boxed, or every request would have its size.
+            return Box::pin(self.host.scan(shard, request)).await;
+        }
         self.host.call(shard, request).await
     }
 
@@ -38,7 +49,7 @@ impl Shards for Hosted {
     }
 
     async fn agree(&self, membership: Membership) -> Agreed {
-        agree(self.host.nodes(), || self.host.image(), membership).await
+        agree(self.host.nodes(), &self.verifications, || self.host.image(), membership).await
     }
 
     async fn end_of(&self, of: TopicPartition) -> Option<Offset> {

@@ -11,7 +11,7 @@ use semel_model::{
     BrokerId, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, Timestamp, TopicId, TopicName,
     TopicPartition,
 };
-use semel_rsm::{Answer, Ctx, Outcome, StateMachine, TimerOp};
+use semel_rsm::{Answer, Ctx, Outcome, StateMachine, Stored as _, TimerOp};
 use semel_service::metrics::Registry;
 use tokio::sync::oneshot;
 
@@ -60,7 +60,11 @@ impl Memory {
         state.asked += 1;
         let ctx = Ctx { now: state.now, position: 0, entropy: state.asked.into() };
         let Outcome { records, answer, wake, timers } = state.machine.handle(&ctx, request)?;
-        records.iter().for_each(|record| state.machine.apply(record));
+        for record in &records {
+            // Whatever a client sends, its records can be stored.
+            let _ = Group::encode(record);
+            state.machine.apply(record);
+        }
         let (caller, answered) = oneshot::channel();
         match answer {
             Answer::Now(reply) => caller.send(reply).unwrap(),
@@ -79,6 +83,10 @@ impl Memory {
             };
         }
         Ok(answered)
+    }
+
+    pub(crate) fn committed(&self) -> Group {
+        self.state.lock().machine.clone()
     }
 
     /// Time passes, and timers fire.

@@ -1,8 +1,11 @@
 //! What a transaction's coordinator says before the first offsets of the transaction enter a group.
 
-use std::time::Duration;
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
 
-use semel_coordinator_runtime::Nodes;
+use semel_coordinator_runtime::{Nodes, principal};
 use semel_group::offsets::joining::{NOT_FOUND, PATIENCE, verification_error};
 use semel_kafka_wire::{
     ApiRequest, ErrorCode, KString, decode_body, encode_body,
@@ -16,6 +19,10 @@ use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::{
     internal::v1::CoordinatorCallRequest,
     v1::{Error, ErrorCode as WireCode},
+};
+use semel_service::{
+    budget::{Budget, Principal},
+    recent::Recent,
 };
 use tokio::time::Instant;
 
@@ -37,12 +44,46 @@ pub(crate) struct Membership {
     pub(crate) may_join: bool,
 }
 
+/// The transactional ids that producer ids belong to, as their coordinators have confirmed. A producer id never changes its owner.
+/// This is a cache: a miss costs one more request.
+pub(crate) struct ProducerOwners(Mutex<Recent<ProducerId, String>>);
+
+impl ProducerOwners {
+    const IDS_MAX: usize = 50_000;
+    const ID_BYTES_MAX: usize = 512;
+
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(Recent::new(Self::IDS_MAX)))
+    }
+
+    pub(crate) fn knows(&self, claim: &Membership) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&claim.producer_id)
+            == Some(&claim.transactional_id)
+    }
+
+    pub(crate) fn remember(&self, confirmed: &Membership) {
+        if confirmed.transactional_id.len() <= Self::ID_BYTES_MAX {
+            let mut owners = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            owners
+                .touch(confirmed.producer_id, Instant::now(), String::new)
+                .clone_from(&confirmed.transactional_id);
+        }
+    }
+}
+
 /// `Err`: Kafka's code for the refusal.
 pub(crate) type Agreed = Result<(), ErrorCode>;
 
 /// Asks the transaction's coordinator, wherever it is by then.
-pub(crate) async fn agree(nodes: &Nodes, image: impl Fn() -> ClusterImage, membership: Membership) -> Agreed {
+pub(crate) async fn agree(
+    nodes: &Nodes,
+    budget: &Budget,
+    image: impl Fn() -> ClusterImage,
+    membership: Membership,
+) -> Agreed {
     let deadline = Instant::now() + PATIENCE;
+    let permit = budget.of(principal::current()).acquire(1);
+    let _permit = tokio::time::timeout_at(deadline, permit).await.map_err(|_| NOT_FOUND)?;
     loop {
         match tokio::time::timeout_at(deadline, ask(nodes, &image(), &membership)).await {
             Ok(Ok(answer)) => return answer,
@@ -66,6 +107,10 @@ async fn ask(nodes: &Nodes, image: &ClusterImage, membership: &Membership) -> Re
         api_key: AddPartitionsToTxnRequest::KEY.code().into(),
         api_version: VERSION.into(),
         body,
+        principal: match principal::current() {
+            Principal::User(user) => user.to_string(),
+            _ => String::new(),
+        },
         ..Default::default()
     };
     let response = nodes.transaction_coordinator(image, shard)?.call(&call).await?;

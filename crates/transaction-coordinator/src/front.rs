@@ -6,6 +6,7 @@ use semel_coordinator_runtime::{CallError, Unavailable};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::v1::ClientIdentity;
+use semel_service::budget::Budget;
 use semel_txn::{
     Error, InitProducer, Reply, Request,
     asking::{Next, PATIENCE},
@@ -13,6 +14,8 @@ use semel_txn::{
 use tokio::time::Instant;
 
 use crate::fencings::Fencings;
+
+const PATTERN_THREADS: usize = 4;
 
 /// The shards: the runtime's host, or a test's.
 pub(crate) trait Shards: Send + Sync + 'static {
@@ -52,17 +55,24 @@ pub(crate) struct Front<S> {
     shards: S,
     patience: Duration,
     pub(crate) fencings: Fencings,
+    /// Threads that match the patterns of ListTransactions.
+    pub(crate) patterns: Budget,
 }
 
 impl<S: Shards> Front<S> {
     pub(crate) fn new(shards: S) -> Self {
-        Self { shards, patience: PATIENCE, fencings: Fencings::new() }
+        Self {
+            shards,
+            patience: PATIENCE,
+            fencings: Fencings::new(),
+            patterns: Budget::new("transaction_patterns", PATTERN_THREADS),
+        }
     }
 
     /// With another [`PATIENCE`].
     #[cfg(test)]
     pub(crate) fn patient(shards: S, patience: Duration) -> Self {
-        Self { shards, patience, fencings: Fencings::new() }
+        Self { patience, ..Self::new(shards) }
     }
 
     pub(crate) fn shards(&self) -> &S {

@@ -9,7 +9,6 @@ use semel_model::Timestamp;
 use semel_proto::v1::{self, transaction_inspection_service_server::TransactionInspectionService};
 use semel_service::access::{Authorizer, Rights};
 use semel_txn::{TransactionRole, TransactionalId, Transactions};
-use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -17,9 +16,6 @@ use crate::{
     grpc::description_to_wire,
     role::Hosted,
 };
-
-/// Scans of whole shards that run at the same time in this process; others wait.
-static SCANS: Semaphore = Semaphore::const_new(4);
 
 #[derive(Clone)]
 pub(crate) struct Inspection {
@@ -44,7 +40,7 @@ impl TransactionInspectionService for Inspection {
             shard =
                 Some(shard_of(id.as_str(), shards).ok_or_else(|| status_of(Unavailable::NotCoordinator))?);
         }
-        let permit = SCANS.acquire().await;
+        let permit = self.host.scan_permit().await;
         let (states, this) = (self.host.states(shard).await.map_err(status_of)?, self.clone());
         let inspect = move || {
             let _permit = permit;

@@ -26,7 +26,9 @@ use semel_service::access::Authorizer;
 use semel_service::critical;
 use std::{future::Future, sync::Arc, time::Duration};
 
-use semel_coordinator_runtime::{Config, Coordinator, Host, StartError, Surroundings};
+use semel_coordinator_runtime::{
+    Config, Coordinator, Host, StartError, Surroundings, principal::ChargedToCaller,
+};
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
     internal::v1::transaction_coordinator_service_server::TransactionCoordinatorServiceServer,
@@ -95,11 +97,11 @@ impl Coordinator for TransactionCoordinator {
         self.host
             .add_probe_to(server)
             .add_service(calls)
-            .add_service(TransactionInspectionServiceServer::new(inspection))
-            .add_service(
+            .add_service(ChargedToCaller(TransactionInspectionServiceServer::new(inspection)))
+            .add_service(ChargedToCaller(
                 TransactionServiceServer::new(Transactions::new(self.front.clone(), self.authorizer.clone()))
                     .max_decoding_message_size(semel_service::grpc::MESSAGE_BYTES_MAX),
-            )
+            ))
     }
 
     fn login_verifier(&self) -> Arc<dyn LoginVerifier> {

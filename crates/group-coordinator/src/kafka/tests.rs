@@ -251,11 +251,11 @@ async fn offsets_of_a_transaction_from_a_member_that_was_replaced() {
     ] {
         assert_eq!(client.commit_in_transaction(3, who).await, code, "{who:?}");
     }
-    // Once is enough for a transaction; its coordinator is not to take the group in for an older client.
+    // Once for the producer id and once for the transaction; its coordinator is not to take the group in for an older client.
     let asked = client.front.shards().asked();
     assert_eq!(
         asked.iter().map(|one| (&*one.transactional_id, one.may_join)).collect::<Vec<_>>(),
-        [("x", false)]
+        [("x", false); 2]
     );
     assert_eq!(client.end(false).await, 0);
     assert_eq!(client.committed().await, -1);
@@ -316,4 +316,11 @@ async fn groups_of_the_new_protocol() {
     assert_eq!(client.call(2, delete()).await.results[0].error_code, ErrorCode::None);
     assert_eq!(client.call(2, delete()).await.results[0].error_code, ErrorCode::GroupIdNotFound);
     assert_eq!(client.committed().await, -1);
+}
+
+#[tokio::test]
+async fn the_longest_instance_id_gives_a_member_id_that_can_be_stored() {
+    let client = Client::new();
+    let joined = client.join(7, "", Some(&"i".repeat(32_767))).await;
+    assert_eq!(client.sync(&joined).await, ErrorCode::None);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use semel_coordinator_runtime::{CallError, Unavailable};
+use semel_coordinator_runtime::{CallError, Unavailable, principal};
 use semel_kafka_wire::{
     ErrorCode, KString,
     messages::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState},
@@ -15,6 +15,8 @@ use crate::front::{Front, Shards};
 
 /// What the compiled pattern of ids may take, in bytes.
 const COMPILED_MAX: usize = 10 << 20;
+/// The longest pattern, in bytes.
+const LENGTH_MAX: usize = 16 << 10;
 
 pub(super) async fn answer<S: Shards>(
     front: &Front<S>,
@@ -37,9 +39,13 @@ pub(super) async fn answer<S: Shards>(
         return Ok(ListTransactionsResponse { unknown_state_filters, ..Default::default() });
     }
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    let Ok(pattern) = pattern.map(|pattern| semel_input::whole_re2(&pattern, COMPILED_MAX)).transpose()
-    else {
+    if pattern.as_ref().is_some_and(|pattern| pattern.len() > LENGTH_MAX) {
         return Ok(refused(ErrorCode::InvalidRegularExpression));
+    }
+    // Taken first, so that requests do not wait with a list of all ids each.
+    let pattern = match pattern {
+        Some(pattern) => Some((pattern, front.patterns.of(principal::current()).acquire(1).await)),
+        None => None,
     };
     let list = List {
         states,
@@ -49,22 +55,32 @@ pub(super) async fn answer<S: Shards>(
     let mut transaction_states = Vec::new();
     for answer in front.shards().call_each(Request::List(list)).await {
         match answer {
-            Ok(Reply::Listed(listed)) => transaction_states.extend(
-                listed
-                    .into_iter()
-                    .filter(|one| pattern.as_ref().is_none_or(|pattern| pattern.is_match(one.id.as_str())))
-                    .map(|one| TransactionState {
-                        transactional_id: KString::from(one.id.as_str()),
-                        producer_id: one.producer.id.0,
-                        transaction_state: KString::from(one.state.name()),
-                    }),
-            ),
+            Ok(Reply::Listed(listed)) => {
+                transaction_states.extend(listed.into_iter().map(|one| TransactionState {
+                    transactional_id: KString::from(one.id.as_str()),
+                    producer_id: one.producer.id.0,
+                    transaction_state: KString::from(one.state.name()),
+                }))
+            }
             Ok(reply) => return Ok(refused(unexpected(&reply))),
             Err(CallError::Refused(error)) => return Ok(refused(error.code())),
             // It has just gone to somebody else, who lists it.
             Err(CallError::Unavailable(Unavailable::NotCoordinator)) => {}
             Err(CallError::Unavailable(why)) => return Err(why),
         }
+    }
+    if let Some((pattern, permit)) = pattern {
+        let matching = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let pattern = semel_input::whole_re2(&pattern, COMPILED_MAX).ok()?;
+            transaction_states.retain(|one| pattern.is_match(&one.transactional_id));
+            Some(transaction_states)
+        });
+        transaction_states = match matching.await {
+            Ok(Some(matching)) => matching,
+            Ok(None) => return Ok(refused(ErrorCode::InvalidRegularExpression)),
+            Err(_) => return Ok(refused(ErrorCode::UnknownServerError)),
+        };
     }
     Ok(ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() })
 }
