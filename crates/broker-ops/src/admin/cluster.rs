@@ -99,6 +99,7 @@ impl Admin {
         context: &RequestContext,
     ) -> Result<internal::DescribeQuorumResponse, Failure> {
         self.access.require_on_cluster(context, Operation::Describe)?;
+        let _permit = self.forwarded.of(context).acquire(1).await;
         let response = self
             .membership
             .controller

@@ -13,17 +13,22 @@ use std::{sync::Arc, time::Duration};
 
 use semel_broker_membership::Membership;
 use semel_broker_replicas::Failure;
+use semel_kafka_wire::ErrorCode;
 use semel_model::MetadataIndex;
 use semel_service::{
+    budget::Budget,
     controllers::{Client, Repeat},
     grpc::forwarded,
 };
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::{access::Access, context::RequestContext, peers::Peers, quotas::Quotas};
 
 /// After a change is committed, how long to wait for it to be in force on this broker too.
 const APPLY_WAIT: Duration = Duration::from_secs(5);
+/// Requests at the controller, whose one queue also takes the nodes' heartbeats.
+const FORWARDED_MAX: usize = 32;
 
 /// Changes topics, settings and the cluster.
 pub struct Admin {
@@ -31,16 +36,23 @@ pub struct Admin {
     access: Arc<Access>,
     quotas: Arc<Quotas>,
     peers: Arc<Peers>,
+    forwarded: Budget,
 }
 
 impl Admin {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         membership: Arc<Membership>,
         access: Arc<Access>,
         quotas: Arc<Quotas>,
         peers: Arc<Peers>,
     ) -> Self {
-        Self { membership, access, quotas, peers }
+        Self {
+            membership,
+            access,
+            quotas,
+            peers,
+            forwarded: Budget::new("controller_requests", FORWARDED_MAX),
+        }
     }
 
     /// Calls the active controller in the client's name.
@@ -55,6 +67,12 @@ impl Admin {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
+        let started = Instant::now();
+        let _permit =
+            tokio::time::timeout(within, self.forwarded.of(context).acquire(1)).await.map_err(|_| {
+                Failure::new(ErrorCode::RequestTimedOut, "too many requests are waiting for the controller")
+            })?;
+        let within = within.saturating_sub(started.elapsed());
         let context = context.forwarded();
         let call = |client| call(client, forwarded::request(request.clone(), &context));
         Ok(self.membership.controller.call(within, repeat, call).await?)

@@ -1,11 +1,12 @@
 //! Connections to coordinators, and how a request goes through them.
 //!
-//! Requests that wait there for others (JoinGroup) are calls of their own, which end when their client goes. All others to
-//! one coordinator share a stream: that costs a fraction, and they arrive in the order in which they were sent.
+//! Requests that wait there for others (JoinGroup) are calls of their own, which end when their client goes. All others of one
+//! principal to one coordinator share a stream: that costs a fraction, and they arrive in the order in which they were sent. A principal
+//! that fills its stream, or breaks it with an oversized message, holds up nobody else.
 
 use semel_model::causes::one_line;
 use semel_service::grpc::was_not_sent;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,6 +22,7 @@ use semel_proto::{
 };
 use semel_service::grpc::{CallError, Calls, Channel, ChannelConfig};
 use semel_shard::route::Ended;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{ANSWER_WITHIN, MESSAGE_BYTES_MAX};
@@ -28,6 +30,9 @@ use super::{ANSWER_WITHIN, MESSAGE_BYTES_MAX};
 /// Connections to one coordinator for requests that wait there for others: a connection carries a bounded number of
 /// requests at a time, and a heartbeat must not wait behind a thousand joins.
 const WAITING_LANES: u64 = 16;
+
+/// A stream that was not used for so long is closed when another is opened. None of its requests is waited for any more.
+const STREAM_IDLE_MAX: Duration = ANSWER_WITHIN.saturating_mul(4);
 
 /// The connection for watches of generations, which last as long as those do.
 pub(super) const WATCH_LANE: u8 = u8::MAX;
@@ -95,13 +100,16 @@ fn ended(error: &v1::Error) -> Option<Ended> {
 }
 
 type Stream = Calls<CoordinatorCallRequest, CoordinatorCallResponse>;
+/// A coordinator's address and kind, and a principal.
+type StreamKey = (Arc<str>, CoordinatorKind, String);
 
 /// Of live coordinators only, by address.
 #[derive(Default)]
 pub(super) struct Links {
     /// The lane 0 is for everything but requests that wait.
     channels: Mutex<BTreeMap<(Arc<str>, u8), Channel>>,
-    streams: Mutex<BTreeMap<(Arc<str>, CoordinatorKind), Stream>>,
+    /// With the time of their last use.
+    streams: Mutex<BTreeMap<StreamKey, (Stream, Instant)>>,
 }
 
 impl Links {
@@ -116,7 +124,7 @@ impl Links {
     ) -> Result<Bytes, Trouble> {
         let CoordinatorCallResponse { body } = match way {
             Way::Shared => {
-                let stream = self.stream(image, address, kind)?;
+                let stream = self.stream(image, address, kind, &request.principal)?;
                 let answer = tokio::time::timeout(ANSWER_WITHIN, stream.call(request)).await;
                 answer.map_err(|_| {
                     let what = format!("{address} took over {ANSWER_WITHIN:?}");
@@ -137,13 +145,15 @@ impl Links {
         image: &ClusterImage,
         address: &Arc<str>,
         kind: CoordinatorKind,
+        principal: &str,
     ) -> Result<Stream, Status> {
         let mut streams = self.streams.lock();
-        let key = (address.clone(), kind);
-        if let Some(stream) = streams.get(&key).filter(|stream| !stream.is_over()) {
+        let (key, now) = ((address.clone(), kind, principal.to_owned()), Instant::now());
+        if let Some((stream, used)) = streams.get_mut(&key).filter(|(stream, _)| !stream.is_over()) {
+            *used = now;
             return Ok(stream.clone());
         }
-        streams.retain(|(known, _), _| lives(image, known));
+        streams.retain(|(known, ..), (_, used)| now - *used < STREAM_IDLE_MAX && lives(image, known));
         let (channel, bytes) = (self.channel(image, address, 0)?, MESSAGE_BYTES_MAX);
         let stream = match kind {
             CoordinatorKind::Transaction => {
@@ -157,7 +167,7 @@ impl Links {
                 Stream::new(move |calls| async move { client.calls(calls).await })
             }
         };
-        streams.insert(key, stream.clone());
+        streams.insert(key, (stream.clone(), now));
         Ok(stream)
     }
 
