@@ -1,0 +1,40 @@
+//! No tenant can hurt another. The tests are in `tests/neighbours/`, and start their own clusters.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Result;
+use semel_tests::programs::Programs;
+use semel_tests::tools;
+
+const LIMIT: Duration = Duration::from_secs(540);
+
+#[test]
+fn no_request_is_amplified() -> Result<()> {
+    run(&["amplification"])
+}
+
+#[test]
+fn a_tenant_sees_no_error_beside_noisy_callers() -> Result<()> {
+    run(&["noise"])
+}
+
+#[test]
+fn long_no_version_of_a_request_is_amplified() -> Result<()> {
+    run(&["--full", "amplification"])?;
+    run(&["--full", "--separate", "amplification"])
+}
+
+#[test]
+fn long_a_tenant_sees_no_error_beside_noisy_callers() -> Result<()> {
+    run(&["--full", "noise"])?;
+    run(&["--full", "--separate", "noise"])
+}
+
+fn run(arguments: &[&str]) -> Result<()> {
+    let mut command = Command::new(tools::root().join(".tools/grpc/bin/python"));
+    command.arg(tools::root().join("tests/neighbours")).args(arguments);
+    command.arg(Programs::default().path("semel")?.with_file_name(""));
+    println!("{}", tools::run(command, None, LIMIT)?.ok()?);
+    Ok(())
+}

@@ -1,0 +1,123 @@
+"""The well-behaved tenant. Each of its activities runs in a thread, and ends at its first error."""
+import queue
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from itertools import count
+
+from apis import Api
+from clients import Console, Grpc, Kafka, decode
+from cluster import HOST, MECHANISM, PASSWORD, TIMEOUT_S, Cluster, until
+from confluent_kafka import Consumer, Producer, TopicPartition
+from shapes import Names
+from tenant import PUBLISH, SUBSCRIBE
+
+
+class Quiet:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.stopping = cluster, threading.Event()
+        self.errors: list[str] = []
+        for topic in ("quiet", "quiet-messages"):
+            cluster.operator(f"topic create {topic} --partitions 1")
+        activities = (self.transactions, self.messages, self.connections, self.console)
+        self.rounds = {activity.__name__: 0 for activity in activities}
+        self.threads = [threading.Thread(target=self.repeat, args=[activity], daemon=True) for activity in activities]
+        for thread in self.threads:
+            thread.start()
+
+    def repeat(self, activity: Callable[[], Iterator[None]]) -> None:
+        try:
+            for _ in activity():
+                self.rounds[activity.__name__] += 1
+                if self.stopping.wait(0.02 if activity == self.transactions else 0.2):
+                    break
+        except Exception as error:
+            self.errors.append(f"{activity.__name__}: {error!r}")
+
+    def await_rounds(self, rounds: int, meanwhile: Callable[[], object] = lambda: None) -> None:
+        """Until each activity has begun and finished so many."""
+        def is_done() -> bool:
+            meanwhile()
+            assert not self.errors, f"the quiet tenant failed in {self.errors}"
+            return all(self.rounds[name] > before + rounds for name, before in start.items())
+
+        start = dict(self.rounds)
+        until("the quiet tenant", is_done, (rounds + 2) * TIMEOUT_S)
+
+    def close(self) -> None:
+        self.stopping.set()
+        for thread in self.threads:
+            thread.join(TIMEOUT_S)
+
+    def names(self) -> Names:
+        """Its names and ids, as if another had guessed them."""
+        with closing(Kafka(self.cluster, "quiet")) as kafka:
+            topic = kafka.call(Api("Metadata", 12), {"topics": [{"name": "quiet"}]})["topics"][0]
+            member = kafka.call(Api("DescribeGroups"), {"groups": ["quiet"]})["groups"][0]["members"][0]["member_id"]
+            state = kafka.call(Api("DescribeTransactions"), {"transactional_ids": ["quiet"]})["transaction_states"][0]
+        return Names("quiet", topic["topic_id"], "quiet", "quiet", member, member,
+                     producer_id=state["producer_id"], producer_epoch=state["producer_epoch"])
+
+    def transactions(self) -> Iterator[None]:
+        """By librdkafka. Each writes the next number and commits the offset after the last; some abort first."""
+        config = {"bootstrap.servers": f"{HOST}:{self.cluster.kafka}", "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": MECHANISM,
+                  "sasl.username": "quiet", "sasl.password": PASSWORD, "log_level": 3,
+                  "error_cb": lambda error: self.errors.append(f"librdkafka: {error}")}
+        producer, offset = Producer(config | {"transactional.id": "quiet"}), 0
+        producer.init_transactions(TIMEOUT_S)
+        producer.list_topics("quiet", TIMEOUT_S)
+        with closing(Consumer(config | {"group.id": "quiet", "auto.offset.reset": "earliest", "enable.auto.commit": False})) as consumer:
+            consumer.subscribe(["quiet"])
+            for number in count():
+                if number % 5 == 1:
+                    producer.begin_transaction()
+                    producer.produce("quiet", b"aborted")
+                    assert producer.flush(TIMEOUT_S) == 0, "a record was not acknowledged"
+                    producer.abort_transaction(TIMEOUT_S)
+                producer.begin_transaction()
+                producer.produce("quiet", b"%d" % number)
+                if offset:
+                    position = [TopicPartition("quiet", 0, offset)]
+                    producer.send_offsets_to_transaction(position, consumer.consumer_group_metadata(), TIMEOUT_S)
+                producer.commit_transaction(TIMEOUT_S)
+                record = consumer.poll(TIMEOUT_S)
+                assert record and record.value() == b"%d" % number, f"record {number} is {record and record.value()}"
+                assert not offset or consumer.committed(position, TIMEOUT_S)[0].offset == offset, "the committed offset is wrong"
+                offset = record.offset() + 1
+                yield
+
+    def messages(self) -> Iterator[None]:
+        """Publishes the next number, and receives and acknowledges it on one lasting stream."""
+        requests = queue.SimpleQueue()
+        requests.put(SUBSCRIBE.encode({"subscription": {"group_id": "quietm", "topics": ["quiet-messages"]}}))
+        with closing(Grpc(self.cluster, "quiet")) as client:
+            responses = (decode(SUBSCRIBE, response) for response in client.start(SUBSCRIBE, iter(requests.get, None), None))
+            for number in count():
+                record = {"topic": "quiet-messages", "value": b"%d" % number}
+                offset = client.call(PUBLISH, {"records": [record], "atomic": number % 2}).results[0].offset
+                received = next(response.records for response in responses if response.records)
+                assert [(one.position.offset, one.value) for one in received] == [(offset, record["value"])], received
+                requests.put(SUBSCRIBE.encode({"ack": {"positions": [{"topic": "quiet-messages", "offset": offset}]}}))
+                response = next(response for response in responses if response.committed or response.records)
+                assert not response.records and response.committed[0].offset == offset, response
+                yield
+
+    def connections(self) -> Iterator[None]:
+        while True:
+            with closing(Kafka(self.cluster, "quiet")) as kafka:
+                topics = kafka.call(Api("Metadata", 12), {"topics": None})["topics"]
+                assert sorted((topic["name"], len(topic["partitions"])) for topic in topics) == [("quiet", 1), ("quiet-messages", 1)]
+            with closing(Grpc(self.cluster, "quiet")) as client:
+                for method in ("AdminService/DescribeTopics", "GroupService/ListGroups", "TransactionService/ListTransactions"):
+                    client.call(Api(method), {})
+            yield
+
+    def console(self) -> Iterator[None]:
+        until("a first transaction", lambda: self.rounds["transactions"])
+        while True:
+            session = Console(self.cluster, "quiet")
+            for page in ("topics", "group?id=quiet", "transaction?id=quiet", "records/export?topic=quiet&format=jsonl&limit=1"):
+                content = str(session.call(page))
+                assert "quiet" in content and "noisy" not in content, f"{page}: {content}"
+            session.call("logout", {})
+            yield
