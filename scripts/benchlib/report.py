@@ -21,6 +21,8 @@ SHOWN = {
     "relay": [("p50_us", "us p50", False), ("p99_us", "us p99", False)],
     "rebalance": [("formed_s", "s to form", False), ("joined_s", "s to join", False)],
     "failover": [("pause_ms", "ms without ack", False)],
+    "tenants": [(f"{protocol}_{field}", f"{protocol} {label}", False) for protocol in ("kafka", "grpc")
+                for field, label in (("ratio", "p99 ratio"), ("alone_ms", "ms alone"), ("beside_ms", "ms beside"))],
     "console": [(f"{page}_ms", f"ms {page.replace('_', ' ')}", False)
                 for page in ("slowest", "overview", "topics", "topic", "records", "groups", "groups_by_lag", "group")],
     "throughput": [("mb_per_s", "MB/s", True), ("cpu_s_per_gb", "CPU-s/GB", False),
@@ -69,6 +71,7 @@ RATIO_TARGETS = [
 ]
 # Semel's own numbers: (bound, whether it is an upper one).
 OWN_TARGETS = [("console-pages", "slowest_ms", 1000, True),
+               ("noisy-neighbour", "kafka_ratio", 2, True), ("noisy-neighbour", "grpc_ratio", 2, True),
                ("startup", "ready_s", 0.5, True), ("startup", "idle_rss_mib", 48, True),
                ("failover-default", "pause_ms", 1500, True), ("txn-fetch", "committed_share", 0.97, False),
                ("startup-separate", "controller_rss_mib", 16, True), ("startup-separate", "broker_rss_mib", 16, True)]

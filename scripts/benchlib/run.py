@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import clients, console, failover
+from . import clients, console, failover, tenants
 from .cluster import KafkaCluster, SemelCluster
 from .once import compare as once
 from .servers import ROOT, Broker, Controller, Kafka, Semel, binary, free_port
@@ -43,7 +43,7 @@ def prepare(options, chosen):
         packages = [a for name in ("semel", "semel-broker", "semel-controller", "semel-transaction-coordinator",
                                    "semel-group-coordinator") for a in ("-p", name)]
         subprocess.run(["cargo", "build", "--release", "--quiet", *packages], cwd=ROOT, check=True)
-    tools = [] if options.semel_only or all(s.fleet in ("clients", "console", "once") for s in chosen) else ["java"]
+    tools = [] if options.semel_only or all(s.fleet in ("clients", "console", "tenants", "once") for s in chosen) else ["java"]
     if any(s.kind.startswith(("rdkafka", "client")) for s in chosen):
         tools.append("rdkafka")
     if any(s.kind == "rebalance" for s in chosen):
@@ -54,6 +54,8 @@ def prepare(options, chosen):
         tools.append("slowsync")
     if any(s.kind == "once" for s in chosen):
         tools.append("grpcload")
+    if any(s.kind == "tenants" for s in chosen):
+        tools.append("pythongrpc")
     if tools:
         subprocess.run([ROOT / "scripts/tools", *tools], check=True)
 
@@ -354,6 +356,7 @@ FLEETS = {
     "synced": (Semel, lambda work: Kafka(work).set("log.flush.interval.messages=1")),
     "clients": clients.fleet(),
     "console": (lambda work: console.Node(work).set("semel.durability=os"), None),
+    "tenants": (tenants.Programs, None),
     "cluster": (SemelCluster, KafkaCluster),
     "tuned": (SemelCluster, lambda work: KafkaCluster(
         work, ("broker.session.timeout.ms=500", "broker.heartbeat.interval.ms=100"))),
@@ -466,6 +469,8 @@ def any_round(server, scenario, size, number, filled, run):
             if number == 0:
                 console.fill(server, command)
             return console.round_of(server)
+        case "tenants":
+            return tenants.round_of(server, command, run.options.quick)
         case "failover":
             if number == 0:
                 create(server, scenario.name, scenario)

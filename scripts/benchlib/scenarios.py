@@ -12,7 +12,7 @@ class Scenario:
     name: str
     about: str
     # startup, separate, raw-produce, raw-fetch, rdkafka-produce, rdkafka-fetch, latency, and those of coordinator-load:
-    # transactions, steady, offsets, relay, rebalance; txn-fetch, by both; failover, for clusters; client-produce; and console
+    # transactions, steady, offsets, relay, rebalance; txn-fetch, by both; failover, for clusters; client-produce; console; tenants
     kind: str
     fleet: str = "single"  # single, synced (internal topics too), clients (two clients of one Semel), cluster (three brokers, three replicas, two in sync at least), tuned
     durability: str = "os"  # os or fsync
@@ -124,6 +124,8 @@ def _all():
     ]
     out.append(s("console-pages", "the data of the console's pages, with 10,000 partitions and 10,000 groups", "console",
                  fleet="console", quick_size=1))
+    out.append(s("noisy-neighbour", "a tenant's p99 of a write by each protocol, alone and beside a throttled tenant", "tenants",
+                 fleet="tenants", quick_size=1))
     return out + _clusters()
 
 
