@@ -149,7 +149,10 @@ impl ClusterService for ClusterApi {
             } else {
                 Resource::transactional_id(&request.key)
             };
-            ops.access.of(&context).require(Operation::Describe, key)?;
+            let rights = ops.access.of(&context);
+            if !rights.sees_replay(key, []) {
+                rights.require(Operation::Describe, key)?;
+            }
         }
         let grpc_addresses = ops.coordinators.addresses(&context, kind, &request.key).await?;
         Ok(Response::new(v1::FindCoordinatorResponse { grpc_addresses }))

@@ -1,5 +1,7 @@
 //! The rights of clients, and the operations on ACLs that need no controller.
 
+mod writers;
+
 use std::{net::IpAddr, sync::Arc};
 
 use semel_acl::{
@@ -86,6 +88,10 @@ impl Access {
         asked: &v1::ExplainAccessRequest,
     ) -> Result<v1::ExplainAccessResponse, Failure> {
         let image = self.membership.metadata.image();
+        if let Some(topic) = asked.principal.strip_prefix(writers::PRINCIPAL_PREFIX) {
+            let access = self.in_force(&image)?;
+            return writers::explain(image.acls(), &access, &self.by(&image, context), topic, asked);
+        }
         let is_own = !context.is_node
             && (asked.principal.is_empty() || asked.principal.strip_prefix(USER) == Some(&context.principal));
         if !is_own {

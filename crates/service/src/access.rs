@@ -139,6 +139,20 @@ impl Rights {
         self.permits(Operation::Describe, Resource::topic(topic))
     }
 
+    /// Whether `resource` is a group or transactional id of `semel dlq replay`, and the client may read its dead-letter topic and all
+    /// `topics` that it asks about. It may then see the progress without DESCRIBE, or it would repeat what other users replayed.
+    #[doc(hidden)]
+    pub fn sees_replay<'a>(&self, resource: Resource<'a>, topics: impl IntoIterator<Item = &'a str>) -> bool {
+        let is_group = resource.kind == semel_acl::ResourceType::Group;
+        let legacy = resource.name.strip_prefix("semel-dlq-").filter(|_| !is_group);
+        let topic = resource.name.strip_suffix(":semel-dlq").or(legacy);
+        (topic.is_some() || (is_group && resource.name == "semel-dlq"))
+            && topic
+                .into_iter()
+                .chain(topics)
+                .all(|topic| self.permits(Operation::Read, Resource::topic(topic)))
+    }
+
     /// For something that the client has asked for.
     pub fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.0.as_ref().map_or(Ok(()), |own| own.require(operation, resource, own.access.is_enforced))

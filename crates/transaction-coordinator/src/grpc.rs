@@ -283,7 +283,11 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::DescribeTransactionRequest>,
     ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
-        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.transactional_id)?;
+        let (rights, request) = (self.rights(&request), request.into_inner());
+        let resource = Resource::transactional_id(&request.transactional_id);
+        if !rights.sees_replay(resource, []) {
+            rights.require(Operation::Describe, resource)?;
+        }
 
         let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Describe(Describe { id: id.clone() })).await? {
