@@ -10,6 +10,7 @@ mod kafka;
 mod log_mode;
 pub(crate) mod login;
 mod policy;
+mod replays;
 mod requests;
 mod revocation;
 pub(crate) mod secured;

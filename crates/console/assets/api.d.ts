@@ -313,7 +313,7 @@ export interface DeadLetter {
   value: Data | null;
 }
 /** `topics`: how many go to each. `uncertain`: how many were left out. `groups`: those that had failed. */
-export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[]; ends: string; /** As in `DeadLetters`. */ complete: boolean }
+export interface Replayed { replayed: number; topics: Record<string, number>; uncertain: number; groups: string[]; ends: string; /** Why letters were left out, and how to replay them. */ unverified: string | null; /** As in `DeadLetters`. */ complete: boolean }
 
 export interface User { name: string; mechanisms: string[] }
 export interface Acl {

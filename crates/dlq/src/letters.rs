@@ -120,7 +120,7 @@ impl Letters {
     }
 }
 
-fn owned(record: v1::Record) -> NewRecord {
+pub(crate) fn owned(record: v1::Record) -> NewRecord {
     let headers = record.headers.into_iter();
     NewRecord {
         key: record.key,

@@ -2,12 +2,15 @@
 //!
 //! `semel dlq` and the console share it. This crate must never print, or know how it is asked.
 //!
-//! Invariant: a letter and the note that it was replayed are written in one transaction.
+//! Invariants: a letter and the note that it was replayed are written in one transaction. A letter goes to the topic that its headers
+//! name only after `origin.rs` has verified them.
 //!
 //! Start with [`Letters`], then [`Progress`] and [`Replay`].
 
 mod filter;
 mod letters;
+mod names;
+mod origin;
 mod progress;
 mod replay;
 mod share;
@@ -15,6 +18,10 @@ mod summary;
 
 pub use filter::Filter;
 pub use letters::{Found, Letters, Place, PlaceError, Span};
+#[doc(hidden)]
+pub use names::GROUP_SUFFIX;
+#[doc(hidden)]
+pub use origin::Unverified;
 pub use progress::{GROUP, Progress, TooScattered};
 pub use replay::{Replay, ReplayError, Tally};
 pub use summary::{Count, Kind, Summary};

@@ -15,9 +15,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_client::{Cluster, Error, GroupPosition, v1};
 use semel_model::{Offset, PartitionIndex};
 
-use crate::Span;
+use crate::{Span, names::ReplayNames};
 
-/// The group whose positions these are. It has no members.
+/// The group in which earlier releases kept the positions of all topics. They count beside those of a topic's own group.
 pub const GROUP: &str = "semel-dlq";
 /// What a group's coordinator takes (`offset.metadata.max.bytes`).
 const NOTE_BYTES_MAX: usize = 4096;
@@ -45,15 +45,29 @@ impl Progress {
         topic: &str,
         spans: &[Span],
     ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
+        let mut all = Self::load_group(cluster, GROUP, topic, spans).await?;
+        for (partition, own) in Self::load_group(cluster, &ReplayNames::of(topic).group, topic, spans).await?
+        {
+            all.entry(partition).and_modify(|progress| progress.merge(&own));
+        }
+        Ok(all)
+    }
+
+    /// What one of the two groups knows.
+    pub(crate) async fn load_group(
+        cluster: &Cluster,
+        group: &str,
+        topic: &str,
+        spans: &[Span],
+    ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
         let partitions = spans.iter().map(|span| span.partition.get()).collect();
         let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
-        let known: BTreeMap<PartitionIndex, GroupPosition> = cluster
-            .group(GROUP)
-            .positions(vec![wanted])
-            .await?
-            .into_iter()
-            .map(|one| (one.partition, one))
-            .collect();
+        let known = match cluster.group(group).positions(vec![wanted]).await {
+            // A server of an earlier release, where every replay needs a right to the legacy group.
+            Err(error) if group != GROUP && error.is_permission_denied() => Vec::new(),
+            known => known?,
+        };
+        let known: BTreeMap<_, _> = known.into_iter().map(|one| (one.partition, one)).collect();
         let view = cluster.topic(topic).await?;
         let progress = |span: &Span| {
             let progress = Self::new(&view.topic_id, known.get(&span.partition), span.from);
@@ -105,6 +119,10 @@ impl Progress {
     /// Everything before was put back.
     pub(crate) fn position(&self) -> Offset {
         Offset(self.done.first_key_value().map_or(0, |(_, last)| last + 1))
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        other.done.iter().for_each(|(first, last)| self.insert(*first, *last));
     }
 
     pub(crate) fn add(&mut self, offset: i64) {

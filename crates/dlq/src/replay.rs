@@ -6,13 +6,15 @@ use std::{
 };
 
 use semel_client::{
-    Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
-    Transactional, TransactionalConfig,
+    Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Receipt, Transaction,
+    TransactionError, Transactional, TransactionalConfig,
 };
-use semel_model::PartitionIndex;
 use tokio::time::Instant;
 
-use crate::{Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, summary::KINDS_MAX};
+use crate::{
+    Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, Unverified, names::NameChoice,
+    origin::OriginCheck, summary::KINDS_MAX,
+};
 
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -26,7 +28,7 @@ pub struct Replay {
     pub topic: String,
     /// Which letters.
     pub filter: Filter,
-    /// The topic that they go to; `None`: each to its source.
+    /// The topic that they go to; `None`: each to its source, if that can be verified.
     pub to: Option<String>,
     /// Whether those that may have arrived go too.
     pub uncertain: bool,
@@ -79,12 +81,18 @@ pub enum ReplayError {
     /// The progress can't be noted.
     #[error(transparent)]
     TooScattered(#[from] TooScattered),
+    /// All were put back but these, which need [`Replay::to`].
+    #[doc(hidden)]
+    #[error(transparent)]
+    Unverified(Unverified),
 }
 
 /// Why a pass ended early.
 enum Stopped {
     /// Nothing of the last transaction counts, or nobody knows: the group does.
-    Again(TransactionError),
+    Again(ReplayError),
+    /// A commit to both groups was refused. Any of its users can make the legacy group unusable, so the replay does without.
+    WithoutLegacy,
     Failed(ReplayError),
 }
 
@@ -109,7 +117,7 @@ fn stopped(error: TransactionError) -> Stopped {
             Stopped::Failed(Error::Undelivered(record).into())
         }
         TransactionError::Aborted(_) | TransactionError::Undecided(_) | TransactionError::Committed(_) => {
-            Stopped::Again(error)
+            Stopped::Again(ReplayError::Transaction(error))
         }
         TransactionError::Fenced(_) => Stopped::Failed(ReplayError::Fenced),
         TransactionError::Fatal(_) | TransactionError::Unavailable(_) => {
@@ -128,19 +136,24 @@ impl Replay {
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
     ) -> Result<(), ReplayError> {
+        let mut names = Box::pin(NameChoice::by_rights(cluster, &self.topic)).await?;
         let mut heard = Instant::now();
         loop {
             let before = tally.count();
-            let error = match Box::pin(self.attempt(cluster, spans, is_cancelled, tally)).await {
+            let error = match Box::pin(self.attempt(cluster, &names, spans, is_cancelled, tally)).await {
                 Ok(()) => return Ok(()),
                 Err(Stopped::Failed(cause)) => return Err(cause),
                 Err(Stopped::Again(error)) => error,
+                Err(Stopped::WithoutLegacy) => {
+                    names.has_both = false;
+                    continue;
+                }
             };
             if tally.count() > before {
                 heard = Instant::now();
             }
             if heard.elapsed() >= self.timeout {
-                return Err(ReplayError::Transaction(error));
+                return Err(error);
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -149,6 +162,7 @@ impl Replay {
     async fn attempt(
         &self,
         cluster: &Cluster,
+        names: &NameChoice,
         spans: &[Span],
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
@@ -157,19 +171,25 @@ impl Replay {
             None
         } else {
             // One for each dead-letter topic: what an earlier run left open is decided first, and one that still runs is fenced.
-            let id = format!("{GROUP}-{}", self.topic);
-            Some(cluster.transactional(&id, TransactionalConfig::default()).await.map_err(stopped)?)
+            if names.has_both {
+                // Whoever else holds the legacy id must not be able to stop this replay.
+                let _ = cluster
+                    .transactional(&names.other.transactional_id, TransactionalConfig::default())
+                    .await;
+            }
+            let id = &names.used.transactional_id;
+            Some(cluster.transactional(id, TransactionalConfig::default()).await.map_err(stopped)?)
         };
         (tally.uncertain, tally.without_copy) = (0, 0);
         let mut progress = Progress::load(cluster, &self.topic, spans).await?;
         let forwarder = &Forwarder::new(cluster);
+        let mut origins = OriginCheck::new(cluster, &self.topic);
         for span in spans {
             let Some(progress) = progress.remove(&span.partition) else { continue };
-            let pass =
-                Pass { cluster, forwarder, replay: self, is_cancelled, partition: span.partition, progress };
-            pass.run(*span, producer.as_mut(), tally).await?;
+            let pass = Pass { cluster, forwarder, replay: self, is_cancelled, names, span: *span, progress };
+            pass.run(&mut origins, producer.as_mut(), tally).await?;
         }
-        Ok(())
+        origins.unverified.map_or(Ok(()), |letters| Err(ReplayError::Unverified(letters).into()))
     }
 }
 
@@ -179,31 +199,33 @@ struct Pass<'a> {
     forwarder: &'a Forwarder,
     replay: &'a Replay,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
-    partition: PartitionIndex,
+    names: &'a NameChoice,
+    span: Span,
     progress: Progress,
 }
 
 impl Pass<'_> {
     async fn run(
         mut self,
-        span: Span,
+        origins: &mut OriginCheck<'_>,
         mut producer: Option<&mut Transactional>,
         tally: &mut Tally,
     ) -> Result<(), Stopped> {
+        let span = self.span;
         let from = self.progress.position().max(span.from);
         if from >= span.until {
             return Ok(());
         }
         let mut letters = Letters::read(self.cluster, &self.replay.topic, Span { from, ..span });
         let (mut chosen, mut bytes, mut previous) = (Vec::new(), 0, from.get() - 1);
-        while let Some(found) = letters.next().await? {
+        while let Some(mut found) = letters.next().await? {
             let offset = found.place.offset;
             if !self.progress.has(offset) && self.replay.filter.has(found.place, &found.letter) {
                 if found.lacks_copy {
                     tally.without_copy += 1;
                 } else if found.letter.is_uncertain && !self.replay.uncertain {
                     tally.uncertain += 1;
-                } else {
+                } else if self.replay.to.is_some() || origins.admits(&mut found).await? {
                     self.progress.add(offset);
                     bytes += size(&found);
                     chosen.push(found);
@@ -223,7 +245,7 @@ impl Pass<'_> {
     }
 
     async fn put_back(
-        &self,
+        &mut self,
         letters: Vec<Found>,
         producer: &mut Option<&mut Transactional>,
         tally: &mut Tally,
@@ -232,14 +254,7 @@ impl Pass<'_> {
             return Err(ReplayError::Cancelled.into());
         }
         if let Some(producer) = producer {
-            let position =
-                self.progress.commit(&self.replay.topic, self.partition).map_err(ReplayError::from)?;
-            let mut transaction = producer.begin().await.map_err(stopped)?;
-            for found in &letters {
-                self.send(&transaction, found).await?;
-            }
-            transaction.send_offsets(GROUP, [position]);
-            transaction.commit().await.map_err(stopped)?;
+            Box::pin(self.commit(&letters, producer)).await?;
         }
         for found in letters {
             tally.summary.add(&found, false);
@@ -253,23 +268,94 @@ impl Pass<'_> {
         Ok(())
     }
 
+    async fn commit(&mut self, letters: &[Found], producer: &mut Transactional) -> Result<(), Stopped> {
+        let mut transaction = producer.begin().await.map_err(stopped)?;
+        let has_both = match self.fill(&mut transaction, letters).await {
+            Ok(has_both) => has_both,
+            Err(stop) => {
+                // Left open, it would hold up the targets' consumers. If this fails, its timeout ends it.
+                let _ = transaction.abort().await;
+                return Err(stop);
+            }
+        };
+        transaction.commit().await.map_err(|error| match error {
+            TransactionError::Aborted(Aborted(cause @ Error::Call { .. }))
+            | TransactionError::Fatal(Fatal(cause @ Error::Call { .. }))
+                if has_both && !cause.is_retriable() =>
+            {
+                Stopped::WithoutLegacy
+            }
+            error => stopped(error),
+        })
+    }
+
+    /// Sends the letters and the progress. Returns whether that goes to both groups.
+    async fn fill(&mut self, transaction: &mut Transaction<'_>, letters: &[Found]) -> Result<bool, Stopped> {
+        let mut receipts = Vec::new();
+        for found in letters {
+            receipts.push(self.send(transaction, found).await?);
+        }
+        for receipt in receipts {
+            if receipt.await.is_err() {
+                // The commit fails, and reports the first cause.
+                return Ok(false);
+            }
+        }
+        let has_both = self.exclude_other(letters).await? && self.names.has_both;
+        let position =
+            self.progress.commit(&self.replay.topic, self.span.partition).map_err(ReplayError::from)?;
+        if has_both {
+            transaction.send_offsets(self.names.other.group.as_str(), [position.clone()]);
+        }
+        transaction.send_offsets(self.names.used.group.as_str(), [position]);
+        Ok(has_both)
+    }
+
+    /// Fails if a replay under the other names may have these letters too. Returns whether its id is idle.
+    ///
+    /// Two ids do not fence each other. But each replay writes its records, then looks for the other's open transaction, and then at
+    /// its committed progress, so at least one of two notices.
+    async fn exclude_other(&mut self, letters: &[Found]) -> Result<bool, Stopped> {
+        let other = &self.names.other;
+        let open = other.open_topics(self.cluster).await?;
+        if let Some(topics) = &open {
+            // One of the two gives way for good, so that the other gets on.
+            if self.names.used.group == GROUP {
+                return Err(ReplayError::Fenced.into());
+            }
+            // Another tenant may hold the legacy id through a prefix, but cannot write to these topics.
+            if letters.iter().any(|found| topics.iter().any(|topic| topic == self.target(found))) {
+                return Err(Stopped::Again(ReplayError::Fenced));
+            }
+        }
+        let known =
+            Progress::load_group(self.cluster, &other.group, &self.replay.topic, &[self.span]).await?;
+        for progress in known.values() {
+            if letters.iter().any(|found| progress.has(found.place.offset)) {
+                return Err(Stopped::Again(ReplayError::Fenced));
+            }
+            self.progress.merge(progress);
+        }
+        Ok(open.is_none())
+    }
+
     fn target<'a>(&'a self, found: &'a Found) -> &'a str {
         self.replay.to.as_deref().unwrap_or(&found.letter.topic)
     }
 
-    async fn send(&self, transaction: &Transaction<'_>, found: &Found) -> Result<(), Stopped> {
+    async fn send(&self, transaction: &Transaction<'_>, found: &Found) -> Result<Receipt, Stopped> {
         let topic = self.target(found);
         let count = self.cluster.topic(topic).await?.partitions.len();
         // Where it was, as its key may not decide that; but not in a topic that has no such partition.
         let partition = found.letter.partition.filter(|partition| {
-            self.replay.to.is_none()
+            topic == found.letter.topic
                 && usize::try_from(partition.get()).is_ok_and(|partition| partition < count)
         });
         let record = ProducerRecord { partition, ..found.letter.record.to(topic) };
         // A consumer's letter was in a log, where its key still stands. A producer's needs its key to be stored once.
         let was_stored = found.letter.offset.is_some();
         let record = if was_stored { self.forwarder.prepare(record).await? } else { record };
-        transaction.send(record).await.map_err(stopped)
+        transaction.send_with_receipt(record).await.map_err(stopped)
     }
 }
 

@@ -66,10 +66,9 @@ fn topics_groups_and_dead_letters_are_shown_and_changed() -> Result<()> {
     for _ in 0..3 {
         browser.post("records/produce", &json!({"topic": "orders", "partition": 1}))?;
     }
-    assert_eq!(
-        each(&browser.get("groups?sort=lag&desc=true")?["rows"], "/id"),
-        json!(["../a b", "semel-dlq"])
-    );
+    let groups = browser.get("groups?sort=lag&desc=true")?;
+    // The other two hold the replay's progress.
+    assert_eq!((&groups["rows"][0]["id"], &groups["total"]), (&json!("../a b"), &json!(3)));
     browser.post("group/delete", &json!({"id": "../a b", "confirm": "../a b"}))?;
     assert_eq!(browser.open("group?id=../a+b")?.failure()?, "404 NOT_FOUND");
 

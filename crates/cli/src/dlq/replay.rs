@@ -31,6 +31,19 @@ pub(super) async fn run(
     };
     let cause = match replay.run(cluster, &spans, &|| false, &mut tally).await {
         Ok(()) => return tell(&tally, args, global, io),
+        Err(ReplayError::Unverified(letters)) => {
+            if tally.count() > 0 || global.output == Output::Json {
+                tell(&tally, args, global, io)?;
+            }
+            // What a header claims is not put into a command that is ready to paste.
+            let next = format!(
+                "inspect them with `semel dlq show`; if you trust them, name their target: \
+                 semel dlq replay {} --from TOPIC --to TOPIC{}",
+                args.topic,
+                global.server_flag()
+            );
+            return Err(Failure::Other { what: letters.to_string(), next: Some(next) });
+        }
         Err(ReplayError::Client(error)) => error.into(),
         Err(ReplayError::TooScattered(cause)) => Failure::Other {
             what: cause.to_string(),

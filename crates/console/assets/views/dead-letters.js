@@ -145,6 +145,7 @@ function replay(chosen) {
     submit: async (form) => {
       const request = { ...chosen, to: form.to?.trim(), uncertain: Boolean(form.uncertain) };
       const planned = await post("/api/dead-letters/replay", { ...request, preview: true });
+      if (planned.replayed === 0 && planned.unverified) throw new Error(planned.unverified);
       if (planned.replayed === 0)
         throw new Error(planned.uncertain > 0 ? "only letters that may have arrived are left" : "no letter is left to replay");
       confirm(request, planned);
@@ -164,6 +165,7 @@ function confirm(request, planned) {
     content: [
       h("p", {}, "Each letter is written once. Every group that reads the topic gets it, not only the group that had failed."),
       !planned.complete && notice("warn", "These are the letters at the start of the topic.", "The command semel dlq replay takes all."),
+      planned.unverified !== null && notice("warn", "Not all letters will be replayed.", planned.unverified),
       facts({
         To: Object.entries(planned.topics).map(([topic, letterCount]) => h("div", {}, `${topic}: ${plural(letterCount, "letter")}`)),
         "Failed in": planned.groups.length > 0 && planned.groups.join(", "),

@@ -60,10 +60,13 @@ pub(crate) async fn topics(Caller(session): Caller) -> Reply {
     let topics = cluster.admin().list_topics().await?;
     // Only a hint, and so no reason to fail or to wait.
     let inspector = cluster.inspector();
-    let group =
-        tokio::time::timeout(Duration::from_secs(1), Box::pin(inspector.group(semel_dlq::GROUP))).await;
-    let positions = group.into_iter().flatten().flatten().flat_map(|group| group.positions);
-    let replayed: BTreeSet<_> = positions.map(|position| position.topic).collect();
+    let both = Box::pin(async { tokio::join!(inspector.group(semel_dlq::GROUP), cluster.list_groups()) });
+    let (legacy, groups) = tokio::time::timeout(Duration::from_secs(1), both).await.ok().unzip();
+    let positions = legacy.into_iter().flatten().flatten().flat_map(|group| group.positions);
+    let groups = groups.into_iter().flatten().flatten();
+    let own =
+        groups.filter_map(|group| group.group_id.strip_suffix(semel_dlq::GROUP_SUFFIX).map(str::to_owned));
+    let replayed: BTreeSet<_> = positions.map(|position| position.topic).chain(own).collect();
     let is_one = |name: &String| {
         let lower = name.to_ascii_lowercase();
         replayed.contains(name) || ["dlq", "dlt", "dead"].iter().any(|word| lower.contains(word))
@@ -153,15 +156,19 @@ pub(crate) async fn replay(
     let run = Box::pin(async move {
         let (_permit, mut tally) = (permit, Tally::default());
         match replay.run(&session.cluster, &spans, &|| session.ended.is_cancelled(), &mut tally).await {
-            Ok(()) => Ok(tally),
+            Ok(()) => Ok((tally, None)),
+            Err(ReplayError::Unverified(letters)) => {
+                let next = "if you trust them, select them and enter their target under \"To topic\"";
+                Ok((tally, Some(format!("{letters}; {next}"))))
+            }
             Err(error) => Err(failure(error, tally.count())),
         }
     });
     // A task of its own: a browser that leaves must not leave a transaction open, which would hold up the target's consumers.
-    let tally = if request.preview { run.await? } else { tokio::spawn(run).await?? };
+    let (tally, unverified) = if request.preview { run.await? } else { tokio::spawn(run).await?? };
     Ok(Json(json!({
         "replayed": tally.count(), "topics": tally.topics, "uncertain": tally.uncertain, "groups": tally.groups,
-        "ends": ends.to_string(), "complete": complete,
+        "ends": ends.to_string(), "complete": complete, "unverified": unverified,
     })))
 }
 
