@@ -136,11 +136,8 @@ fn run(partitions: &Partitions) {
             }
         }
         if removal.due(spaced(REMOVAL, partitions), now) {
-            let producers = partitions
-                .all()
-                .into_iter()
-                .filter_map(|one| one.tend(|replica, _| replica.active_producers().len()));
-            metrics.producers.recount(producers.sum());
+            let count = |is_full| partitions.all().into_iter().map(|one| one.recount(is_full)).sum();
+            metrics.producers.recount(count);
             partitions.remove_doomed();
         }
     }

@@ -13,6 +13,7 @@ use std::{
 };
 
 use semel_log::StorageError;
+use semel_metadata::config::broker::SEMEL_IDEMPOTENCY_DISK_BYTES;
 use semel_service::critical;
 
 use crate::{
@@ -81,8 +82,9 @@ impl Worker {
     }
 
     fn seal(&self, look: u64) -> Duration {
-        let Partitions { keys, settings, clock, .. } = &*self.partitions;
+        let Partitions { keys, settings, clock, metrics, .. } = &*self.partitions;
         keys.follow_settings(settings);
+        metrics.key_reserve.set_table_limit(settings.value(SEMEL_IDEMPOTENCY_DISK_BYTES));
         let (mut own, mut has_failed) = (self.own(), false);
         own.sort_by_cached_key(|(_, index)| Reverse(index.stats().tail_bytes));
         for (partition, index) in own.iter().take_while(|_| self.goes_on()) {

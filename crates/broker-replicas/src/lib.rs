@@ -32,7 +32,9 @@ mod read_checks;
 mod recent;
 mod refused_producers;
 mod relocations;
+mod reserve;
 mod scrubber;
+mod slow_checks;
 mod sync_queue;
 mod topic_settings;
 mod waiters;
@@ -63,6 +65,7 @@ pub use waiters::{AckWait, Waiters};
 pub use wakeups::DeferredWakeups;
 #[doc(hidden)]
 pub use {
+    partition::admission::Writer,
     partition::holes::{AtHoles, Splice},
     refused_producers::RefusedProducers,
 };

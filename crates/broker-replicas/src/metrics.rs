@@ -1,8 +1,14 @@
 //! What the broker counts. Labels come from what the node serves, never from what a client sends.
 
+use semel_service::budget::Budget;
 use semel_service::metrics::{Histogram, IntCounter, LATENCY_BUCKETS, Registry};
 
-use crate::{producer_budget::ProducerBudget, read_checks::ReadChecks};
+use crate::{
+    producer_budget::ProducerBudget, read_checks::ReadChecks, reserve::Reserve, slow_checks::SlowChecks,
+};
+
+/// Of a user's batches that wait for their coordinators; as much as its requests may take by default.
+const UNVERIFIED_BYTES_MAX: usize = 512 << 20;
 
 /// Shared by all partitions of the node.
 pub struct PartitionMetrics {
@@ -28,6 +34,10 @@ pub struct PartitionMetrics {
     pub(crate) isr_shrinks: IntCounter,
     pub(crate) isr_expands: IntCounter,
     pub(crate) producers: ProducerBudget,
+    /// Its limit follows the setting with the upkeep of keys.
+    pub(crate) key_reserve: Reserve,
+    pub(crate) unverified_bytes: Budget,
+    pub(crate) slow_checks: SlowChecks,
     #[doc(hidden)]
     pub refused: crate::RefusedProducers,
     pub(crate) read_checks: ReadChecks,
@@ -41,6 +51,9 @@ impl PartitionMetrics {
     pub fn new(registry: &Registry, producers_max: i64) -> Self {
         Self {
             producers: ProducerBudget::new(registry, producers_max),
+            key_reserve: Reserve::new("idempotency_reserve_bytes", 0),
+            unverified_bytes: Budget::new("unverified_batch_bytes", UNVERIFIED_BYTES_MAX),
+            slow_checks: SlowChecks::new(),
             refused: crate::RefusedProducers::new(),
             read_checks: ReadChecks::default(),
             stepped_out: registry.counter(

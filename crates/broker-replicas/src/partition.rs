@@ -6,6 +6,7 @@
 //! Here are reads and roles; [`append`] has what producers send, [`durable`] syncs, [`coordinated`] what coordinators do,
 //! [`deleted`] DeleteRecords, [`replicated`] what goes from leader to follower, [`relocated`] the move to another directory.
 
+pub(crate) mod admission;
 mod append;
 mod coordinated;
 mod deleted;
@@ -117,6 +118,7 @@ struct State {
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
     holes: holes::KnownHoles,
+    reserved: admission::Reserved,
     moved_keys: moved_keys::MovedKeys,
     /// Whether a leader has told of producers that are in no snapshot yet.
     has_unstored_producers: bool,
@@ -167,6 +169,7 @@ impl Partition {
             metrics,
             state: Mutex::new(State {
                 holes: holes::KnownHoles::default(),
+                reserved: admission::Reserved::default(),
                 moved_keys: moved_keys::MovedKeys::new(),
                 recent: verified::RecentAppends::new(store.log.log_end_offset(), clock.monotonic()),
                 starts: deleted::DurableStarts::new(store.log.log_start_offset()),
@@ -481,6 +484,7 @@ impl Partition {
         let _flushing = self.flushing.lock();
         let mut state = self.lock_untimed();
         state.retired = true;
+        state.reserved = admission::Reserved::default();
         state.store.retire();
         drop(state);
         self.waiters.fail(WaitError::NoLongerLeader);

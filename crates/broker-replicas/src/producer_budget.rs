@@ -1,19 +1,30 @@
 //! The broker's budget for producer state.
 //!
 //! A producer that is forgotten before `producer.id.expiration.ms` could have a retry stored twice. So nobody is forgotten
-//! early: at the limit new producers are refused, and those that are known go on. Followers take what their leaders admitted.
+//! early: at the limit new producers are refused, unless their user has room in the [`Reserve`], and those that are known go on.
+//! Followers take what their leaders admitted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use semel_kafka_wire::ErrorCode;
-use semel_service::metrics::{IntCounter, IntGauge, Registry};
+use semel_service::{
+    budget::Principal,
+    metrics::{IntCounter, IntGauge, Registry},
+};
 
-use crate::failure::Failure;
+use crate::{
+    failure::Failure,
+    reserve::{Charges, Reserve},
+};
+
+/// The reserve takes no partition beyond the largest value of the setting.
+const PER_PARTITION_MAX: usize = 40_000_000;
 
 /// Counts entries: one for each producer in each partition.
 pub(crate) struct ProducerBudget {
     entries: IntGauge,
     entries_max: i64,
+    reserve: Reserve,
     refused: IntCounter,
     /// So that only the beginning and the end of refusing are logged.
     is_refusing: AtomicBool,
@@ -26,6 +37,7 @@ impl ProducerBudget {
             entries: registry
                 .gauge("producer_state_entries", "Producers remembered, once for each partition"),
             entries_max,
+            reserve: Reserve::new("producer_state_reserve", entries_max),
             refused: registry.counter(
                 "producers_refused_total",
                 "Batches of new producers refused at the limit of producer state",
@@ -34,10 +46,21 @@ impl ProducerBudget {
         }
     }
 
-    /// For a producer that its partition does not know. Errors: THROTTLING_QUOTA_EXCEEDED, a retriable one.
-    pub(crate) fn admit(&self) -> Result<(), Failure> {
-        if self.entries.get() < self.entries_max {
-            self.entries.inc();
+    fn is_full(&self) -> bool {
+        self.entries.get() >= self.entries_max
+    }
+
+    /// Counts an entry that a leader has made.
+    pub(crate) fn add(&self, charges: &mut Charges, principal: &Principal) {
+        if self.is_full() {
+            charges.add(&self.reserve, principal, 1);
+        }
+        self.entries.inc();
+    }
+
+    /// For a producer that is not among those `known` to its partition. Errors: THROTTLING_QUOTA_EXCEEDED, a retriable one.
+    pub(crate) fn admit(&self, principal: &Principal, known: usize) -> Result<(), Failure> {
+        if !self.is_full() || known < PER_PARTITION_MAX && self.reserve.has_room_for(principal) {
             return Ok(());
         }
         self.refused.inc();
@@ -61,9 +84,14 @@ impl ProducerBudget {
         )
     }
 
-    /// The true count, which replication, expiry and deleted topics change too.
-    pub(crate) fn recount(&self, entries: usize) {
-        let entries = i64::try_from(entries).unwrap_or(i64::MAX);
+    /// The true count, which replication, expiry and deleted topics change too. `count` is told whether the table is full.
+    pub(crate) fn recount(&self, count: impl Fn(bool) -> usize) {
+        let was_full = self.is_full();
+        let entries = i64::try_from(count(was_full)).unwrap_or(i64::MAX);
+        if was_full && entries < self.entries_max {
+            // Gives the reserve back now: by the next count the table may be full again.
+            count(false);
+        }
         self.entries.set(entries);
         if entries < self.entries_max && self.is_refusing.swap(false, Ordering::Relaxed) {
             tracing::info!(entries, "new producers are admitted again");

@@ -1,11 +1,12 @@
 //! The producers that have lately had a batch refused, which changes how their next batches are taken.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
 use semel_model::ProducerId;
+use semel_service::budget::Principal;
 
-use crate::recent::Recent;
+use crate::{recent::Recent, reserve::anonymous};
 
 /// Longer than clients repeat a batch by default.
 const LIFETIME: Duration = Duration::from_secs(600);
@@ -14,33 +15,65 @@ const PRODUCERS_MAX: usize = 16_384;
 /// Of one broker. Times are of the monotonic clock.
 #[derive(Debug)]
 pub struct RefusedProducers {
-    early: Mutex<Recent<ProducerId>>,
-    rejected: Mutex<Recent<ProducerId>>,
+    /// The id in a refused batch is a mere claim, so it counts only for its own sender's batches.
+    by_principal: Mutex<BTreeMap<Principal, Refusals>>,
+}
+
+#[derive(Debug)]
+struct Refusals {
+    early: Recent<ProducerId>,
+    rejected: Recent<ProducerId>,
+    last: Duration,
 }
 
 impl RefusedProducers {
     pub(crate) fn new() -> Self {
-        let set = || Mutex::new(Recent::new(LIFETIME, PRODUCERS_MAX));
-        Self { early: set(), rejected: set() }
+        Self { by_principal: Mutex::default() }
+    }
+
+    /// [`note_early_of`](Self::note_early_of) a client without a login.
+    pub fn note_early(&self, id: ProducerId, now: Duration) {
+        self.note_early_of(&anonymous(), id, now);
+    }
+
+    /// [`note_rejected_of`](Self::note_rejected_of) a client without a login.
+    pub fn note_rejected(&self, id: ProducerId, now: Duration) {
+        self.note_rejected_of(&anonymous(), id, now);
     }
 
     /// Its batch came before the partition could take it, so one that was sent behind it may overtake its retry.
-    pub fn note_early(&self, id: ProducerId, now: Duration) {
-        self.early.lock().insert(id, now);
+    pub fn note_early_of(&self, principal: &Principal, id: ProducerId, now: Duration) {
+        self.note(principal, now, |own| own.early.insert(id, now));
     }
 
     /// Its batch was rejected for an idempotency key or an expected offset, so it may raise its epoch and send others again.
-    pub fn note_rejected(&self, id: ProducerId, now: Duration) {
-        self.rejected.lock().insert(id, now);
+    pub fn note_rejected_of(&self, principal: &Principal, id: ProducerId, now: Duration) {
+        self.note(principal, now, |own| own.rejected.insert(id, now));
     }
 
-    pub(crate) fn was_early(&self, id: ProducerId) -> bool {
-        self.early.lock().contains(&id)
+    pub(crate) fn was_early(&self, principal: &Principal, id: ProducerId) -> bool {
+        self.by_principal.lock().get(principal).is_some_and(|own| own.early.contains(&id))
     }
 
-    pub(crate) fn was_rejected(&self, id: ProducerId, now: Duration) -> bool {
-        let mut rejected = self.rejected.lock();
-        rejected.age(now);
-        rejected.contains(&id)
+    pub(crate) fn was_rejected(&self, principal: &Principal, id: ProducerId, now: Duration) -> bool {
+        self.by_principal.lock().get_mut(principal).is_some_and(|own| {
+            own.rejected.age(now);
+            own.rejected.contains(&id)
+        })
+    }
+
+    fn note(&self, principal: &Principal, now: Duration, note: impl FnOnce(&mut Refusals)) {
+        let mut all = self.by_principal.lock();
+        if !all.contains_key(principal) {
+            all.retain(|_, other| now < other.last + 2 * LIFETIME);
+        }
+        let set = || Recent::new(LIFETIME, PRODUCERS_MAX);
+        let own = all.entry(principal.clone()).or_insert_with(|| Refusals {
+            early: set(),
+            rejected: set(),
+            last: now,
+        });
+        own.last = now;
+        note(own);
     }
 }

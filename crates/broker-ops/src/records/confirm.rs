@@ -11,7 +11,9 @@ use semel_kafka_wire::{
     },
 };
 use semel_model::{ProducerEpoch, ProducerId};
+use semel_service::budget::Principal;
 
+use super::Records;
 use crate::{context::RequestContext, coordinators::Coordinators};
 
 /// The first version that knows TRANSACTION_ABORTABLE.
@@ -27,17 +29,23 @@ fn transaction(asked: &Asked) -> Transaction {
 
 /// Brings the coordinator's answers to partitions, in the background: what waits there belongs to more than the request
 /// that asks. Questions of one request go in one call.
-pub(crate) fn confirm(coordinators: &Arc<Coordinators>, mut asked: Vec<Asked>) {
+pub(crate) fn confirm(records: &Records, principal: &Principal, mut asked: Vec<Asked>) {
     if asked.is_empty() {
         return;
     }
-    let coordinators = coordinators.clone();
+    let (coordinators, calls) = (records.coordinators.clone(), records.verifications.of(principal.clone()));
+    // The request counts against the producer's share of the stream and of the shard's queue, not against the nodes'.
+    let mut context = RequestContext::broker().clone();
+    if let Principal::User(user) = principal {
+        context.principal = user.clone();
+    }
     tokio::spawn(async move {
         while let Some(one) = asked.first() {
             let transaction = transaction(one);
             let (together, rest) = asked.into_iter().partition(|one| self::transaction(one) == transaction);
             asked = rest;
-            let answers = ask(&coordinators, &transaction, &together).await;
+            let _call = calls.acquire(1).await;
+            let answers = ask(&coordinators, &context, &transaction, &together).await;
             // An answer may lead to the next question.
             asked.extend(
                 together.into_iter().zip(answers).filter_map(|(one, answer): (Asked, _)| one.answer(answer)),
@@ -49,6 +57,7 @@ pub(crate) fn confirm(coordinators: &Arc<Coordinators>, mut asked: Vec<Asked>) {
 /// The answers, in the order of `asked`.
 async fn ask(
     coordinators: &Coordinators,
+    context: &RequestContext,
     transaction: &Transaction,
     asked: &[Asked],
 ) -> Vec<Result<(), Failure>> {
@@ -74,9 +83,8 @@ async fn ask(
         ..Default::default()
     };
     let led: Vec<_> = asked.iter().map(|one| one.partition.id).collect();
-    let response = coordinators
-        .call_as_leader(&led, &claim.transactional_id, VERSION, &request, RequestContext::broker())
-        .await;
+    let response =
+        coordinators.call_as_leader(&led, &claim.transactional_id, VERSION, &request, context).await;
     let response = match response {
         Ok(response) if response.error_code == ErrorCode::None => response,
         Ok(response) => return vec![Err(refusal(response.error_code, claim.protocol)); asked.len()],

@@ -13,6 +13,7 @@ pub(crate) mod visible;
 use semel_acl::{Operation, Resource};
 use semel_kafka_wire::ErrorCode;
 use semel_service::access::{Denied, Rights};
+use semel_service::budget::{Acquire, Budget};
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
@@ -24,6 +25,11 @@ use crate::{
     access::Access, context::RequestContext, coordinators::Coordinators, peers::Peers,
     producer_ids::ProducerIds, quotas::Quotas,
 };
+
+/// A user's calls to coordinators about the first batches of transactions.
+const VERIFICATIONS_MAX: usize = 1024;
+/// A user's searches by timestamp. Each takes a blocking thread, and decompresses a batch.
+const SEARCHES_MAX: usize = 16;
 
 /// A topic as a request names it.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +48,8 @@ pub struct Records {
     quotas: Arc<Quotas>,
     access: Arc<Access>,
     producer_ids: ProducerIds,
+    verifications: Budget,
+    searches: Budget,
     pub(crate) peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
 }
@@ -58,7 +66,24 @@ impl Records {
         let producer_ids =
             ProducerIds::new(membership.id, membership.controller.clone(), membership.registration.clone());
         let peers = Arc::new(Peers::new(membership.clone()));
-        Self { peers, membership, partitions, coordinators, quotas, access, producer_ids, clock }
+        Self {
+            peers,
+            membership,
+            partitions,
+            coordinators,
+            quotas,
+            access,
+            producer_ids,
+            verifications: Budget::new("transaction_verifications", VERIFICATIONS_MAX),
+            searches: Budget::new("offset_searches", SEARCHES_MAX),
+            clock,
+        }
+    }
+
+    /// The client's turn to search logs by timestamp on a blocking thread.
+    #[doc(hidden)]
+    pub fn search_turn(&self, context: &RequestContext) -> Acquire {
+        self.searches.of(context).acquire(1)
     }
 
     /// The partition that a client names, if it may do `operation` to the topic.

@@ -3,21 +3,25 @@
 //! producer sends behind it.
 
 use semel_acl::{Operation, Resource};
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use semel_broker_membership::Membership;
 use semel_broker_replicas::{
-    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Demands, Failure, Watermarks, appended,
+    Acks, Append, Appended, Asked, Claim, DeferredWakeups, Demands, Failure, Watermarks, Writer, appended,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::broker::SOCKET_REQUEST_MAX_BYTES;
 use semel_model::{ProducerId, Timestamp};
 use semel_record::{BatchHeader, ProducerSnapshotEntry};
-use semel_service::{access::Rights, metrics::Histogram};
+use semel_service::{access::Rights, budget::Principal, metrics::Histogram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
@@ -26,13 +30,18 @@ use crate::context::{Origin, RequestContext};
 pub use semel_broker_replicas::Stored as Receipt;
 
 /// Counts the batches that were appended and answered with an error. Their producers know as little as after a broken connection, so
-/// with each one every connection counts as a new one.
-static UNACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
+/// with each one every connection of that user counts as a new one. By the hash of the user's name.
+static UNACKNOWLEDGED: [AtomicU64; 4096] = [const { AtomicU64::new(0) }; 4096];
+
+/// A request that has kept its worker for so long has its other compressed batches checked in its user's turn.
+const SLOW_REQUEST: Duration = Duration::from_millis(20);
 
 /// One produce request. When it is dropped, the transaction's coordinator is asked about all its new partitions in one call.
 pub struct Produce<'a> {
     records: &'a Records,
     context: &'a RequestContext,
+    principal: Principal,
+    unacknowledged: &'static AtomicU64,
     rights: TopicRights,
     /// Whether a batch's header has a say in its admission.
     is_watched: bool,
@@ -51,6 +60,7 @@ pub struct PendingAppend {
     append: Append,
     /// For a refusal that may need the read index; `None` for a batch that is stored.
     membership: Option<Arc<Membership>>,
+    unacknowledged: &'static AtomicU64,
     timer: LatencyTimer,
 }
 
@@ -58,6 +68,7 @@ pub struct PendingAppend {
 pub struct PendingAck {
     appended: Appended,
     membership: Option<Arc<Membership>>,
+    unacknowledged: &'static AtomicU64,
     timer: LatencyTimer,
 }
 
@@ -82,7 +93,11 @@ impl Records {
         transaction: Option<Claim>,
     ) -> Produce<'a> {
         let rights = self.access.of(context);
+        let mut hasher = DefaultHasher::new();
+        context.principal.hash(&mut hasher);
         Produce {
+            principal: context.into(),
+            unacknowledged: &UNACKNOWLEDGED[hasher.finish() as usize % UNACKNOWLEDGED.len()],
             is_watched: rights.is_limited() || self.quotas.has_any(),
             rights: TopicRights::new(rights, Operation::Write),
             is_librdkafka: false,
@@ -194,14 +209,15 @@ impl Produce<'_> {
             }
         }
         let connection = match self.context.origin {
-            Origin::Kafka { connection, .. } => {
-                Some((connection ^ UNACKNOWLEDGED.load(Ordering::Relaxed).reverse_bits(), self.is_librdkafka))
-            }
+            Origin::Kafka { connection, .. } => Some((
+                connection ^ self.unacknowledged.load(Ordering::Relaxed).reverse_bits(),
+                self.is_librdkafka,
+            )),
             _ => None,
         };
-        let append = partition.append_from(
-            connection,
-            batch,
+        let append = partition.append_as(
+            Writer { principal: &self.principal, connection, is_slow: self.began.elapsed() > SLOW_REQUEST },
+            &batch,
             self.acks,
             self.transaction.as_ref(),
             self.demands,
@@ -217,7 +233,12 @@ impl Produce<'_> {
         let is_stored = matches!(append, Append::Done(Appended { answer: Ok(_), .. }));
         let membership = (!is_stored).then(|| self.records.membership.clone());
         let histogram = self.records.partitions.metrics().produce_seconds.clone();
-        Ok(PendingAppend { append, membership, timer: LatencyTimer { histogram, began: self.began } })
+        Ok(PendingAppend {
+            append,
+            membership,
+            unacknowledged: self.unacknowledged,
+            timer: LatencyTimer { histogram, began: self.began },
+        })
     }
 
     /// See [`RefusedProducers`](semel_broker_replicas::RefusedProducers).
@@ -227,10 +248,10 @@ impl Produce<'_> {
         };
         let (refused, now) = (&self.records.partitions.metrics().refused, self.records.clock.monotonic());
         if failure.code.retriable() {
-            refused.note_early(id, now);
+            refused.note_early_of(&self.principal, id, now);
         }
         if failure.reason.is_some() {
-            refused.note_rejected(id, now);
+            refused.note_rejected_of(&self.principal, id, now);
         }
     }
 }
@@ -249,7 +270,7 @@ pub fn require_transaction(rights: &Rights, transactional_id: Option<&str>) -> R
 
 impl Drop for Produce<'_> {
     fn drop(&mut self) {
-        confirm(&self.records.coordinators, std::mem::take(&mut self.unverified));
+        confirm(self.records, &self.principal, std::mem::take(&mut self.unverified));
     }
 }
 
@@ -275,7 +296,12 @@ impl PendingAppend {
             Append::Done(appended) => appended,
             Append::Waiting { outcome, .. } => appended(outcome).await?,
         };
-        Ok(PendingAck { appended, membership: self.membership, timer: self.timer })
+        Ok(PendingAck {
+            appended,
+            membership: self.membership,
+            unacknowledged: self.unacknowledged,
+            timer: self.timer,
+        })
     }
 }
 
@@ -288,7 +314,7 @@ impl PendingAck {
         if let Some(ack) = ack
             && let waited @ (Ok(false) | Err(_)) = ack.acknowledged_by(deadline).await
         {
-            UNACKNOWLEDGED.fetch_add(1, Ordering::Relaxed);
+            self.unacknowledged.fetch_add(1, Ordering::Relaxed);
             waited?;
             let why = match answer {
                 Ok(receipt) => {

@@ -18,15 +18,17 @@ use semel_record::{
     idempotency::{Inspected, inspect_produced},
     refused_records,
 };
+use semel_service::budget::{Permit, Principal};
 use semel_store::{
     Refusal, ToWrite,
     produced::{self, Conditions, Produced, Taken, Verified},
 };
 use tokio::sync::oneshot;
 
-use super::{DiskStore, Partition, State};
+use super::{DiskStore, Partition, State, admission::Writer};
 use crate::{
     failure::Failure,
+    reserve::anonymous,
     topic_settings::{Durability, TopicSettings},
     waiters::AckWait,
 };
@@ -124,8 +126,8 @@ pub async fn appended(outcome: oneshot::Receiver<Result<Appended, Failure>>) -> 
     })
 }
 
-/// Whom to tell what became of a batch that waited.
-pub(super) type Waiter = oneshot::Sender<Result<Appended, Failure>>;
+/// Whom to tell what became of a batch that waited, and its memory.
+pub(super) type Waiter = (oneshot::Sender<Result<Appended, Failure>>, Option<Permit>);
 
 /// A question to a coordinator. Dropped without an answer, it counts as one that could not be asked.
 pub struct Asked {
@@ -133,6 +135,7 @@ pub struct Asked {
     pub partition: Arc<Partition>,
     /// The transaction and its producer.
     pub asked: produced::Asked,
+    principal: Principal,
     answered: bool,
 }
 
@@ -188,28 +191,46 @@ impl Partition {
         demands: Demands,
         now: Timestamp,
     ) -> Result<Append, Failure> {
-        let settings = self.settings.load();
-        let Inspected { batch, keys, placement, .. } = inspected(records, &settings, now)?;
+        let writer = Writer { principal: &anonymous(), connection, is_slow: false };
+        self.append_as(writer, &records, acks, claim, demands, now)
+    }
+
+    /// As [`append`](Self::append), within the shares of `writer`.
+    #[doc(hidden)]
+    pub fn append_as(
+        self: &Arc<Self>,
+        writer: Writer<'_>,
+        records: &Bytes,
+        acks: Acks,
+        claim: Option<&Arc<Claim>>,
+        demands: Demands,
+        now: Timestamp,
+    ) -> Result<Append, Failure> {
+        let (Writer { principal, connection, .. }, settings) = (writer, self.settings.load());
+        let Inspected { batch, keys, placement, .. } = self.check_batch(writer, records, &settings, now)?;
         let placement = demands.expected_offset.map_or(placement, |offset| placement.and(offset, 0));
         let conditions = Conditions { keys, placement, requires_keys: demands.requires_keys };
-        let batch = prepared(batch, &settings, now)?;
+        let mut produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let mut state = self.lock();
-        let State { store, verifications, moved_keys, .. } = &mut *state;
+        let memory = self.admit_waiting(&state, principal, &mut produced)?;
+        let Produced { batch, conditions, .. } = &produced;
+        let State { store, verifications, moved_keys, reserved, .. } = &mut *state;
         let (producer_id, refused) = (batch.header.producer_id, &self.metrics.refused);
         let is_new = batch.header.is_idempotent() && !store.replica.knows_producer(producer_id);
         // One that does not lead says that instead, so that the client looks for the leader.
         if is_new && store.replica.role() == semel_partition::RoleKind::Leader {
             // Its earlier batches may also have gone to another leader.
-            let may_lack_batches =
-                store.replica.leader_epoch() > LeaderEpoch::FIRST || refused.was_early(producer_id);
+            let may_lack_batches = store.replica.leader_epoch() > LeaderEpoch::FIRST
+                || refused.was_early(principal, producer_id);
             if may_lack_batches && verifications.may_have_overtaken(&batch.header) {
                 let why = format!(
                     "producer {producer_id} is new here: it must send its first unacknowledged batch again"
                 );
                 return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
             }
-            self.metrics.producers.admit()?;
+            self.metrics.producers.admit(principal, store.replica.active_producers().len())?;
         }
+        self.admit_keys(store, principal);
         if connection.is_some() && conditions.keys.as_ref().is_some_and(|keys| !keys.is_empty()) {
             moved_keys.kafka_key_at = Some(self.clock.monotonic());
         }
@@ -217,17 +238,16 @@ impl Partition {
         let waiter = || {
             let (waiter, outcome) = oneshot::channel();
             waits = Some(outcome);
-            waiter
+            (waiter, memory)
         };
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
             moved_keys.admit(&to, self.id.partition)?;
-            Ok(self.write(store, to)?)
+            Ok(self.write_charged(store, reserved, principal, to)?)
         };
-        let produced = Produced { batch, acks, claim: claim.cloned(), now, conditions };
         let taken = match connection {
             Some((connection, is_librdkafka)) => {
                 let may_resend =
-                    || is_librdkafka || refused.was_rejected(producer_id, self.clock.monotonic());
+                    || is_librdkafka || refused.was_rejected(principal, producer_id, self.clock.monotonic());
                 store.produce_for_kafka(verifications, produced, (connection, &may_resend), waiter, put)
             }
             None => store.produce(verifications, produced, waiter, put),
@@ -237,7 +257,10 @@ impl Partition {
             Ok(Taken::Waits(asked)) => {
                 // There is one: it was made for this batch.
                 let outcome = waits.unwrap_or_else(|| oneshot::channel().1);
-                return Ok(Append::Waiting { outcome, asked: asked.map(|asked| self.asked(asked)) });
+                return Ok(Append::Waiting {
+                    outcome,
+                    asked: asked.map(|asked| self.asked(principal, asked)),
+                });
             }
             Err(refused) => Err(refused),
         };
@@ -251,28 +274,30 @@ impl Partition {
         self.lock_untimed().duplicates_dropped
     }
 
-    fn asked(self: &Arc<Self>, asked: produced::Asked) -> Asked {
-        Asked { partition: self.clone(), asked, answered: false }
+    fn asked(self: &Arc<Self>, principal: &Principal, asked: produced::Asked) -> Asked {
+        Asked { partition: self.clone(), asked, principal: principal.clone(), answered: false }
     }
 
     /// Goes on with what waits for an answer, which is there or will not come.
     fn settle(self: &Arc<Self>, asked: &Asked, answer: Result<(), Failure>) -> Option<Asked> {
         let settings = self.settings.load();
         let mut state = self.lock();
-        let State { store, verifications, moved_keys, .. } = &mut *state;
+        let State { store, verifications, moved_keys, reserved, .. } = &mut *state;
+        let principal = &asked.principal;
+        self.admit_keys(store, principal);
         let put = &mut |store: &mut DiskStore, to: ToWrite<'_>| {
             moved_keys.admit(&to, self.id.partition)?;
-            Ok(self.write(store, to)?)
+            Ok(self.write_charged(store, reserved, principal, to)?)
         };
         let Verified { ended, next } =
             store.verified(verifications, &asked.asked, answer.map_err(NotAppended::from), put);
-        for (waiter, acks, outcome) in ended {
+        for ((waiter, _memory), acks, outcome) in ended {
             let outcome = self.answer(&mut state, outcome, acks, &settings);
             // Whoever waited may have gone; the batch is in the log all the same.
             let _ = waiter.send(outcome);
         }
         self.unlock(state, &settings);
-        next.map(|asked| self.asked(asked))
+        next.map(|asked| self.asked(principal, asked))
     }
 
     /// What the producer is told, and what it waits for; under the lock.
@@ -396,7 +421,11 @@ impl Partition {
 }
 
 /// Checks a batch and hashes its idempotency keys, which needs no lock.
-fn inspected(records: Bytes, settings: &TopicSettings, now: Timestamp) -> Result<Inspected, Failure> {
+pub(super) fn inspected(
+    records: Bytes,
+    settings: &TopicSettings,
+    now: Timestamp,
+) -> Result<Inspected, Failure> {
     let (limits, with_keys) = (settings.limits(now), settings.idempotency_window.is_some());
     let inspected =
         inspect_produced(records.clone(), &limits, settings.compressed, with_keys).map_err(|refusal| {
@@ -410,7 +439,7 @@ fn inspected(records: Bytes, settings: &TopicSettings, now: Timestamp) -> Result
 }
 
 /// What the topic does to a batch before it is stored: another codec, the broker's time.
-fn prepared(batch: Batch, settings: &TopicSettings, now: Timestamp) -> Result<Batch, Failure> {
+pub(super) fn prepared(batch: Batch, settings: &TopicSettings, now: Timestamp) -> Result<Batch, Failure> {
     let batch = match settings.compression {
         Some(to) if batch.header.attributes.codec()? != to.codec => {
             let limits = settings.limits(now);

@@ -42,7 +42,12 @@ impl<D: Disk> KeyIndex<D> {
             imported_in: LeaderEpoch::NONE,
             sealed,
         };
-        Ok(Self { budget: Arc::clone(budget), folder: Mutex::new(folder), state: Mutex::new(state) })
+        Ok(Self {
+            budget: Arc::clone(budget),
+            has_reserve: false.into(),
+            folder: Mutex::new(folder),
+            state: Mutex::new(state),
+        })
     }
 
     /// Drops the keys of the records from `end` on. Transactions that were committed from there on are open again, which

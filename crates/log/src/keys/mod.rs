@@ -34,7 +34,10 @@ mod writer;
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use semel_env::{Disk, blocking};
@@ -60,6 +63,7 @@ use crate::StorageError;
 #[derive(Debug)]
 pub struct KeyIndex<D: Disk> {
     budget: Arc<KeyBudget>,
+    has_reserve: AtomicBool,
     folder: Mutex<Folder<D>>,
     state: Mutex<State<D>>,
 }
@@ -162,7 +166,20 @@ impl<D: Disk> KeyIndex<D> {
 
     /// Whether a leader may store new keys. Followers take what their leaders admitted.
     pub fn admit(&self) -> Result<(), KeysFull> {
-        self.budget.check_disk()
+        if self.has_reserve.load(Ordering::Relaxed) { Ok(()) } else { self.budget.check_disk() }
+    }
+
+    /// Whether the next writer has disk space of its own, so that its keys are admitted beyond the budget. Set under the log's lock.
+    #[doc(hidden)]
+    pub fn set_has_reserve(&self, has_reserve: bool) {
+        self.has_reserve.store(has_reserve, Ordering::Relaxed);
+    }
+
+    /// The disk space that so many keys take beyond the budget: none while that has room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn excess_bytes(&self, keys: u64) -> u64 {
+        if self.budget.check_disk().is_ok() { 0 } else { keys * format::DISK_BYTES_PER_KEY }
     }
 
     /// The offset below which it has the keys of all records: the log's end, or beyond it after an import.
