@@ -56,7 +56,8 @@ pub(crate) fn fetch(
     if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
         return Reply::now(refuse_follower(&call, request));
     }
-    let session = match sessions.cache.begin(&mut request, call.version, sessions.clock.monotonic_stamp()) {
+    let now = sessions.clock.monotonic_stamp();
+    let session = match sessions.cache.begin_as((&call.context).into(), &mut request, call.version, now) {
         Ok(session) => session,
         Err(error_code) => return Reply::now(FetchResponse { error_code, ..Default::default() }),
     };

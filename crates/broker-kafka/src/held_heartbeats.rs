@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use semel_broker_ops::Coordinators;
 use semel_kafka_gateway::{Answer, Reply};
 use semel_kafka_wire::messages::HeartbeatRequest;
+use semel_service::budget::{Budget, Permit};
 use tokio::sync::watch;
 
 use crate::{call::Call, groups, range::Range};
@@ -19,19 +20,26 @@ use crate::{call::Call, groups, range::Range};
 const HOLD: Duration = Duration::from_millis(2950);
 /// A watch ends when no answer was held at two moments so far apart, and one that has ended is not begun again for so long.
 const IDLE: Duration = Duration::from_secs(10);
-/// Generations that are watched at once. Each takes a stream of the connection to its coordinator.
+/// Generations that are watched at once for one user. Each takes a stream of the connection to its coordinator.
 const WATCHES_MAX: usize = 1000;
 
 /// The generations whose members' answers are held.
-#[derive(Default)]
 pub(crate) struct HeldHeartbeats {
     watches: Mutex<BTreeMap<(String, i32), Watch>>,
+    slots: Budget,
+}
+
+impl Default for HeldHeartbeats {
+    fn default() -> Self {
+        Self { watches: Mutex::default(), slots: Budget::new("heartbeat_watches", WATCHES_MAX) }
+    }
 }
 
 struct Watch {
     /// True when the generation has ended, or nobody can tell.
     is_over: watch::Receiver<bool>,
     was_used: bool,
+    _slot: Permit,
 }
 
 pub(crate) fn heartbeat(
@@ -45,7 +53,7 @@ pub(crate) fn heartbeat(
     Reply::in_turn(async move {
         let response = groups::heartbeat(&coordinators, &call, request.clone()).await;
         let watch = (bears_it && response.error_code.is_none())
-            .then(|| watch(&coordinators, &held, &request, call.version))
+            .then(|| watch(&coordinators, &held, &request, &call))
             .flatten();
         let Some(mut is_over) = watch else { return Reply::now(response) };
         let answer = Answer::new(response.clone());
@@ -64,7 +72,7 @@ fn watch(
     coordinators: &Coordinators,
     held: &Arc<HeldHeartbeats>,
     request: &HeartbeatRequest,
-    version: i16,
+    call: &Call,
 ) -> Option<watch::Receiver<bool>> {
     let key = (request.group_id.to_string(), request.generation_id);
     let mut watches = held.watches.lock();
@@ -73,13 +81,11 @@ fn watch(
         // Also if it is over: that may have happened since the coordinator's answer, which is then asked for again.
         return Some(watch.is_over.clone());
     }
-    if watches.len() >= WATCHES_MAX {
-        return None;
-    }
+    let _slot = held.slots.of(&call.context).try_acquire(1)?;
     let (end, is_over) = watch::channel(false);
-    watches.insert(key.clone(), Watch { is_over: is_over.clone(), was_used: true });
+    watches.insert(key.clone(), Watch { is_over: is_over.clone(), was_used: true, _slot });
     // A watch ends with the broker, though its group may live for days.
-    let (ended, held) = (coordinators.watch(request, version, HOLD), Arc::downgrade(held));
+    let (ended, held) = (coordinators.watch(request, call.version, HOLD), Arc::downgrade(held));
     tokio::spawn(async move {
         let was_used = || {
             let held = held.upgrade()?;

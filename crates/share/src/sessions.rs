@@ -95,9 +95,7 @@ impl Sessions {
         if epoch == Self::OPEN && fetch.is_none() {
             return Err(SessionError::InvalidShareSessionEpoch);
         }
-        if epoch != Self::CLOSE
-            && self.partitions + named.len()
-                > PARTITIONS_MAX.max(self.most.saturating_mul(PARTITIONS_PER_SESSION))
+        if epoch != Self::CLOSE && self.partitions + named.len() > Self::partitions_max(self.most)
             || is_new && self.by_member.len() >= self.most
         {
             return Err(SessionError::ShareSessionLimitReached);
@@ -136,6 +134,20 @@ impl Sessions {
     #[must_use]
     pub fn lasts(&self, member: &Member, ticket: &Ticket) -> bool {
         self.by_member.get(member).is_some_and(|session| session.life == ticket.life)
+    }
+
+    /// The number of partitions in a member's session, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn size_of(&self, member: &Member) -> Option<usize> {
+        self.by_member.get(member).map(|session| session.partitions.len())
+    }
+
+    /// The partitions that `most` sessions may have together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn partitions_max(most: usize) -> usize {
+        PARTITIONS_MAX.max(most.saturating_mul(PARTITIONS_PER_SESSION))
     }
 
     /// Ends the sessions that a connection has opened; whose they were.

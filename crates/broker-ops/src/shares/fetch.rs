@@ -3,7 +3,10 @@
 //! Acknowledgements take effect at once, so that there is room for the next records, and are answered when they are stored.
 
 use semel_acl::{Operation, Resource};
-use semel_service::access::{Denied, Rights};
+use semel_service::{
+    access::{Denied, Rights},
+    budget::Principal,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 use semel_broker_replicas::Failure;
@@ -81,16 +84,19 @@ impl Shares {
         if !self.coordinators.speaks(GroupProtocol::Share) {
             return Err(Failure::new(ErrorCode::UnsupportedVersion, "the cluster's share.version is 0"));
         }
-        let rights = self.access.of(context);
+        let (rights, principal) = (self.access.of(context), Principal::from(context));
         rights.require(Operation::Read, Resource::group(&member.group))?;
         request.validate().map_err(|why| Failure::new(ErrorCode::InvalidRequest, why))?;
         let connection = context.connection().map_or(0, |(connection, _)| connection);
         let reads = reads.as_ref().map(|(added, forgotten)| (&added[..], &forgotten[..]));
-        let ticket =
-            self.sessions.lock().enter(member, connection, *session_epoch, reads).map_err(refused)?;
+        let ticket = self
+            .sessions
+            .lock()
+            .enter(&principal, member, connection, *session_epoch, reads)
+            .map_err(refused)?;
         let (now, settings) = (self.clock.monotonic(), self.settings(&member.group));
         let acknowledge = |of, said: &Result<Vec<Acknowledgement>, Failure>| {
-            let queue = self.readable(&rights, &member.group, of)?;
+            let queue = self.readable(&principal, &rights, &member.group, of)?;
             let said = said.as_ref().map_err(Failure::clone)?;
             if !settings.renews && said.iter().any(|one| one.verdict == Verdict::Renew) {
                 let why = "the group's share.renew.acknowledge.enable is false";
@@ -107,7 +113,7 @@ impl Shares {
         ticket
             .added
             .iter()
-            .flat_map(|of| self.readable(&rights, &member.group, *of))
+            .flat_map(|of| self.readable(&principal, &rights, &member.group, *of))
             .for_each(|queue| queue.doubt());
         // The response that opens a session names all its partitions.
         let opened = ticket.partitions.iter().filter(|_| *session_epoch == Sessions::OPEN && reads.is_some());
@@ -125,6 +131,7 @@ impl Shares {
     /// The queue of a partition, if the client may read its topic.
     fn readable(
         self: &Arc<Self>,
+        principal: &Principal,
         rights: &Rights,
         group: &Arc<str>,
         of: TopicPartition,
@@ -136,7 +143,7 @@ impl Shares {
             let topic = Resource::topic(image.topic(of.topic).ok_or_else(unknown)?.name.as_str());
             rights.require(Operation::Read, topic).map_err(Denied::unnamed)?;
         }
-        self.queue(group, of)
+        self.queue(principal, group, of)
     }
 
     /// After SHARE_SESSION_LIMIT_REACHED: takes the place of a session that ends before `deadline`. Clients that are refused ask again
@@ -192,7 +199,7 @@ impl ShareFetch {
         while !self.ticket.partitions.is_empty()
             && self.shares.sessions.lock().lasts(&self.member, &self.ticket)
         {
-            let rights = self.shares.access.of(context);
+            let (rights, principal) = (self.shares.access.of(context), Principal::from(context));
             // Its next request is told.
             if !rights.permits(Operation::Read, Resource::group(&self.member.group)) {
                 return;
@@ -202,7 +209,7 @@ impl ShareFetch {
                 .ticket
                 .partitions
                 .iter()
-                .map(|of| (*of, self.shares.readable(&rights, &self.member.group, *of)));
+                .map(|of| (*of, self.shares.readable(&principal, &rights, &self.member.group, *of)));
             let queues: Vec<_> = queues.collect();
             queues.iter().flat_map(|(_, queue)| queue).for_each(|queue| queue.on_change(&changed));
             let ahead = || {

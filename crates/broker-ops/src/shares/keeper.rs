@@ -199,6 +199,8 @@ async fn store(
 
 /// Both requests may be sent twice.
 async fn ask<R: ApiRequest>(shares: &Shares, shared: &Shared, request: &R) -> Result<R::Response, Failure> {
+    // The coordinator sees a node's call, and can't tell whose it is.
+    let _call = shares.calls.of(shared.principal()).acquire(1).await;
     let context = RequestContext::broker();
     for _ in 1..ATTEMPTS {
         match shares.coordinators.call(&shared.group, 0, request, context).await {

@@ -6,6 +6,7 @@
 pub(crate) mod dead_letters;
 pub(crate) mod fetch;
 mod keeper;
+mod sessions;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,18 +21,25 @@ use semel_metadata::config::{
     ShareSettings, broker::GROUP_SHARE_MAX_SHARE_SESSIONS, dead_letters::are_enabled, resolve_group,
 };
 use semel_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
-use semel_service::critical;
-use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Sessions, Wanted};
+use semel_service::{
+    budget::{Budget, Permit, Principal},
+    critical,
+};
+use semel_share::{Acknowledgement, Acquired, Batch, Limits, Member, Queue, Refused, Wanted};
 use tokio::sync::{Notify, watch};
 
-use self::dead_letters::DeadLetters;
+use self::{dead_letters::DeadLetters, sessions::OwnedSessions};
 use crate::{coordinators::Coordinators, quotas::Quotas};
 
 /// Reads of one partition for one request. A read may find nothing but markers and aborted records.
 const READS_MAX: usize = 4;
-/// Queues of all groups together: so many for each of `group.share.max.share.sessions`, and no fewer than with its default.
+/// Queues of a user's groups: so many for each of `group.share.max.share.sessions`, and no fewer than with its default.
 const QUEUES_PER_SESSION: usize = 50;
 const QUEUES_MIN: usize = 100_000;
+/// A queue counts once more for so many bytes of its group's id.
+const QUEUE_BYTES: usize = 1024;
+/// The loads and writes of progress that are under way for a user's queues.
+const CALLS_MAX: usize = 4096;
 
 /// A group's id and a partition.
 type Key = (Arc<str>, TopicPartition);
@@ -45,10 +53,12 @@ pub struct Shares {
     access: Arc<crate::access::Access>,
     clock: Arc<dyn Clock>,
     dead_letters: Arc<DeadLetters>,
-    sessions: Mutex<Sessions>,
+    sessions: Mutex<OwnedSessions>,
     /// Tells those that wait for a session that one has ended.
     room: Notify,
     queues: Mutex<BTreeMap<Key, Arc<Shared>>>,
+    queue_slots: Budget,
+    calls: Budget,
 }
 
 /// One partition for one group, under one leadership.
@@ -56,6 +66,8 @@ pub(crate) struct Shared {
     group: Arc<str>,
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
+    /// Of the first user that asked for it; the nodes' until one does.
+    slot: Mutex<Permit>,
     state: Mutex<State>,
     /// The queue's version that is stored. Closed when the keeper has ended: later ones never will be.
     stored: watch::Receiver<u64>,
@@ -90,8 +102,9 @@ impl Shares {
         clock: Arc<dyn Clock>,
         dead_letters: DeadLetters,
     ) -> Self {
-        let sessions =
-            Mutex::new(Sessions::new(membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS)));
+        let sessions = Mutex::new(OwnedSessions::new(
+            membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS),
+        ));
         Self {
             membership,
             partitions,
@@ -103,31 +116,53 @@ impl Shares {
             sessions,
             room: Notify::new(),
             queues: Mutex::default(),
+            queue_slots: Budget::new("share_partitions", QUEUES_MIN),
+            calls: Budget::new("share_state_calls", CALLS_MAX),
         }
     }
 
     /// The queue of a partition that this broker leads. One that is new has no records until its progress is loaded.
     ///
     /// Errors: as a fetch's.
-    fn queue(self: &Arc<Self>, group: &Arc<str>, of: TopicPartition) -> Result<Arc<Shared>, Failure> {
+    fn queue(
+        self: &Arc<Self>,
+        principal: &Principal,
+        group: &Arc<str>,
+        of: TopicPartition,
+    ) -> Result<Arc<Shared>, Failure> {
         let partition = self.partitions.by_id(of)?;
         let leader_epoch = partition.leadership()?;
         let (key, mut queues) = ((group.clone(), of), self.queues.lock());
         if let Some(known) = queues.get(&key).filter(|known| known.leader_epoch == leader_epoch) {
+            let mut slot = known.slot.lock();
+            if *slot.share().principal() == Principal::Node {
+                *slot = self.queue_slots.of(principal.clone()).charge(slot.amount());
+            }
             return Ok(known.clone());
         }
         let sessions = self.membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS);
-        if queues.len() >= QUEUES_MIN.max(sessions.saturating_mul(QUEUES_PER_SESSION)) {
+        self.queue_slots.set_limit(QUEUES_MIN.max(sessions.saturating_mul(QUEUES_PER_SESSION)));
+        let Some(slot) = self.queue_slots.of(principal.clone()).try_acquire(1 + group.len() / QUEUE_BYTES)
+        else {
             return Err(Failure::new(
                 ErrorCode::UnknownServerError,
                 "share groups read too many partitions here: raise group.share.max.share.sessions",
             ));
-        }
+        };
         let (tell, stored) = watch::channel(0);
         let state =
             Mutex::new(State { queue: None, reads_committed: false, last_used: self.clock.monotonic() });
         let (group, work, waiters) = (group.clone(), Notify::new(), Waiters::default());
-        let shared = Arc::new(Shared { group, partition, leader_epoch, state, stored, work, waiters });
+        let shared = Arc::new(Shared {
+            group,
+            partition,
+            leader_epoch,
+            slot: Mutex::new(slot),
+            state,
+            stored,
+            work,
+            waiters,
+        });
         queues.insert(key, shared.clone());
         tokio::spawn(critical::task(
             "share partition",
@@ -183,6 +218,11 @@ pub(crate) fn limits(settings: &ShareSettings) -> Limits {
 }
 
 impl Shared {
+    /// Whose shares the work for it takes.
+    fn principal(&self) -> Principal {
+        self.slot.lock().share().principal().clone()
+    }
+
     /// It is held while the partition is read.
     fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
         semel_broker_replicas::lock_patiently(&self.state)

@@ -6,6 +6,7 @@ use std::{
 };
 
 use semel_model::{SplitMix64, Timestamp};
+use semel_service::budget::{Budget, Permit, Principal};
 
 use super::{NO_SESSION, SessionConfig, SessionStats, session::Session};
 
@@ -30,27 +31,40 @@ struct Worth {
 struct Entry {
     session: Arc<Mutex<Session>>,
     from_follower: bool,
-    size: usize,
+    slot: Permit,
+    partitions: Permit,
     created: Timestamp,
     last_used: Timestamp,
 }
 
 impl Entry {
-    fn worth(&self, id: i32) -> Worth {
-        Worth { from_follower: self.from_follower, size: self.size, id }
+    fn owner(&self) -> &Principal {
+        self.slot.share().principal()
     }
+
+    fn worth(&self, id: i32) -> Worth {
+        Worth { from_follower: self.from_follower, size: self.partitions.amount(), id }
+    }
+}
+
+/// One principal's sessions, in the orders in which they are replaced.
+#[derive(Debug, Default)]
+struct Owned {
+    by_use: BTreeSet<(Timestamp, i32)>,
+    /// Those that anyone of greater worth may replace: sessions older than the eviction time.
+    replaceable: BTreeSet<Worth>,
+    /// Those that a follower may replace: the above, and every consumer's.
+    replaceable_by_follower: BTreeSet<Worth>,
 }
 
 #[derive(Debug)]
 pub(super) struct Cache {
     config: SessionConfig,
     sessions: BTreeMap<i32, Entry>,
-    by_use: BTreeSet<(Timestamp, i32)>,
-    /// Those that anyone of greater worth may replace: sessions older than the eviction time.
-    replaceable: BTreeSet<Worth>,
-    /// Those that a follower may replace: the above, and every consumer's.
-    replaceable_by_follower: BTreeSet<Worth>,
-    partitions: usize,
+    /// None is empty.
+    owners: BTreeMap<Principal, Owned>,
+    slots: Budget,
+    partitions: Budget,
     evictions: u64,
     random: SplitMix64,
 }
@@ -58,37 +72,34 @@ pub(super) struct Cache {
 impl Cache {
     pub(super) fn new(config: SessionConfig, seed: u64) -> Self {
         Self {
+            slots: Budget::new("fetch_sessions", config.slots),
+            partitions: Budget::new("fetch_session_partitions", config.partitions_max),
             config,
             sessions: BTreeMap::new(),
-            by_use: BTreeSet::new(),
-            replaceable: BTreeSet::new(),
-            replaceable_by_follower: BTreeSet::new(),
-            partitions: 0,
+            owners: BTreeMap::new(),
             evictions: 0,
             random: SplitMix64::new(seed),
         }
     }
 
-    pub(super) fn get(&self, id: i32) -> Option<Arc<Mutex<Session>>> {
-        self.sessions.get(&id).map(|entry| entry.session.clone())
+    pub(super) fn get(&self, principal: &Principal, id: i32) -> Option<Arc<Mutex<Session>>> {
+        self.sessions.get(&id).filter(|entry| entry.owner() == principal).map(|entry| entry.session.clone())
     }
 
-    pub(super) fn remove(&mut self, id: i32) {
-        if let Some(entry) = self.sessions.remove(&id) {
-            self.unlist(id, &entry);
-            self.partitions -= entry.size;
+    pub(super) fn close(&mut self, principal: &Principal, id: i32) {
+        if self.get(principal, id).is_some() {
+            self.remove(id);
         }
     }
 
     /// Notes that a session was used and how large it is now. False: it is gone, or had to go.
     pub(super) fn touch(&mut self, id: i32, size: usize, now: Timestamp) -> bool {
-        let Some(mut entry) = self.sessions.remove(&id) else { return false };
-        self.unlist(id, &entry);
-        self.partitions -= entry.size;
-        if self.partitions.saturating_add(size) > self.config.partitions_max {
+        let Some(mut entry) = self.remove(id) else { return false };
+        let more = size.saturating_sub(entry.partitions.amount());
+        if more > 0 && !entry.partitions.try_grow(more) {
             return false;
         }
-        entry.size = size;
+        entry.partitions.resize(size);
         entry.last_used = now;
         self.list(id, entry, now);
         true
@@ -97,28 +108,28 @@ impl Cache {
     /// Makes a session if there is room, or one that may be replaced; gives its id, or 0.
     pub(super) fn create(
         &mut self,
+        principal: &Principal,
         candidate: Candidate,
         now: Timestamp,
         make: impl FnOnce() -> Session,
     ) -> i32 {
         // One without partitions would end with its next request.
-        if candidate.size == 0 || self.config.slots == 0 {
+        if !(1..=self.config.partitions_max).contains(&candidate.size) || self.config.slots == 0 {
             return NO_SESSION;
         }
-        if self.sessions.len() >= self.config.slots && !self.evict(candidate, now) {
+        let Some(slot) = self.slot(principal, candidate, now) else { return NO_SESSION };
+        let Some(mut partitions) = self.partitions.of(principal.clone()).try_acquire(candidate.size) else {
             return NO_SESSION;
-        }
-        if self.partitions.saturating_add(candidate.size) > self.config.partitions_max {
-            return NO_SESSION;
-        }
+        };
         let session = make();
         // A request may name a partition twice.
-        let size = session.len();
+        partitions.resize(session.len());
         let id = self.new_id();
         let entry = Entry {
             session: Arc::new(Mutex::new(session)),
             from_follower: candidate.from_follower,
-            size,
+            slot,
+            partitions,
             created: now,
             last_used: now,
         };
@@ -127,48 +138,60 @@ impl Cache {
     }
 
     pub(super) fn stats(&self) -> SessionStats {
-        SessionStats { sessions: self.sessions.len(), partitions: self.partitions, evictions: self.evictions }
+        SessionStats {
+            sessions: self.sessions.len(),
+            partitions: self.partitions.used(),
+            evictions: self.evictions,
+        }
     }
 
-    /// Removes a session that was not used for the eviction time, or else the one of least worth, if the candidate is
-    /// worth more. Source: Kafka's `FetchSessionCache`.
-    fn evict(&mut self, candidate: Candidate, now: Timestamp) -> bool {
-        let Some(&(last_used, oldest)) = self.by_use.first() else { return false };
-        let victim = if now.since(last_used) > self.config.eviction {
-            oldest
-        } else {
-            let among =
-                if candidate.from_follower { &self.replaceable_by_follower } else { &self.replaceable };
-            let worth = Worth { from_follower: candidate.from_follower, size: candidate.size, id: 0 };
-            match among.first() {
-                Some(least) if worth >= *least => least.id,
-                _ => return false,
-            }
-        };
-        self.remove(victim);
-        self.evictions += 1;
-        true
+    fn slot(&mut self, principal: &Principal, candidate: Candidate, now: Timestamp) -> Option<Permit> {
+        let share = self.slots.of(principal.clone());
+        share.try_acquire(1).or_else(|| {
+            self.remove(self.victim(principal, candidate, now)?);
+            self.evictions += 1;
+            share.try_acquire(1)
+        })
+    }
+
+    /// A session that was not used for the eviction time, or else the one of least worth, if the candidate is worth more. Source: Kafka's
+    /// `FetchSessionCache`. Another principal loses only unused ones, and only if it has more sessions.
+    fn victim(&self, principal: &Principal, candidate: Candidate, now: Timestamp) -> Option<i32> {
+        let own = self.owners.get(principal);
+        let count = own.map_or(0, |own| own.by_use.len());
+        let owners = self.owners.values().filter(|other| other.by_use.len() > count).chain(own);
+        let &(last_used, oldest) = owners.filter_map(|owned| owned.by_use.first()).min()?;
+        if now.since(last_used) > self.config.eviction {
+            return Some(oldest);
+        }
+        let among = if candidate.from_follower { &own?.replaceable_by_follower } else { &own?.replaceable };
+        let worth = Worth { from_follower: candidate.from_follower, size: candidate.size, id: 0 };
+        among.first().filter(|least| worth >= **least).map(|least| least.id)
     }
 
     fn list(&mut self, id: i32, entry: Entry, now: Timestamp) {
-        let worth = entry.worth(id);
+        let (worth, owned) = (entry.worth(id), self.owners.entry(entry.owner().clone()).or_default());
         let is_old = now.since(entry.created) > self.config.eviction;
         if is_old || !entry.from_follower {
-            self.replaceable_by_follower.insert(worth);
+            owned.replaceable_by_follower.insert(worth);
         }
         if is_old {
-            self.replaceable.insert(worth);
+            owned.replaceable.insert(worth);
         }
-        self.by_use.insert((entry.last_used, id));
-        self.partitions += entry.size;
+        owned.by_use.insert((entry.last_used, id));
         self.sessions.insert(id, entry);
     }
 
-    fn unlist(&mut self, id: i32, entry: &Entry) {
-        let worth = entry.worth(id);
-        self.replaceable.remove(&worth);
-        self.replaceable_by_follower.remove(&worth);
-        self.by_use.remove(&(entry.last_used, id));
+    fn remove(&mut self, id: i32) -> Option<Entry> {
+        let entry = self.sessions.remove(&id)?;
+        let (worth, owned) = (entry.worth(id), self.owners.get_mut(entry.owner())?);
+        owned.replaceable.remove(&worth);
+        owned.replaceable_by_follower.remove(&worth);
+        owned.by_use.remove(&(entry.last_used, id));
+        if owned.by_use.is_empty() {
+            self.owners.remove(entry.owner());
+        }
+        Some(entry)
     }
 
     /// A positive id that no session has.

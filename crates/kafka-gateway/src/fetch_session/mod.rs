@@ -20,7 +20,8 @@ use semel_kafka_wire::{
     ErrorCode,
     messages::{FetchRequest, FetchResponse, fetch::FetchTopic},
 };
-use semel_model::{Millis, Timestamp};
+use semel_model::{ANONYMOUS, Millis, Timestamp};
+use semel_service::budget::Principal;
 
 use self::{
     cache::{Cache, Candidate},
@@ -35,8 +36,10 @@ const EPOCH_INITIAL: i32 = 0;
 const EPOCH_FINAL: i32 = -1;
 /// From this version on, topics are named by their ids.
 const TOPIC_IDS_FROM: i16 = 13;
+/// No topic has a longer name. Sessions are bounded by their partitions, so none keeps such a name.
+const NAME_BYTES_MAX: usize = 249;
 
-/// The bounds of the cache.
+/// The bounds of the cache for one user. All users together have half as much again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionConfig {
     /// The most sessions (`max.incremental.fetch.session.cache.slots`). 0 turns sessions off. Default 1000.
@@ -75,6 +78,7 @@ enum Kind {
     Sessionless,
     /// A session is made when the answer is known, if there is room.
     New {
+        principal: Principal,
         from_follower: bool,
         uses_topic_ids: bool,
     },
@@ -114,16 +118,29 @@ impl SessionCache {
         version: i16,
         now: Timestamp,
     ) -> Result<SessionFetch, ErrorCode> {
+        self.begin_as(Principal::User(ANONYMOUS.into()), request, version, now)
+    }
+
+    /// As [`begin`](Self::begin). A session id is a claim: for any principal but the one that opened it, the session does not exist.
+    #[doc(hidden)]
+    pub fn begin_as(
+        &self,
+        principal: Principal,
+        request: &mut FetchRequest,
+        version: i16,
+        now: Timestamp,
+    ) -> Result<SessionFetch, ErrorCode> {
         let uses_topic_ids = version >= TOPIC_IDS_FROM;
         let topics = std::mem::take(&mut request.topics);
+        let has_long_name = topics.iter().any(|topic| topic.topic.len() > NAME_BYTES_MAX);
         if request.session_epoch == EPOCH_INITIAL || request.session_epoch == EPOCH_FINAL {
             // Whichever it is, the session it names is over.
             if request.session_id != NO_SESSION {
-                self.lock().remove(request.session_id);
+                self.lock().close(&principal, request.session_id);
             }
-            let kind = if request.session_epoch == EPOCH_INITIAL {
+            let kind = if request.session_epoch == EPOCH_INITIAL && !has_long_name {
                 let from_follower = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
-                Kind::New { from_follower, uses_topic_ids }
+                Kind::New { principal, from_follower, uses_topic_ids }
             } else {
                 Kind::Sessionless
             };
@@ -131,7 +148,10 @@ impl SessionCache {
         }
 
         let id = request.session_id;
-        let session = self.lock().get(id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        if has_long_name {
+            self.lock().close(&principal, id);
+        }
+        let session = self.lock().get(&principal, id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let (size, all) = {
             let mut session = lock(&session);
             if session.epoch != request.session_epoch {
@@ -146,7 +166,7 @@ impl SessionCache {
         };
         let mut cache = self.lock();
         if size == 0 {
-            cache.remove(id);
+            cache.close(&principal, id);
             return Ok(SessionFetch { topics: Vec::new(), kind: Kind::Sessionless });
         }
         if !cache.touch(id, size, now) {
@@ -163,10 +183,10 @@ impl SessionCache {
     pub fn finish(&self, fetch: SessionFetch, response: &mut FetchResponse, now: Timestamp) {
         match fetch.kind {
             Kind::Sessionless => response.session_id = NO_SESSION,
-            Kind::New { from_follower, uses_topic_ids } => {
+            Kind::New { principal, from_follower, uses_topic_ids } => {
                 let size = fetch.topics.iter().map(|topic| topic.partitions.len()).sum();
                 let candidate = Candidate { from_follower, size };
-                response.session_id = self.lock().create(candidate, now, || {
+                response.session_id = self.lock().create(&principal, candidate, now, || {
                     let mut session = Session::new(uses_topic_ids, next_epoch(EPOCH_INITIAL));
                     session.update(fetch.topics, &[]);
                     session.learn(response);

@@ -25,9 +25,11 @@ use semel_proto::{
     internal::v1::CreateTopicsRequest,
     v1::{self, log_service_client::LogServiceClient, produce_request::Payload},
 };
-use semel_service::grpc::{Channel, ChannelConfig, channel};
+use semel_service::{
+    budget::Budget,
+    grpc::{Channel, ChannelConfig, channel},
+};
 use semel_share::LetterFormat;
-use tokio::sync::Semaphore;
 
 use super::{DeadLetters, Shared};
 use crate::context::RequestContext;
@@ -52,7 +54,7 @@ pub(super) struct Destination {
 /// A broker that leads partitions of dead-letter topics.
 pub(super) struct Leader {
     channel: Channel,
-    pub(super) in_flight: Semaphore,
+    pub(super) in_flight: Budget,
 }
 
 impl DeadLetters {
@@ -167,7 +169,10 @@ impl DeadLetters {
         leaders.retain(|known, _| image.brokers().any(|broker| broker.grpc_address == *known));
         let channel = channel(address, &ChannelConfig::default())
             .map_err(|error| Failure::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
-        let new = Arc::new(Leader { channel, in_flight: Semaphore::new(IN_FLIGHT_PER_LEADER_MAX) });
+        let new = Arc::new(Leader {
+            channel,
+            in_flight: Budget::new("dead_letter_batches_per_leader", IN_FLIGHT_PER_LEADER_MAX),
+        });
         leaders.insert(address.clone(), new.clone());
         Ok(new)
     }

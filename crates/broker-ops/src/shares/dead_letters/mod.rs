@@ -18,9 +18,9 @@ use semel_env::Clock;
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::config::dead_letters::topic_of;
 use semel_model::{Backoff, Offset, Timestamp};
-use semel_service::metrics::Registry;
+use semel_service::{budget::Budget, metrics::Registry};
 use semel_share::{Due, LetterBatch, LetterFormat, LogRange, Source};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 
 use self::{
     destination::Leader,
@@ -31,7 +31,7 @@ use crate::{access::Access, admin::Admin};
 
 /// Of the source's log, for one batch of letters; a first batch that is larger is read whole.
 const READ_BYTES: u32 = 1 << 20;
-/// Batches of letters that a broker has in memory.
+/// Batches of letters that a broker has in memory for one user.
 const IN_FLIGHT_MAX: usize = 32;
 /// Those of them that are being built, each with one batch of its source decompressed.
 const BUILDS_MAX: usize = 2;
@@ -45,8 +45,8 @@ pub(crate) struct DeadLetters {
     health: Arc<HealthCheck>,
     clock: Arc<dyn Clock>,
     metrics: Metrics,
-    in_flight: Semaphore,
-    builds: Arc<Semaphore>,
+    in_flight: Budget,
+    builds: Budget,
     /// By their gRPC addresses.
     leaders: Mutex<BTreeMap<Arc<str>, Arc<Leader>>>,
     /// Tells that a queue has ended which may have owed letters.
@@ -69,8 +69,8 @@ impl DeadLetters {
             health,
             clock,
             metrics: Metrics::new(registry),
-            in_flight: Semaphore::new(IN_FLIGHT_MAX),
-            builds: Arc::new(Semaphore::new(BUILDS_MAX)),
+            in_flight: Budget::new("dead_letter_batches", IN_FLIGHT_MAX),
+            builds: Budget::new("dead_letter_builds", BUILDS_MAX),
             leaders: Mutex::default(),
             interruptions: Notify::new(),
         }
@@ -157,7 +157,8 @@ impl DeadLetters {
         metrics: &GroupMetrics,
     ) -> Result<Offset, Failure> {
         let Some(to) = self.destination(shared).await? else { return Ok(Offset(i64::MAX)) };
-        let _permits = (to.leader.in_flight.acquire().await, self.in_flight.acquire().await);
+        let _of_leader = to.leader.in_flight.of(shared.principal()).acquire(1).await;
+        let _of_broker = self.in_flight.of(shared.principal()).acquire(1).await;
         let mut format = to.format;
         loop {
             let letters = self.build(shared, format, due).await?;
@@ -188,7 +189,7 @@ impl DeadLetters {
         format: LetterFormat,
         due: &[Due],
     ) -> Result<LetterBatch, Failure> {
-        let permit = self.builds.clone().acquire_owned().await;
+        let permit = self.builds.of(shared.principal()).acquire(1).await;
         let (shared, due, now) = (shared.clone(), due.to_vec(), self.clock.now());
         let built = tokio::task::spawn_blocking(move || {
             let _permit = permit;

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use semel_kafka_wire::{KString, messages::describe_share_group_offsets as describe};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic, config::dead_letters::topic_of};
 use semel_model::{LeaderEpoch, PartitionIndex, TopicPartition};
+use semel_service::budget::Principal;
 
 use crate::{context::RequestContext, shares::Shares};
 
@@ -76,7 +77,7 @@ impl Shares {
                     topic: topic.topic_id,
                     partition: PartitionIndex(behind.partition_index),
                 };
-                is_complete &= !among.contains(&of) || self.queue(group, of).is_ok();
+                is_complete &= !among.contains(&of) || self.queue(&Principal::Node, group, of).is_ok();
             }
         }
         is_complete

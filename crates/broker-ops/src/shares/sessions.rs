@@ -1,0 +1,78 @@
+//! Share sessions, each of which belongs to the principal that opened it and counts against its shares.
+
+use std::collections::BTreeMap;
+
+use semel_model::TopicPartition;
+use semel_service::budget::{Budget, Permit, Principal};
+use semel_share::{Member, SessionError, Sessions, Ticket};
+
+pub(super) struct OwnedSessions {
+    /// Without limits of its own.
+    sessions: Sessions,
+    slots: Budget,
+    partitions: Budget,
+    permits: BTreeMap<Member, SessionPermits>,
+}
+
+struct SessionPermits {
+    slot: Permit,
+    partitions: Permit,
+}
+
+impl OwnedSessions {
+    /// For up to `most` sessions of one user.
+    pub(super) fn new(most: usize) -> Self {
+        Self {
+            sessions: Sessions::new(usize::MAX),
+            slots: Budget::new("share_sessions", most),
+            partitions: Budget::new("share_session_partitions", Sessions::partitions_max(most)),
+            permits: BTreeMap::new(),
+        }
+    }
+
+    /// As [`Sessions::enter`]. A member id is a claim: another principal's session is not found, and can't be replaced.
+    pub(super) fn enter(
+        &mut self,
+        principal: &Principal,
+        member: &Member,
+        connection: u64,
+        epoch: i32,
+        fetch: Option<(&[TopicPartition], &[TopicPartition])>,
+    ) -> Result<Ticket, SessionError> {
+        let take = |budget: &Budget, amount| {
+            budget.of(principal.clone()).try_acquire(amount).ok_or(SessionError::ShareSessionLimitReached)
+        };
+        let slot = match self.permits.get(member) {
+            Some(known) if known.slot.share().principal() != principal => {
+                return Err(SessionError::ShareSessionNotFound);
+            }
+            None if epoch == Sessions::OPEN && fetch.is_some() => Some(take(&self.slots, 1)?),
+            _ => None,
+        };
+        if let Some((named, _)) = fetch.filter(|(named, _)| epoch != Sessions::CLOSE && !named.is_empty()) {
+            // There must be room for all; those that turn out to be new are charged below.
+            take(&self.partitions, named.len())?;
+        }
+        let ticket = self.sessions.enter(member, connection, epoch, fetch)?;
+        if let Some(slot) = slot {
+            let partitions = self.partitions.of(principal.clone()).charge(0);
+            self.permits.insert(member.clone(), SessionPermits { slot, partitions });
+        }
+        match self.sessions.size_of(member).zip(self.permits.get_mut(member)) {
+            Some((size, permits)) => permits.partitions.resize(size),
+            None => drop(self.permits.remove(member)),
+        }
+        Ok(ticket)
+    }
+
+    pub(super) fn lasts(&self, member: &Member, ticket: &Ticket) -> bool {
+        self.sessions.lasts(member, ticket)
+    }
+
+    /// As [`Sessions::disconnected`].
+    pub(super) fn disconnected(&mut self, connection: u64) -> Vec<Member> {
+        let ended = self.sessions.disconnected(connection);
+        ended.iter().for_each(|member| drop(self.permits.remove(member)));
+        ended
+    }
+}
