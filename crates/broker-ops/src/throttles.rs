@@ -77,7 +77,8 @@ impl Throttles {
     ) {
         let mut all = self.throttled.lock();
         let new = || Throttled { entity: entity.clone(), count: 0, delay };
-        let known = all.touch((client(user, client_id), quota), Instant::now(), new);
+        let known =
+            all.touch_fairly((client(user, client_id), quota), |((user, _), _)| user, Instant::now(), new);
         *known = Throttled { entity: entity.clone(), count: known.count + 1, delay };
     }
 
@@ -93,7 +94,12 @@ impl Throttles {
             return;
         }
         let mut all = self.used.lock();
-        let used = all.touch(client(&context.principal, &context.client_id), Instant::now(), Used::default);
+        let used = all.touch_fairly(
+            client(&context.principal, &context.client_id),
+            |(user, _)| user,
+            Instant::now(),
+            Used::default,
+        );
         used.host = context.host.map(|host| host.ip());
         if !used.topics.contains(topic) {
             if used.topics.len() == TOPICS_PER_CLIENT_MAX {

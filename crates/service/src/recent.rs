@@ -1,6 +1,6 @@
 //! A bounded table of what has happened lately, for diagnosis.
 
-use std::{borrow::Borrow, collections::BTreeMap, time::Duration};
+use std::{borrow::Borrow, collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -33,6 +33,33 @@ impl<K: Ord, V> Recent<K, V> {
         value
     }
 
+    /// As [`touch`](Self::touch), where each key has a `user`. A full table forgets what is outside the [`WINDOW`], and the older half of the
+    /// entries of those users that have most.
+    #[doc(hidden)]
+    pub fn touch_fairly(
+        &mut self,
+        key: K,
+        user: fn(&K) -> &Arc<str>,
+        now: Instant,
+        new: impl FnOnce() -> V,
+    ) -> &mut V {
+        if self.entries.len() >= self.capacity && !self.entries.contains_key(&key) {
+            let mut by_user = BTreeMap::<_, Vec<_>>::new();
+            for (key, (used, _)) in &self.entries {
+                by_user.entry(user(key).clone()).or_default().push(*used);
+            }
+            let most = by_user.values().map(Vec::len).max().unwrap_or(0);
+            by_user.retain(|_, times| times.len() * 2 > most);
+            let mut times: Vec<_> = by_user.values().flatten().collect();
+            let half = times.len() / 2;
+            let middle = **times.select_nth_unstable(half).1;
+            self.entries.retain(|key, (used, _)| {
+                now.duration_since(*used) < WINDOW && (*used > middle || !by_user.contains_key(user(key)))
+            });
+        }
+        self.touch(key, now, new)
+    }
+
     /// The entry of a key, however old.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
@@ -58,6 +85,17 @@ pub fn millis(span: Duration) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_user_with_many_entries_pushes_out_only_its_own() {
+        let (mut recent, now) = (Recent::<(Arc<str>, u32), ()>::new(8), Instant::now());
+        for number in 0..100 {
+            let user = if number == 0 { "quiet" } else { "busy" };
+            recent.touch_fairly((user.into(), number), |key| &key.0, now, || ());
+            assert!(recent.entries.len() <= 8);
+        }
+        assert!(recent.get(&("quiet".into(), 0)).is_some());
+    }
 
     #[test]
     fn the_oldest_entries_are_forgotten_and_old_ones_are_not_listed() {

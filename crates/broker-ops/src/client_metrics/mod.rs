@@ -26,11 +26,12 @@ use semel_metadata::{
 use semel_model::TopicId;
 use semel_record::{BatchError, Codec, DecodeLimits};
 use semel_service::{
+    budget::Budget,
     metrics::{IntCounterVec, Registry},
     recent::Recent,
     telemetry::{self, PUSH_BYTES_MAX, PushError},
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 
 use self::instance::{Instance, Session};
 use crate::context::RequestContext;
@@ -41,13 +42,16 @@ const INSTANCES_MAX: usize = 16_384;
 /// A subscription's entries, and what was made of them.
 type Compiled = (Configs, Option<Subscription>);
 
+/// A user, and the id that its client claims.
+type InstanceKey = (Arc<str>, [u8; 16]);
+
 /// Serves the subscriptions to clients' metrics.
 pub struct ClientMetrics {
     membership: Arc<Membership>,
     subscriptions: Mutex<BTreeMap<Arc<str>, Compiled>>,
-    instances: Mutex<Recent<[u8; 16], Instance>>,
-    /// Pushes are decompressed and checked one at a time, which bounds the memory and the CPU that they take.
-    decoder: Arc<Semaphore>,
+    instances: Mutex<Recent<InstanceKey, Instance>>,
+    /// A user's pushes are decompressed and checked one at a time, which bounds the memory and the CPU that they take.
+    decoder: Budget,
     pushes: IntCounterVec,
 }
 
@@ -87,7 +91,7 @@ impl ClientMetrics {
             membership,
             subscriptions: Mutex::default(),
             instances: Mutex::new(Recent::new(INSTANCES_MAX)),
-            decoder: Arc::new(Semaphore::new(1)),
+            decoder: Budget::new("client_metrics_decoders", 1),
             pushes: registry.counter_vec("client_metrics_pushes_total", help, &["error"]),
         }
     }
@@ -147,13 +151,13 @@ impl ClientMetrics {
             return Ok(());
         }
         let labels = self.labels(context, properties);
-        let turn = self.decoder.clone().acquire_owned().await;
+        let turn = self.decoder.of(context).acquire(1).await;
         let decoded = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             export_request(&push, &subscription, &labels)
         });
         let request = decoded.await.unwrap_or(Err(ErrorCode::UnknownServerError))?;
-        if request.is_empty() || relay.offer(request) {
+        if request.is_empty() || relay.offer_as(context.into(), request) {
             Ok(())
         } else {
             Err(ErrorCode::ThrottlingQuotaExceeded)
@@ -189,8 +193,9 @@ impl ClientMetrics {
             interval: Duration::from_millis(subscription.requested.interval_ms.unsigned_abs().into()),
         };
         let (mut instances, now) = (self.instances.lock(), Instant::now());
+        let key = (context.principal.clone(), subscription.instance_id);
         request(
-            instances.touch(subscription.instance_id, now, || Instance::new(session)).resume(session),
+            instances.touch_fairly(key, |(user, _)| user, now, || Instance::new(session)).resume(session),
             now,
         )
     }

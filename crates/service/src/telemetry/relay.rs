@@ -1,31 +1,29 @@
 //! The queue in which clients' metrics (KIP-714) wait for the node's collector.
 
-use std::{
-    sync::{Arc, OnceLock},
-    time::Duration,
-};
+use std::{sync::OnceLock, time::Duration};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::exporter::Exporter;
+use crate::budget::{Budget, Permit, Principal};
 
 /// The largest push, and the size up to which pushes share a request: below the 4 MiB that a collector takes by default.
 pub const PUSH_BYTES_MAX: usize = 3 << 20;
-/// Of all pushes that wait or are being exported.
+/// Of a user's pushes that wait or are being exported.
 const QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// There is one exporter in a process.
 static OWN: OnceLock<MetricRelay> = OnceLock::new();
 
 /// An encoded export request, and its part of [`QUEUE_BYTES_MAX`].
-type Queued = (Vec<u8>, OwnedSemaphorePermit);
+type Queued = (Vec<u8>, Permit);
 
 /// The way to the collector for metrics that are not the node's own.
 #[derive(Clone, Debug)]
 pub struct MetricRelay {
     queue: mpsc::UnboundedSender<Queued>,
-    capacity: Arc<Semaphore>,
+    capacity: Budget,
 }
 
 /// The other end of a [`MetricRelay`].
@@ -45,7 +43,7 @@ impl MetricRelay {
     /// `timeout` is for one request with its retries.
     pub(super) fn new(exporter: Exporter, timeout: Duration) -> (Self, RelayExporter) {
         let (sender, queue) = mpsc::unbounded_channel();
-        let capacity = Arc::new(Semaphore::new(QUEUE_BYTES_MAX));
+        let capacity = Budget::new("client_metrics_queue_bytes", QUEUE_BYTES_MAX);
         (Self { queue: sender, capacity }, RelayExporter { queue, exporter, timeout })
     }
 
@@ -56,9 +54,15 @@ impl MetricRelay {
     /// Queues what [`relabel`](super::relabel) has made, without waiting. Returns false if the queue is full.
     #[must_use]
     pub fn offer(&self, request: Vec<u8>) -> bool {
-        let bytes = u32::try_from(request.capacity() + size_of::<Queued>()).unwrap_or(u32::MAX);
-        let permit = self.capacity.clone().try_acquire_many_owned(bytes);
-        permit.is_ok_and(|permit| self.queue.send((request, permit)).is_ok())
+        self.offer_as(Principal::Node, request)
+    }
+
+    /// As [`offer`](Self::offer), within a principal's share of the queue.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn offer_as(&self, principal: Principal, request: Vec<u8>) -> bool {
+        let permit = self.capacity.of(principal).try_acquire(request.capacity() + size_of::<Queued>());
+        permit.is_some_and(|permit| self.queue.send((request, permit)).is_ok())
     }
 }
 
@@ -71,7 +75,8 @@ impl RelayExporter {
                 Some(first) => Some(first),
                 None => self.next(stop).await,
             };
-            let Some((mut request, mut permit)) = first else { return };
+            let Some((mut request, permit)) = first else { return };
+            let mut permits = vec![permit];
             // Protobuf messages that follow each other are one message with the entries of all.
             while let Ok((more, its_permit)) = self.queue.try_recv() {
                 if request.len() + more.len() > PUSH_BYTES_MAX {
@@ -79,10 +84,11 @@ impl RelayExporter {
                     break;
                 }
                 request.extend(more);
-                permit.merge(its_permit);
+                permits.push(its_permit);
             }
             // A failure is logged there. Clients' counters are cumulative, so their next push makes up for a lost one.
             self.exporter.export(request, self.timeout).await;
+            drop(permits);
         }
     }
 
