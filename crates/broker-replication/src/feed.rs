@@ -161,9 +161,12 @@ impl Feed {
                 let tip = EpochEnd { leader_epoch: LeaderEpoch(last), end_offset: at.log_end_offset };
                 let producers =
                     partition.producers_for(self.follower, Offset(position.damaged_end), at.log_end_offset);
-                let core = feed::Flow::new(position.flow, &at)
-                    .with_keys(keys_end(position))
-                    .lacking_producers(position.lacks_producers && !producers.is_empty());
+                let core =
+                    feed::Flow::new(position.flow, &at).with_keys(keys_end(position)).lacking_producers(
+                        position.lacks_producers
+                            && !producers.is_empty()
+                            && !partition.waits_for(self.follower),
+                    );
                 match partition.begin_flow_of(self.follower, at.leader_epoch, tip)? {
                     FlowStart::Agrees => self.begin(id, core, &partition, position.take_max, producers),
                     FlowStart::Diverges(end) => {

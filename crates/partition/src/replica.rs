@@ -173,7 +173,7 @@ impl Replica {
     }
 
     /// What a leader tells a follower that begins at `log_end_offset` of the producers whose batches were deleted, or lie before the
-    /// end of its damage. One that is in sync knows them.
+    /// end of its damage. One that is in sync and intact knows them.
     #[doc(hidden)]
     #[must_use]
     pub fn producers_for(
@@ -182,7 +182,7 @@ impl Replica {
         damaged_end: Offset,
         log_end_offset: Offset,
     ) -> Vec<ProducerSnapshotEntry> {
-        if self.isr().is_none_or(|isr| isr.contains(&follower)) {
+        if self.isr().is_none_or(|isr| isr.contains(&follower) && damaged_end == Offset::ZERO) {
             return Vec::new();
         }
         self.producers.with_deleted_batches(self.log_start_offset.max(damaged_end), log_end_offset)

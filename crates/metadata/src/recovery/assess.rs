@@ -138,6 +138,9 @@ pub fn assess_state(image: &ClusterImage, id: TopicPartition, state: &Partition)
         && (log.is_damaged || awaited.iter().any(|one| is_objector(one) && is_about_to_report(one)))
     {
         Verdict::Waiting
+    } else if log.is_damaged && log.completeness != Completeness::Complete && !has_all_reports {
+        // No snapshot tells it the producers and markers of the damaged batches, and as the leader it would never learn them.
+        Verdict::NeedsOperator
     } else if is_proven {
         // A replica that knows more as committed keeps it, and objects.
         Verdict::Safe

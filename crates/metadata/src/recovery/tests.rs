@@ -127,6 +127,17 @@ fn the_most_complete_replica_is_elected_when_nothing_can_be_lost() {
             NeedsOperator,
         ),
         ("damage", 1, [damaged.clone(), None, None], (1, Waiting, 0), Safe),
+        (
+            "damage after a crash",
+            2,
+            [
+                damaged.clone().map(|log| ReplicaLog { completeness: Completeness::Unverified, ..log }),
+                None,
+                None,
+            ],
+            (1, Waiting, 0),
+            NeedsOperator,
+        ),
         ("beside an intact copy", 1, [damaged, to(Complete, 100), None], (2, Safe, 0), Safe),
         ("without fsync", 1, [to(Unsynced, 50), to(Unsynced, 60), None], (2, Waiting, 0), Lossy),
     ];
