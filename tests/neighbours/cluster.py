@@ -4,7 +4,6 @@ import hashlib
 import hmac
 import os
 import re
-import resource
 import subprocess
 import time
 from collections.abc import Callable
@@ -18,7 +17,7 @@ from benchlib.servers import free_port
 HOST, MECHANISM, PASSWORD = "127.0.0.1", "SCRAM-SHA-512", "pencil"
 MIB = 1 << 20
 TIMEOUT_S = 25
-CONNECTIONS, REQUEST_BYTES, MEMORY_CAP = 128, 8 * MIB, 768 * MIB
+CONNECTIONS, REQUEST_BYTES, MEMORY_CAP = 128, 8 * MIB, 1280 * MIB
 SETTINGS = {
     "sasl.enabled.mechanisms": MECHANISM, "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "max.connections": CONNECTIONS, "socket.request.max.bytes": REQUEST_BYTES, "queued.max.request.bytes": 4 * REQUEST_BYTES,
@@ -68,13 +67,11 @@ class Cluster:
     def start(self, name: str, program: str, *arguments: str) -> None:
         output = self.work / f"{name}.out"
         with output.open("w") as out, (self.work / f"{name}.log").open("w") as log:
-            # setpriv ends the node also when the test is killed.
-            node = subprocess.Popen(["setpriv", "--pdeathsig=KILL", self.programs / program, *arguments], cwd=self.work,
-                                    env={"HOME": self.work}, stdout=out, stderr=log)
+            # setpriv ends the node also when the test is killed. The limit sizes its budgets, and protects the machine.
+            node = subprocess.Popen(["setpriv", "--pdeathsig=KILL", "prlimit", f"--data={3 << 30}", self.programs / program, *arguments],
+                                    cwd=self.work, env={"HOME": self.work}, stdout=out, stderr=log)
         self.nodes[name] = self.stack.enter_context(node)
         self.stack.callback(node.kill)
-        # A node that fails the test must not take the machine with it.
-        resource.prlimit(node.pid, resource.RLIMIT_DATA, (6 << 30, 6 << 30))
         until(f"the start of {name}", lambda: self.memory() and output.read_text())
 
     def operator(self, command: str) -> None:

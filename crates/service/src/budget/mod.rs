@@ -8,6 +8,7 @@
 
 mod connections;
 mod ledger;
+pub(crate) mod memory;
 pub(crate) mod metrics;
 mod rest;
 #[cfg(test)]
@@ -24,6 +25,7 @@ use tokio::sync::oneshot;
 
 pub use self::{
     connections::{Connections, Seat},
+    memory::buffer_bytes,
     rest::rest,
 };
 use self::{ledger::Ledger, metrics::Usage};

@@ -17,15 +17,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 
 use crate::{
-    budget::{Budget, Permit, Principal, Share},
+    budget::{Budget, Permit, Principal, Share, buffer_bytes},
     grpc::CONNECTION_WINDOW_BYTES,
 };
 
-static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_unread_bytes", 256 << 20));
+static UNREAD: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_unread_bytes", buffer_bytes()));
 pub(super) static RESPONSES: LazyLock<Budget> =
-    LazyLock::new(|| Budget::new("grpc_response_bytes", RESPONSE_BYTES));
+    LazyLock::new(|| Budget::new("grpc_response_bytes", buffer_bytes()));
 
-const RESPONSE_BYTES: usize = 256 << 20;
 /// What a connection may have in each direction, whatever its principal's others have.
 const FREE_BYTES: usize = 64 << 10;
 /// How long a client may leave responses unread while its principal lacks room.
@@ -143,7 +142,7 @@ impl Buffers {
             unsent.moved_at = Instant::now();
         }
         unsent.bytes += bytes.len();
-        if may_close && unsent.bytes > FREE_BYTES && share.held() > 2 * RESPONSE_BYTES {
+        if may_close && unsent.bytes > FREE_BYTES && share.held() > 2 * buffer_bytes() {
             self.cut(share.principal());
         }
         Bytes::from_owner(Sending { _permit: share.charge(bytes.len()), bytes, buffers: self.clone() })

@@ -8,7 +8,7 @@ use prost_types::{
     field_descriptor_proto::{Label, Type},
 };
 
-/// A name is often copied for each entry beside it, so each such part of it counts them once more.
+/// A name is often copied for each entry beside it, so each 16 bytes that it has beyond these count them once more.
 const NAME_BYTES: usize = 256;
 /// As prost's own limit.
 const DEPTH_MAX: usize = 100;
@@ -129,7 +129,8 @@ impl Counter {
                 }
             }
             while let Some(ended) = self.open.pop_if(|open| open.end <= self.position) {
-                self.surcharge += (self.entries - ended.entries_before) * (ended.longest_name / NAME_BYTES);
+                self.surcharge += (self.entries - ended.entries_before)
+                    * (ended.longest_name.saturating_sub(NAME_BYTES) / 16);
             }
         }
         Some(self.entries + self.surcharge)
@@ -186,7 +187,7 @@ mod tests {
     #[test]
     fn nested_entries_count_and_a_long_name_counts_them_again() {
         let method = Method::at("/semel.v1.GroupService/FetchOffsets").unwrap();
-        for (name_bytes, expected) in [(249, 2 * 302), (600, 2 * (302 + 2 * 301))] {
+        for (name_bytes, expected) in [(249, 2 * 302), (290, 2 * (302 + 2 * 301))] {
             let topic = GroupPartitions { topic: "t".repeat(name_bytes), partitions: (0..300).collect() };
             let bytes =
                 FetchOffsetsRequest { partitions: vec![topic; 2], ..Default::default() }.encode_to_vec();

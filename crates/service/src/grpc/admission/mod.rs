@@ -38,15 +38,16 @@ use self::{
 };
 use super::Peer;
 use crate::{
-    budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, Share},
+    budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, Share, memory},
     caller::Caller,
 };
 
 static REQUEST_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_request_bytes", 128 << 20));
 static REQUEST_ENTRIES: LazyLock<Budget> =
     LazyLock::new(|| Budget::new("grpc_request_entries", 2 * REQUEST_ENTRIES_MAX));
-/// A stream keeps the buffer of its largest request.
-static STREAM_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_stream_bytes", 1 << 30));
+/// A stream keeps the buffers of its largest request and response, also while it is idle.
+static STREAM_BYTES: LazyLock<Budget> =
+    LazyLock::new(|| Budget::new("grpc_stream_bytes", *memory::BYTES / 4));
 
 /// Up to here a message counts only as a part of its call, so heartbeats never wait behind large requests.
 const SMALL_BYTES: usize = 4 << 10;
@@ -107,6 +108,11 @@ where
             principal: principal.clone(),
             held: held.clone(),
         };
+        // A buffer grows by doubling. Subscribe also keeps that of its call to the leader.
+        let copies = if path.starts_with(MESSAGING) { 4 } else { 2 };
+        // Acknowledgements are small, and must not be cut off.
+        let buffer = (method.streams_responses && !path.starts_with(PRODUCE))
+            .then(|| (STREAM_BYTES.of(principal.clone()).charge(0), copies));
         let share = buffers::RESPONSES.of(principal);
         if is_tenant {
             request.extensions_mut().insert(ResponseShare(share.clone()));
@@ -123,7 +129,7 @@ where
                 if method.streams_responses { Vec::new() } else { std::mem::take(&mut held.lock().permits) };
             Ok(response.map(|body| {
                 if is_tenant {
-                    Body::new(Responses { body, peer, share, request, _call: call })
+                    Body::new(Responses { body, peer, share, request, buffer, _call: call })
                 } else {
                     body
                 }
@@ -175,13 +181,7 @@ impl Check for Limits {
         if std::mem::replace(&mut self.has_begun, true) && !self.method.streams_requests {
             return Err(invalid("this method takes one message".to_owned()));
         }
-        if let Some(buffer) = self.buffer.as_mut().filter(|buffer| length > buffer.amount().max(SMALL_BYTES))
-            && !buffer.try_grow(length - buffer.amount())
-        {
-            return Err(Status::resource_exhausted(
-                "the user has too many streams with large requests at this node",
-            ));
-        }
+        self.buffer.iter_mut().try_for_each(|buffer| grow(buffer, length))?;
         self.counter = self.counter.take().map(|_| Counter::new(self.method, length));
         let acquire = || self.hold(REQUEST_BYTES.of(self.principal.clone()).acquire(length), false);
         Ok((self.takes_bytes && length > SMALL_BYTES).then(acquire))
@@ -204,6 +204,14 @@ impl Check for Limits {
     }
 }
 
+fn grow(buffer: &mut Permit, bytes: usize) -> Result<(), Status> {
+    if bytes <= buffer.amount().max(4 * SMALL_BYTES) || buffer.try_grow(bytes - buffer.amount()) {
+        return Ok(());
+    }
+    let why = "the user has too many streams with large messages at this node";
+    Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status())
+}
+
 fn invalid(why: String) -> Status {
     Error::new(ErrorCode::InvalidRequest, why).into_status()
 }
@@ -213,6 +221,8 @@ struct Responses {
     peer: Peer,
     share: Share,
     request: Vec<Permit>,
+    /// Of a stream, with how many times its largest response it takes.
+    buffer: Option<(Permit, usize)>,
     _call: Permit,
 }
 
@@ -221,9 +231,15 @@ impl http_body::Body for Responses {
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Self { body, peer, share, request, .. } = self.get_mut();
-        Pin::new(body).poll_frame(cx).map_ok(|frame| {
+        let Self { body, peer, share, request, buffer, .. } = self.get_mut();
+        Pin::new(&mut *body).poll_frame(cx).map_ok(|frame| {
             request.clear();
+            if let (Some(bytes), Some((permit, copies))) = (frame.data_ref(), &mut *buffer)
+                && let Err(refusal) = grow(permit, bytes.len() * *copies)
+            {
+                (*body, *buffer) = (Body::empty(), None);
+                return Frame::trailers(refusal.into_http::<()>().into_parts().0.headers);
+            }
             frame.map_data(|bytes| peer.buffers().response(bytes, share, !peer.is_node()))
         })
     }

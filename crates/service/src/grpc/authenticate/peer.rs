@@ -16,12 +16,12 @@ use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
 use super::{PUBLIC_CALLS_MAX, cut, logins::Logins, policy::Shown};
 use crate::{
     audit,
-    budget::{Budget, Permit, Principal, Seat},
+    budget::{Budget, Permit, Principal, Seat, buffer_bytes},
     grpc::admission::{Buffers, header_bytes},
 };
 
 /// Of calls whose callers are not known yet.
-static LOGIN_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_login_bytes", 256 << 20));
+static LOGIN_BYTES: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_login_bytes", buffer_bytes()));
 /// What each connection may have of those in any case, so that strangers cannot keep a user from logging in.
 const OWN_LOGIN_BYTES: usize = 192 << 10;
 /// What such a call takes besides its headers.
