@@ -206,7 +206,8 @@ impl AdminService for AdminApi {
         request: Request<v1::DescribeTopicsRequest>,
     ) -> Result<Response<v1::DescribeTopicsResponse>, Status> {
         let context = context(&request);
-        let names = request.into_inner().names;
+        let (mut names, mut seen) = (request.into_inner().names, std::collections::BTreeSet::new());
+        names.retain(|name| seen.insert(name.clone()));
         let ops = self.gate.get()?;
         let (image, rights) = (ops.cluster.image(&context), ops.access.of(&context));
         let topics = if names.is_empty() {

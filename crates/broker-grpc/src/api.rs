@@ -17,8 +17,7 @@ use semel_proto::{
         log_service_server::LogServiceServer,
     },
 };
-use semel_service::grpc::Server;
-use tokio::sync::Semaphore;
+use semel_service::{budget::Budget, grpc::Server};
 
 use crate::{
     acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
@@ -27,8 +26,6 @@ use crate::{
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
 const SHARD_APPEND_BYTES_MAX: usize = 128 << 20;
-/// Fetches at a time that hold a batch which is large once decompressed.
-const LARGE_BATCHES_MAX: usize = 4;
 
 /// The gRPC services of one broker.
 pub struct GrpcApi {
@@ -36,22 +33,19 @@ pub struct GrpcApi {
     pub gate: Arc<Gate<Operations>>,
     message_bytes_max: usize,
     produce_bytes_max: usize,
-    /// A permit for each byte of the produce requests in memory.
-    produce_memory: Arc<Semaphore>,
-    large_batches: Arc<Semaphore>,
+    produce_memory: Budget,
 }
 
 impl GrpcApi {
     /// With the limits, in bytes, of one message and of all produce requests that are in memory.
     #[must_use]
     pub fn new(message_bytes_max: usize, produce_bytes_max: usize) -> Self {
-        let memory = produce_bytes_max.max(message_bytes_max).min(Semaphore::MAX_PERMITS);
+        let memory = produce_bytes_max.max(message_bytes_max);
         Self {
             gate: Arc::default(),
             produce_bytes_max: memory,
             message_bytes_max,
-            produce_memory: Arc::new(Semaphore::new(memory)),
-            large_batches: Arc::new(Semaphore::new(LARGE_BATCHES_MAX)),
+            produce_memory: Budget::new("grpc_produce_bytes", memory),
         }
     }
 
@@ -59,7 +53,7 @@ impl GrpcApi {
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
         let (gate, bytes_max) = (|| self.gate.clone(), self.message_bytes_max);
-        let log = LogServiceServer::new(LogApi { gate: gate(), large_batches: self.large_batches.clone() })
+        let log = LogServiceServer::new(LogApi { gate: gate() })
             .max_decoding_message_size(bytes_max)
             .max_encoding_message_size(usize::MAX);
         let admission = Admission {

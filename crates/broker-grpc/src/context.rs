@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use semel_broker_ops::{Origin, RequestContext};
 use semel_service::{caller::Caller, grpc::Delegation};
-use tonic::Request;
+use tonic::{Request, body::Body, codegen::http, metadata::MetadataMap};
 
 /// The header in which a caller may name itself, as a Kafka client does by `client.id`.
 pub const CLIENT_ID: &str = "client-id";
@@ -28,6 +28,16 @@ pub fn context<T>(request: &Request<T>) -> RequestContext {
         client_id: header(CLIENT_ID),
         origin: Origin::Grpc { user_agent: header("user-agent") },
     }
+}
+
+/// The same before its message is read.
+pub(crate) fn of_head(request: &mut http::Request<Body>) -> RequestContext {
+    let metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
+    let call = Request::from_parts(metadata, std::mem::take(request.extensions_mut()), ());
+    let (context, (metadata, extensions, ())) = (context(&call), call.into_parts());
+    *request.headers_mut() = metadata.into_headers();
+    *request.extensions_mut() = extensions;
+    context
 }
 
 /// A call's context and its message.

@@ -4,7 +4,10 @@
 //! decompressed. A batch of tiny records that was a kilobyte on the wire can be a hundred megabytes: it leaves in
 //! pieces, and a reader that stops reading costs nothing but the pieces that are on their way.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use semel_broker_ops::{
@@ -16,6 +19,10 @@ use semel_metadata::CoordinatorKind;
 use semel_model::{Offset, OffsetRange};
 use semel_proto::v1;
 use semel_record::{BatchError, DecodeLimits};
+use semel_service::{
+    budget::{Budget, Permit},
+    grpc::ResponseShare,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -35,6 +42,12 @@ const READ_IN_PLACE: u32 = 256 << 10;
 /// from where the reader is.
 const KEEP: Duration = Duration::from_secs(1);
 
+/// Fetches that hold a batch over [`BATCH_BYTES`].
+static LARGE_BATCHES: LazyLock<Budget> = LazyLock::new(|| Budget::new("large_batches", 4));
+
+/// A message with its memory, which the server counts once it has taken the message.
+pub(crate) type Queued<T> = (Result<T, Status>, Option<Permit>);
+
 /// A fetch of one partition.
 pub(crate) struct Reading {
     fetch: Fetch,
@@ -46,9 +59,9 @@ pub(crate) struct Reading {
     end: Offset,
     decoded: bool,
     stop_at_end: bool,
-
-    /// One permit for each stream that may hold a batch over [`BATCH_BYTES`].
-    large_batches: Arc<Semaphore>,
+    memory: Option<ResponseShare>,
+    /// The most that one read takes of it.
+    read_bytes: usize,
     closed: CancellationToken,
 }
 
@@ -65,7 +78,7 @@ impl Reading {
     /// Errors: those of a partition that is not here.
     pub(crate) fn new(
         gate: &Gate<Operations>,
-        large_batches: &Arc<Semaphore>,
+        memory: Option<ResponseShare>,
         context: &RequestContext,
         request: v1::FetchRequest,
     ) -> Result<Self, Failure> {
@@ -95,24 +108,23 @@ impl Reading {
             FetchPosition { offset, max_bytes, leader_epoch: None },
         );
         fetch.check()?;
+        let decoded = request.encoding() != v1::fetch_request::Encoding::Batches;
         Ok(Self {
             fetch,
             context,
             quotas: ops.quotas.clone(),
             offset,
             end: request.end_offset.map_or(Offset(i64::MAX), Offset),
-            decoded: match request.encoding() {
-                v1::fetch_request::Encoding::Unspecified | v1::fetch_request::Encoding::Records => true,
-                v1::fetch_request::Encoding::Batches => false,
-            },
+            decoded,
             stop_at_end: request.stop_at_end,
-            large_batches: large_batches.clone(),
+            memory,
+            read_bytes: max_bytes as usize + if decoded { BATCH_BYTES } else { RECORDS_BYTES },
             closed: gate.closed(),
         })
     }
 
     /// Sends until the end, the reader's leaving, an error, or the broker's stop.
-    pub(crate) async fn run(mut self, to: mpsc::Sender<Result<v1::FetchResponse, Status>>) {
+    pub(crate) async fn run(mut self, to: mpsc::Sender<Queued<v1::FetchResponse>>) {
         let closed = self.closed.clone();
         let ended = tokio::select! {
             ended = self.send_all(&to) => ended,
@@ -122,18 +134,16 @@ impl Reading {
         drop(self);
         if let Err(failure) = ended {
             // A reader that has left doesn't want to know.
-            let _ = to.send(Err(failure.into())).await;
+            let _ = to.send((Err(failure.into()), None)).await;
         }
     }
 
-    async fn send_all(
-        &mut self,
-        to: &mpsc::Sender<Result<v1::FetchResponse, Status>>,
-    ) -> Result<(), Failure> {
-        let mut decoding = None;
+    async fn send_all(&mut self, to: &mpsc::Sender<Queued<v1::FetchResponse>>) -> Result<(), Failure> {
+        let (mut decoding, mut reserved) = (None, None);
         while self.offset < self.end {
             // Waits for the reader before it reads on.
             let room = if decoding.is_none() {
+                drop(reserved.take());
                 to.reserve().await
             } else if let Ok(room) = tokio::time::timeout(KEEP, to.reserve()).await {
                 room
@@ -147,7 +157,7 @@ impl Reading {
                 None => {
                     tokio::select! {
                         biased;
-                        () = self.quotas.throttle(&self.context, QuotaKind::Fetch) => {}
+                        memory = async { self.quotas.throttle(&self.context, QuotaKind::Fetch).await; self.reserve().await } => reserved = memory,
                         () = to.closed() => return Ok(()),
                     }
                     let changed = self.fetch.subscribe();
@@ -156,7 +166,7 @@ impl Reading {
                         Found::Records(decoding) => self.piece(decoding).await?,
                         Found::End(_) if self.stop_at_end => return Ok(()),
                         Found::End(_) => {
-                            drop(room);
+                            drop((room, reserved.take()));
                             tokio::select! {
                                 () = changed.notified() => continue,
                                 () = to.closed() => return Ok(()),
@@ -168,9 +178,28 @@ impl Reading {
             self.offset = Offset(message.next_offset);
             self.fetch.seek(self.offset);
             decoding = rest;
-            room.send(Ok(message));
+            let memory = self.charge(&message);
+            room.send((Ok(message), memory));
         }
         Ok(())
+    }
+
+    async fn reserve(&self) -> Option<Permit> {
+        Some(self.memory.as_ref()?.0.acquire(self.read_bytes).await)
+    }
+
+    fn charge(&self, message: &v1::FetchResponse) -> Option<Permit> {
+        let ResponseShare(share) = self.memory.as_ref()?;
+        let records = message.records.iter().flat_map(|records| &records.records);
+        let bytes = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
+        let header = |header: &v1::Header| size_of_val(header) + header.key.len() + bytes(&header.value);
+        let size = |one: &v1::Record| {
+            size_of_val(one)
+                + bytes(&one.key)
+                + bytes(&one.value)
+                + one.headers.iter().map(header).sum::<usize>()
+        };
+        Some(share.charge(message.batches.len() + records.map(size).sum::<usize>()))
     }
 
     /// One message: as soon as there is something to read, or without records once `wait` is over or the end is where
@@ -179,7 +208,7 @@ impl Reading {
         self,
         wait: Option<Duration>,
         room: Arc<Semaphore>,
-    ) -> Result<(v1::FetchResponse, OwnedSemaphorePermit), Failure> {
+    ) -> Result<(Option<Permit>, v1::FetchResponse, OwnedSemaphorePermit), Failure> {
         let waited = async {
             match wait {
                 Some(wait) => tokio::time::sleep(wait).await,
@@ -193,13 +222,16 @@ impl Reading {
             let permit = room.clone().acquire_owned().await;
             let permit =
                 permit.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
-            let changed = self.fetch.subscribe();
-            match self.read().await? {
-                Found::Batches(message) => return Ok((message, permit)),
-                Found::Records(decoding) => return Ok((self.piece(decoding).await?.0, permit)),
-                Found::End(message) if is_over => return Ok((message, permit)),
-                Found::End(_) => drop(permit),
+            let (reserved, changed) = (self.reserve().await, self.fetch.subscribe());
+            let message = match self.read().await? {
+                Found::Batches(message) => Some(message),
+                Found::Records(decoding) => Some(self.piece(decoding).await?.0),
+                Found::End(message) => is_over.then_some(message),
+            };
+            if let Some(message) = message {
+                return Ok((self.charge(&message), message, permit));
             }
+            drop((reserved, permit));
             tokio::select! {
                 () = changed.notified() => {}
                 () = &mut waited => is_over = true,
@@ -220,13 +252,14 @@ impl Reading {
             ..Default::default()
         };
         let Some(slice) = read.slice else { return Ok(Found::End(template)) };
+        // Before the read, so that the client's other fetches do not pass meanwhile.
+        self.quotas.charge(&self.context, QuotaKind::Fetch, slice.len.into());
         let bytes = if slice.len > READ_IN_PLACE {
             tokio::task::spawn_blocking(move || slice.read()).await.unwrap_or_else(|panic| Err(panic.into()))
         } else {
             slice.read()
         };
         let bytes = bytes.map_err(|error| storage_failure(&error))?;
-        self.quotas.charge(&self.context, QuotaKind::Fetch, bytes.len() as u64);
         let last = semel_record::BatchHeaders::new(&bytes).filter_map(Result::ok).last();
         template.next_offset = last.map_or(self.offset, |(_, header)| header.next_offset()).get();
         if self.decoded {
@@ -265,10 +298,7 @@ impl Reading {
             match piece {
                 Ok(Piece { message, last }) => return Ok((message, (!last).then_some(decoding))),
                 Err(BatchError::DecompressedTooLarge { .. }) if decoding.large.is_none() => {
-                    let permit = self.large_batches.clone().acquire_owned().await;
-                    let permit = permit
-                        .map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
-                    decoding.large = Some(permit);
+                    decoding.large = Some(LARGE_BATCHES.of(&self.context).acquire(1).await);
                     decoding.records.raise(DecodeLimits::default());
                 }
                 Err(error) => return Err(error.into()),
@@ -286,7 +316,7 @@ struct Decoding {
     held: Option<Visible>,
     /// What ended the records, to be told after those before it were sent.
     failed: Option<BatchError>,
-    large: Option<OwnedSemaphorePermit>,
+    large: Option<Permit>,
 }
 
 /// A message, and whether it is the last of its batches.

@@ -3,7 +3,11 @@
 //! A consumer of a thousand partitions would need as many streams otherwise, and those that it reads slowly would fill the
 //! window that all streams of its connection share. Here it asks for no more than it has room for, and always reads.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -13,28 +17,34 @@ use futures::{
 use semel_broker_ops::{Failure, Operations, RequestContext};
 use semel_kafka_wire::ErrorCode;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
+use semel_service::{
+    budget::{Budget, Permit},
+    grpc::ResponseShare,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Streaming;
 
 use crate::{
-    fetch::Reading,
+    fetch::{Queued, Reading},
     gate::{Gate, stopping},
 };
 
 /// Requests of one stream that wait for their answers.
 const WAITING_MAX: usize = 250_000;
+/// Those of all streams.
+static WAITING: LazyLock<Budget> = LazyLock::new(|| Budget::new("grpc_fetch_partitions", 2 * WAITING_MAX));
 
 /// Answers that one stream may hold: read, and not sent yet.
 const HELD_MAX: usize = 4;
 
 /// An answer gives its room back once it is sent.
-type Answer = (u64, Result<(v1::FetchResponse, OwnedSemaphorePermit), Failure>);
+type Answer = (u64, Result<(Option<Permit>, v1::FetchResponse, OwnedSemaphorePermit), Failure>);
 
 /// The requests of one stream.
 pub(crate) struct Fetches {
     gate: Arc<Gate<Operations>>,
-    large_batches: Arc<Semaphore>,
+    memory: Option<ResponseShare>,
     context: RequestContext,
     closed: CancellationToken,
     /// What takes a request back, by its number.
@@ -46,13 +56,13 @@ pub(crate) struct Fetches {
 impl Fetches {
     pub(crate) fn new(
         gate: Arc<Gate<Operations>>,
-        large_batches: Arc<Semaphore>,
+        memory: Option<ResponseShare>,
         context: RequestContext,
     ) -> Self {
         Self {
             closed: gate.closed(),
             gate,
-            large_batches,
+            memory,
             context,
             waiting: BTreeMap::new(),
             reads: FuturesUnordered::new(),
@@ -64,7 +74,7 @@ impl Fetches {
     pub(crate) async fn run(
         mut self,
         mut requests: Streaming<v1::FetchManyRequest>,
-        to: mpsc::Sender<Result<v1::FetchManyResponse, Status>>,
+        to: mpsc::Sender<Queued<v1::FetchManyResponse>>,
     ) {
         loop {
             let answer = tokio::select! {
@@ -73,7 +83,8 @@ impl Fetches {
                         Ok(()) => continue,
                         Err((number, failure)) => (number, Err(failure)),
                     },
-                    Ok(None) | Err(_) => return,
+                    Ok(None) => return,
+                    Err(status) => return drop(to.send((Err(status), None)).await),
                 },
                 Some(read) = self.reads.next() => match read {
                     Ok(answer) => answer,
@@ -83,18 +94,19 @@ impl Fetches {
                 () = self.closed.cancelled() => {
 
                     // A reader that has left doesn't want to know.
-                    let _ = to.send(Err(stopping().into())).await;
+                    let _ = to.send((Err(stopping().into()), None)).await;
                     return;
                 }
                 () = to.closed() => return,
             };
             let (number, outcome) = answer;
             self.waiting.remove(&number);
-            let (outcome, _room) = match outcome {
-                Ok((response, room)) => (Outcome::Response(response), Some(room)),
-                Err(failure) => (Outcome::Error(failure.to_grpc()), None),
+            let (outcome, memory, _room) = match outcome {
+                Ok((memory, response, room)) => (Outcome::Response(response), memory, Some(room)),
+                Err(failure) => (Outcome::Error(failure.to_grpc()), None, None),
             };
-            if to.send(Ok(v1::FetchManyResponse { number, outcome: Some(outcome) })).await.is_err() {
+            if to.send((Ok(v1::FetchManyResponse { number, outcome: Some(outcome) }), memory)).await.is_err()
+            {
                 return;
             }
         }
@@ -110,12 +122,19 @@ impl Fetches {
             let text = format!("more than {WAITING_MAX} partitions are being read over one stream");
             return Err((number, Failure::new(ErrorCode::InvalidRequest, text)));
         }
-        let reading = Reading::new(&self.gate, &self.large_batches, &self.context, request)
+        let Some(place) = WAITING.of(&self.context).try_acquire(self.memory.is_some().into()) else {
+            let text = "the user reads too many partitions at this broker";
+            return Err((number, Failure::new(ErrorCode::ThrottlingQuotaExceeded, text)));
+        };
+        let reading = Reading::new(&self.gate, self.memory.clone(), &self.context, request)
             .map_err(|failure| (number, failure))?;
         let wait = u64::try_from(wait_ms).ok().filter(|wait| *wait > 0).map(Duration::from_millis);
         let (handle, registration) = AbortHandle::new_pair();
         let room = self.room.clone();
-        let read = async move { (number, reading.once(wait, room).await) };
+        let read = async move {
+            let _place = place;
+            (number, reading.once(wait, room).await)
+        };
         self.reads.push(Abortable::new(read.boxed(), registration));
         self.waiting.insert(number, handle);
         Ok(())

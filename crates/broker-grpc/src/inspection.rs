@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_broker_ops::{Operations, QuotaKind};
 use semel_proto::v1::{self, broker_inspection_service_server::BrokerInspectionService};
-use tokio::sync::Semaphore;
+use semel_service::budget::Budget;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -18,12 +18,12 @@ const INSPECTIONS_MAX: usize = 4;
 
 pub(crate) struct InspectionApi {
     gate: Arc<Gate<Operations>>,
-    permits: Arc<Semaphore>,
+    permits: Budget,
 }
 
 impl InspectionApi {
     pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
-        Self { gate, permits: Arc::new(Semaphore::new(INSPECTIONS_MAX)) }
+        Self { gate, permits: Budget::new("partition_inspections", INSPECTIONS_MAX) }
     }
 }
 
@@ -35,7 +35,7 @@ impl BrokerInspectionService for InspectionApi {
     ) -> Result<Response<v1::InspectPartitionsResponse>, Status> {
         let (ops, (context, request)) = (self.gate.get()?, split(request));
         ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
-        let permit = self.permits.clone().acquire_owned().await;
+        let permit = self.permits.of(&context).acquire(1).await;
         let inspect = move || {
             let _permit = permit;
             ops.records.inspect(&context, &request.partitions)

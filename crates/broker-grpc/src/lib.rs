@@ -23,6 +23,7 @@ mod service;
 mod shard_log;
 mod tickets;
 
+#[allow(deprecated)]
 pub use admission::{ENVELOPE_BYTES, admit};
 pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;

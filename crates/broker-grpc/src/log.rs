@@ -2,15 +2,13 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use semel_broker_ops::{Failure, Isolation, Operations, Position, RequestContext};
+use semel_broker_ops::{Failure, Isolation, Operations, Position, RequestContext, Searches};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, Timestamp};
 use semel_proto::v1::{self, log_service_server::LogService};
-use tokio::{
-    sync::{Semaphore, mpsc},
-    time::Instant,
-};
-use tokio_stream::{Stream, wrappers::ReceiverStream};
+use semel_service::grpc::Grants;
+use tokio::{sync::mpsc, time::Instant};
+use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
@@ -19,8 +17,7 @@ use crate::{
     fetch::{Reading, isolation},
     fetch_many::Fetches,
     gate::Gate,
-    produce::{produce, produce_stream},
-    tickets::Tickets,
+    produce::{Grant, produce, produce_stream},
 };
 
 type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -29,8 +26,6 @@ type MessageStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 #[derive(Clone)]
 pub(crate) struct LogApi {
     pub(crate) gate: Arc<Gate<Operations>>,
-    /// One permit for each fetch that may hold a large batch decompressed.
-    pub(crate) large_batches: Arc<Semaphore>,
 }
 
 #[tonic::async_trait]
@@ -42,27 +37,27 @@ impl LogService for LogApi {
         &self,
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
-        let ticket = request.extensions().get::<Tickets>().and_then(Tickets::take);
+        let grant = request.extensions().get::<Arc<Grants<Grant>>>().and_then(|grants| grants.take());
         let (context, request) = split(request);
-        Ok(Response::new(produce(&self.gate, &context, request, ticket).await?))
+        Ok(Response::new(produce(&self.gate, &context, request, grant).await?))
     }
 
     async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let tickets = request.extensions().get::<Tickets>().cloned().unwrap_or_default();
+        let grants = request.extensions().get().cloned();
         let (context, requests) = split(request);
-        Ok(Response::new(Box::pin(produce_stream(&self.gate, context, requests, tickets))))
+        Ok(Response::new(Box::pin(produce_stream(&self.gate, context, requests, grants))))
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
-        let (context, request) = split(request);
-        let reading = Reading::new(&self.gate, &self.large_batches, &context, request)?;
+        let (memory, (context, request)) = (request.extensions().get().cloned(), split(request));
+        let reading = Reading::new(&self.gate, memory, &context, request)?;
         // One message ahead of HTTP/2's own window, while the next is made.
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(reading.run(sender));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
     }
 
     type FetchManyStream = MessageStream<v1::FetchManyResponse>;
@@ -72,9 +67,9 @@ impl LogService for LogApi {
         request: Request<Streaming<v1::FetchManyRequest>>,
     ) -> Result<Response<Self::FetchManyStream>, Status> {
         let (sender, receiver) = mpsc::channel(1);
-        let fetches = Fetches::new(self.gate.clone(), self.large_batches.clone(), context(&request));
+        let fetches = Fetches::new(self.gate.clone(), request.extensions().get().cloned(), context(&request));
         tokio::spawn(fetches.run(request.into_inner(), sender));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
     }
 
     async fn list_offsets(
@@ -89,10 +84,19 @@ impl LogService for LogApi {
         if let Some(quotas) = &quotas {
             quotas.throttle(&context, semel_broker_ops::QuotaKind::RequestTime).await;
         }
+        let thread = match gate.get() {
+            Ok(ops) if needs_records => Some(ops.records.search_turn(&context).await),
+            _ => None,
+        };
         let list = move || {
+            let (_thread, mut searches) = (thread, Searches::default());
             let _timed = quotas.as_ref().map(|quotas| quotas.time(&context));
             let isolation = isolation(request.isolation());
-            request.queries.into_iter().map(|query| list_offset(&gate, &context, query, isolation)).collect()
+            request
+                .queries
+                .into_iter()
+                .map(|query| list_offset(&gate, &context, query, isolation, &mut searches))
+                .collect()
         };
         let answers = if needs_records {
             tokio::task::spawn_blocking(list).await.map_err(|error| Status::internal(error.to_string()))?
@@ -144,8 +148,10 @@ fn list_offset(
     context: &RequestContext,
     query: v1::list_offsets_request::Query,
     isolation: Isolation,
+    searches: &mut Searches,
 ) -> v1::list_offsets_response::Answer {
     let found = position(&query).and_then(|position| {
+        let position = searches.admit((&query.topic, query.partition), position)?;
         gate.get()?.records.list_offset(context, (&query.topic, query.partition), position, isolation, None)
     });
     let mut answer = v1::list_offsets_response::Answer {

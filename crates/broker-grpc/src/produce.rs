@@ -1,35 +1,39 @@
-//! Produce and ProduceStream. The requests of a client that is over its quota wait before they are appended.
+//! Produce and ProduceStream.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use semel_broker_ops::{
-    Acks, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol, QuotaKind, RequestContext,
-    TopicRef,
+    Acks, Announced, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol, QuotaKind,
+    RequestContext, TopicRef,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use semel_proto::v1::{self, produce_stream_response::Outcome};
 use semel_record::{BatchBuilder, Codec, Compression, RecordHeader};
-use tokio::{sync::OwnedSemaphorePermit, time::Instant};
+use semel_service::{budget::Permit, grpc::Grants};
+use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::{
-    gate::{Gate, InFlight},
-    tickets::Tickets,
-};
+use crate::gate::{Gate, InFlight};
 
 /// The acknowledgement's time limit where the caller gave none.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests of one produce stream that wait for their acknowledgement; then the stream isn't read.
 const STREAM_IN_FLIGHT: usize = 64;
 
+/// What a request was let in with.
+pub(crate) struct Grant {
+    pub(crate) announced: Option<Announced>,
+    pub(crate) memory: Permit,
+}
+
 /// A batch that was accepted, and may still wait for its acknowledgement.
 struct Pending {
     append: PendingAppend,
     /// The batch's share of memory, until it is in the log.
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Option<Permit>,
     timeout: Duration,
 
     _in_flight: InFlight,
@@ -39,32 +43,29 @@ pub(crate) async fn produce(
     gate: &Gate<Operations>,
     context: &RequestContext,
     request: v1::ProduceRequest,
-    memory: Option<OwnedSemaphorePermit>,
+    grant: Option<Grant>,
 ) -> Result<v1::ProduceResponse, Failure> {
-    throttle(gate, context).await;
-    append(gate, context, request, memory)?.done().await
+    append(gate, context, request, grant)?.done().await
 }
 
 pub(crate) fn produce_stream(
     gate: &Arc<Gate<Operations>>,
     context: RequestContext,
     requests: Streaming<v1::ProduceStreamRequest>,
-    tickets: Tickets,
+    grants: Option<Arc<Grants<Grant>>>,
 ) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>> + use<> {
     // Each item is appended when it is read, and waits for its acknowledgement beside the ones before it.
-    let state = (gate.clone(), context, requests, tickets);
-    let appends = futures::stream::unfold(state, |(gate, context, mut requests, tickets)| async move {
-        // Before the next request takes memory.
-        throttle(&gate, &context).await;
+    let state = (gate.clone(), context, requests, grants);
+    let appends = futures::stream::unfold(state, |(gate, context, mut requests, grants)| async move {
         let item = requests.next().await?.map(|v1::ProduceStreamRequest { number, request }| {
-            let memory = tickets.take();
+            let grant = grants.as_ref().and_then(|grants| grants.take());
             let request = request.ok_or_else(|| {
                 Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request")
             });
-            (number, request.and_then(|request| append(&gate, &context, request, memory)))
+            (number, request.and_then(|request| append(&gate, &context, request, grant)))
         });
 
-        Some((item, (gate, context, requests, tickets)))
+        Some((item, (gate, context, requests, grants)))
     });
     // What was appended is still answered when the broker stops.
     let answers = gate.until_closed(appends).map(|item| async move {
@@ -79,18 +80,12 @@ pub(crate) fn produce_stream(
     answers.buffered(STREAM_IN_FLIGHT)
 }
 
-async fn throttle(gate: &Gate<Operations>, context: &RequestContext) {
-    // The append says why there is no broker.
-    let Ok(quotas) = gate.get().map(|ops| ops.quotas.clone()) else { return };
-    quotas.throttle(context, QuotaKind::Produce).await;
-}
-
 /// Appends at once; the order of calls is the order in the log.
 fn append(
     gate: &Gate<Operations>,
     context: &RequestContext,
     mut request: v1::ProduceRequest,
-    memory: Option<OwnedSemaphorePermit>,
+    grant: Option<Grant>,
 ) -> Result<Pending, Failure> {
     let acks = match request.acks() {
         v1::Acks::Unspecified | v1::Acks::All => Acks::All,
@@ -109,6 +104,7 @@ fn append(
         expected_offset: request.expected_offset.map(Offset),
         requires_keys: request.require_idempotency_keys,
     };
+    let (announced, memory) = grant.map(|grant| (grant.announced, grant.memory)).unzip();
     let topic = std::mem::take(&mut request.topic);
     let (append, _in_flight) = gate.write(|ops| {
         let _timed = ops.quotas.time(context);
@@ -117,6 +113,7 @@ fn append(
             request.partition,
             |now| {
                 let batch = build_batch(request, now)?;
+                drop(announced);
                 ops.quotas.charge(context, QuotaKind::Produce, batch.len() as u64);
                 Ok(batch)
             },

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use semel_broker_ops::{Failure, Operations, QuotaKind, RequestContext};
 use semel_proto::recovery_v1::{self as pb, recovery_service_server::RecoveryService};
-use tokio::sync::Semaphore;
+use semel_service::budget::Budget;
 use tonic::{Request, Response, Status};
 
 use crate::{context::split, gate::Gate, service::service};
@@ -14,26 +14,26 @@ const CALLS_MAX: usize = 2;
 
 pub(crate) struct RecoveryApi {
     gate: Arc<Gate<Operations>>,
-    descriptions: Arc<Semaphore>,
-    listings: Arc<Semaphore>,
+    descriptions: Budget,
+    listings: Budget,
 }
 
 impl RecoveryApi {
     pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
-        let permits = || Arc::new(Semaphore::new(CALLS_MAX));
-        Self { gate, descriptions: permits(), listings: permits() }
+        let permits = |name| Budget::new(name, CALLS_MAX);
+        Self { gate, descriptions: permits("recovery_descriptions"), listings: permits("recovery_listings") }
     }
 
     /// Runs an operation off the network threads.
     async fn run<T: Send + 'static>(
         &self,
-        permits: &Arc<Semaphore>,
+        permits: &Budget,
         context: RequestContext,
         operation: impl FnOnce(&Operations, &RequestContext) -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Status> {
         let ops = self.gate.get()?;
         ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
-        let permit = permits.clone().acquire_owned().await;
+        let permit = permits.of(&context).acquire(1).await;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             operation(&ops, &context)

@@ -1,23 +1,18 @@
 //! The memory that the produce requests of one call were admitted with.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
-use parking_lot::Mutex;
+use semel_service::grpc::Grants;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The room that messages of one call take, in their order. Whoever takes a message takes its ticket, and drops it
 /// with the message.
 #[derive(Clone, Debug, Default)]
-pub struct Tickets(Arc<Mutex<VecDeque<OwnedSemaphorePermit>>>);
+pub struct Tickets(pub(crate) Option<Arc<Grants<Option<OwnedSemaphorePermit>>>>);
 
 impl Tickets {
-    /// For the next message.
-    pub(crate) fn push(&self, ticket: OwnedSemaphorePermit) {
-        self.0.lock().push_back(ticket);
-    }
-
     /// Of the oldest message whose ticket was not taken yet.
     pub fn take(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.lock().pop_front()
+        self.0.as_ref()?.take()?
     }
 }

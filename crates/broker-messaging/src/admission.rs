@@ -5,19 +5,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use semel_broker_grpc::{Tickets, admit};
+use futures::FutureExt as _;
 use semel_broker_ops::RequestContext;
 use semel_proto::v1::Error;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use semel_service::{
+    budget::{Budget, Permit, Share},
+    grpc::{Grants, admit_messages},
+};
 use tonic::{Status, body::Body, codegen::http};
 
 use crate::{
     codec::{Measured, malformed, measure},
-    shares::{Permit, Share, Shares},
+    shares::principal,
 };
 
-/// A user's share is one of so many parts.
-const PARTS: usize = 4;
 /// The longest message of a stream that does not queue behind large ones.
 const SMALL_BYTES_MAX: usize = 4 << 10;
 /// The room of such messages.
@@ -28,63 +29,58 @@ const DECODED_ROOM_BYTES: usize = 128 << 20;
 /// A broker's room for requests, with a permit for each byte.
 pub(crate) struct Admission {
     pub(crate) message_bytes_max: usize,
-    large: Shares,
-    small: Shares,
-    decoded: Shares,
+    large: Budget,
+    small: Budget,
+    decoded: Budget,
 }
 
 /// The messages of one call that were let in.
 #[derive(Clone)]
 pub(crate) struct Admitted {
-    /// Of the user and of the broker.
-    tickets: [Tickets; 2],
+    grants: Arc<Grants<Permit>>,
     decoded: Share,
 }
 
 /// The room that one request takes.
 pub(crate) struct Memory {
-    _bytes: [Option<OwnedSemaphorePermit>; 2],
+    _bytes: Option<Permit>,
     _decoded: Option<Permit>,
 }
 
 impl Admission {
     pub(crate) fn new(message_bytes_max: usize, request_bytes_max: usize) -> Self {
-        let all = request_bytes_max.max(message_bytes_max).min(Semaphore::MAX_PERMITS);
         Self {
             message_bytes_max,
-            large: Shares::new(all, (all / PARTS).max(message_bytes_max).min(all)),
-            small: Shares::new(SMALL_ROOM_BYTES, SMALL_ROOM_BYTES / PARTS),
-            decoded: Shares::new(DECODED_ROOM_BYTES, DECODED_ROOM_BYTES / PARTS),
+            large: Budget::new("publish_bytes", request_bytes_max.max(message_bytes_max)),
+            small: Budget::new("acknowledgement_bytes", SMALL_ROOM_BYTES),
+            decoded: Budget::new("publish_decoded_bytes", DECODED_ROOM_BYTES),
         }
     }
 
-    /// Makes each message of a call wait for room in its user's share, and then in the broker's.
+    /// Makes each message of a call wait for room in its user's share.
     pub(crate) fn admit(
         &self,
-        request: http::Request<Body>,
+        mut request: http::Request<Body>,
         context: &RequestContext,
         is_stream: bool,
     ) -> (http::Request<Body>, Admitted) {
-        let large = self.large.of(context);
-        let small = if is_stream { self.small.of(context) } else { large.clone() };
-        let layer = |request, rooms: [Arc<Semaphore>; 2]| {
-            let room = move |length| rooms[usize::from(length > SMALL_BYTES_MAX)].clone();
-            let mut request = admit(request, room, self.message_bytes_max);
-            (request.extensions_mut().remove::<Tickets>().unwrap_or_default(), request)
-        };
-        let (of_user, request) = layer(request, [small.of_user, large.of_user]);
-        let (of_broker, request) = layer(request, [small.of_broker, large.of_broker]);
-        (request, Admitted { tickets: [of_user, of_broker], decoded: self.decoded.of(context) })
+        let [large, small, decoded] =
+            [&self.large, &self.small, &self.decoded].map(|budget| budget.of(principal(context)));
+        let grants = admit_messages(request.body_mut(), self.message_bytes_max, move |length| {
+            let share = if is_stream && length <= SMALL_BYTES_MAX { &small } else { &large };
+            share.acquire(length).boxed()
+        });
+        (request, Admitted { grants, decoded })
     }
 }
 
 impl Admitted {
     /// Decodes the call's next message.
     pub(crate) async fn decode<M: Measured>(&self, message: Bytes) -> Result<(M, Memory), Status> {
-        let _bytes = self.tickets.each_ref().map(Tickets::take);
+        let _bytes = self.grants.take();
         let _decoded = match measure::<M>(&message).map_err(Error::into_status)? {
             0 => None,
-            bytes => Some(self.decoded.acquire(bytes).await),
+            bytes => Some(self.decoded.acquire(bytes as usize).await),
         };
         let request = M::decode(message).map_err(|error| malformed(error).into_status())?;
         Ok((request, Memory { _bytes, _decoded }))
@@ -113,7 +109,7 @@ mod tests {
             ((body, admitted), is_in)
         };
         let slow: Vec<_> = (0..8).map(|_| call("slow", 0x1300, false)).collect();
-        assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 1);
+        assert_eq!(slow.iter().filter(|(_, is_in)| *is_in).count(), 4);
         assert!(call("other", 0x1300, false).1);
         assert!(call("slow", 100, true).1);
         assert!(!call("slow", 0x1300, true).1);

@@ -16,7 +16,7 @@ use opentelemetry::context::FutureExt as _;
 use semel_broker_grpc::{Gate, context};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_proto::v1::{self, ErrorCode, messaging_service_server::SERVICE_NAME};
-use semel_service::{critical, grpc::Server, trace_context};
+use semel_service::{budget::Budget, critical, grpc::Server, trace_context};
 use tokio::{sync::mpsc, time::Instant};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
@@ -36,14 +36,12 @@ use crate::{
     node::Node,
     orphans::abort_orphaned_transactions,
     publish::publish,
-    shares::Shares,
+    shares::principal,
     subscribe::{Connection, subscribe},
 };
 
 /// Subscribe streams of one broker.
 const STREAMS_MAX: usize = 10_000;
-/// Those of one user.
-const STREAMS_BY_USER_MAX: usize = STREAMS_MAX / 2;
 
 /// The messaging service of one broker. Until it is opened, and after it is closed, calls fail with UNAVAILABLE. Cheap to clone;
 /// all clones are one.
@@ -51,7 +49,7 @@ const STREAMS_BY_USER_MAX: usize = STREAMS_MAX / 2;
 pub struct MessagingApi {
     gate: Arc<Gate<Node>>,
     admission: Arc<Admission>,
-    streams: Arc<Shares>,
+    streams: Budget,
 }
 
 impl MessagingApi {
@@ -61,7 +59,7 @@ impl MessagingApi {
         Self {
             gate: Arc::default(),
             admission: Arc::new(Admission::new(message_bytes_max, request_bytes_max)),
-            streams: Arc::new(Shares::new(STREAMS_MAX, STREAMS_BY_USER_MAX)),
+            streams: Budget::new("subscriptions", STREAMS_MAX),
         }
     }
 
@@ -154,9 +152,8 @@ impl Handler {
     fn subscribe(self, messages: Streaming<Bytes>) -> Result<Responses, Status> {
         let Self { api, context, deadline, admitted } = self;
         let (node, in_flight) = api.gate.enter()?;
-        let permit = api.streams.of(&context).try_acquire().ok_or_else(|| {
-            let why =
-                format!("a broker takes {STREAMS_MAX} subscriptions, and {STREAMS_BY_USER_MAX} of one user");
+        let permit = api.streams.of(principal(&context)).try_acquire(1).ok_or_else(|| {
+            let why = format!("the user has its share of the broker's {STREAMS_MAX} subscriptions");
             v1::Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status()
         })?;
         let requests = messages.then(move |message| {

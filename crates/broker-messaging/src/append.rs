@@ -126,7 +126,11 @@ impl Appender<'_> {
         };
         let attempt = || {
             self.call.at_leader(to.partition, |address| async {
-                let mut leader = LogServiceClient::new(self.call.node.channel(address, Traffic::Appends)?);
+                let mut leader = LogServiceClient::new(self.call.node.channel(
+                    &self.call.context,
+                    address,
+                    Traffic::Appends,
+                )?);
                 let produce = async { response(leader.produce(self.call.request(request.clone())).await) };
                 self.effects.count(produce).await
             })

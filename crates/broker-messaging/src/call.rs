@@ -10,6 +10,7 @@ use semel_model::{Backoff, TopicPartition};
 use semel_proto::v1::{Error, ErrorCode};
 use semel_service::{
     access::Rights,
+    budget::Share,
     grpc::{Channel, Delegation},
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -47,6 +48,10 @@ impl Call {
     pub(crate) fn with_transactional_id(&self, id: Arc<str>) -> Self {
         let context = RequestContext { granted_transactional_id: Some(id), ..self.context.clone() };
         Self::new(self.node.clone(), context)
+    }
+
+    pub(crate) fn read_ahead(&self) -> Share {
+        self.node.read_ahead.of(&self.context)
     }
 
     pub(crate) fn rights(&self) -> Rights {
@@ -114,7 +119,7 @@ impl Call {
         let unserved = |why| Error::new(ErrorCode::NotCoordinator, why);
         let address = found.map_err(|failure| unserved(failure.message))?.pop();
         let address = address.ok_or_else(|| unserved(format!("{key:?} has no coordinator")))?;
-        let channel = self.node.channel(address.into(), Traffic::Other)?;
+        let channel = self.node.channel(&self.context, address.into(), Traffic::Other)?;
         response(timeout(COORDINATOR_TIMEOUT, attempt(channel)).await.map_err(|_| timed_out())?)
     }
 }

@@ -8,17 +8,20 @@ use std::{
 use parking_lot::Mutex;
 use semel_broker_ops::{Operations, RequestContext};
 use semel_env::RealClock;
-use semel_metadata::ClusterImage;
+use semel_metadata::{ClusterImage, config::quota::Entity};
 use semel_model::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode};
-use semel_service::grpc::{Channel, ChannelConfig, channel};
-use tokio::sync::{Semaphore, watch};
+use semel_service::{
+    budget::Budget,
+    grpc::{Channel, ChannelConfig, channel},
+};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{incarnation::Incarnation, pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
-pub(crate) const READ_AHEAD_BYTES: usize = 128 << 20;
+const READ_AHEAD_BYTES: usize = 128 << 20;
 /// With more channels than this, many are to nodes that have gone, and all are made anew.
 const CHANNELS_MAX: usize = 1024;
 
@@ -28,6 +31,9 @@ pub(crate) enum Traffic {
     Appends,
     Other,
 }
+
+/// A node's address, and who shares the connection: requests that wait for a user's share or for a quota stall it.
+type Link = (Arc<str>, Traffic, Arc<str>, Option<Entity>);
 
 /// An idempotent producer between two calls.
 pub(crate) struct IdleProducer {
@@ -51,13 +57,12 @@ pub(crate) struct Node {
     pub(crate) producers: Pool<IdleProducer>,
     pub(crate) transactionals: Pool<IdleTransactional>,
     pub(crate) transactional_ids_made: AtomicU64,
-    /// A permit for each of [`READ_AHEAD_BYTES`].
-    pub(crate) read_ahead: Arc<Semaphore>,
+    pub(crate) read_ahead: Budget,
     /// Changes when a broker is fenced or replaced.
     pub(crate) departures: watch::Sender<()>,
     /// By group: the task that removes the members of such brokers.
     pub(crate) evictions: WeakMap<String, AbortOnDropHandle<()>>,
-    channels: Mutex<BTreeMap<(Arc<str>, Traffic), Channel>>,
+    channels: Mutex<BTreeMap<Link, Channel>>,
 }
 
 impl Node {
@@ -65,10 +70,10 @@ impl Node {
         Self {
             ops,
             clock: RealClock::new(),
-            producers: Pool::default(),
-            transactionals: Pool::default(),
+            producers: Pool::new("publish_calls"),
+            transactionals: Pool::new("publish_transactions"),
             transactional_ids_made: AtomicU64::new(0),
-            read_ahead: Arc::new(Semaphore::new(READ_AHEAD_BYTES)),
+            read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
             departures: watch::Sender::new(()),
             evictions: WeakMap::default(),
             channels: Mutex::default(),
@@ -87,8 +92,14 @@ impl Node {
             .ok_or_else(|| Error::new(ErrorCode::BrokerNotAvailable, "the broker is fenced"))
     }
 
-    pub(crate) fn channel(&self, address: Arc<str>, traffic: Traffic) -> Result<Channel, Error> {
-        let (key, mut channels) = ((address, traffic), self.channels.lock());
+    pub(crate) fn channel(
+        &self,
+        caller: &RequestContext,
+        address: Arc<str>,
+        traffic: Traffic,
+    ) -> Result<Channel, Error> {
+        let quota = self.ops.quotas.produce_quota(caller).filter(|_| traffic == Traffic::Appends);
+        let (key, mut channels) = ((address, traffic, caller.principal.clone(), quota), self.channels.lock());
         if let Some(known) = channels.get(&key) {
             return Ok(known.clone());
         }

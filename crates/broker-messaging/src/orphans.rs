@@ -103,8 +103,9 @@ async fn abort_all(call: &Call) -> Result<(), Error> {
 }
 
 async fn abort_at(call: &Call, address: Arc<str>) -> Result<(), Error> {
-    let mut coordinator = TransactionServiceClient::new(call.node.channel(address, Traffic::Other)?)
-        .max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let mut coordinator =
+        TransactionServiceClient::new(call.node.channel(&call.context, address, Traffic::Other)?)
+            .max_decoding_message_size(RESPONSE_BYTES_MAX);
     let open =
         v1::ListTransactionsRequest { states: vec![v1::TransactionState::Ongoing.into()], open_for_ms: 0 };
     for transaction in response(coordinator.list_transactions(open).await)?.transactions {

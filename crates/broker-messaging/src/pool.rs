@@ -4,13 +4,12 @@ use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use semel_broker_ops::RequestContext;
+use semel_service::budget::{Budget, Permit};
 
-use crate::shares::{Permit, Shares};
+use crate::shares::principal;
 
 /// Items in use at a time; further calls wait.
 const IN_USE_MAX: usize = 2048;
-/// The same for one user.
-const IN_USE_BY_USER_MAX: usize = 512;
 /// Beyond so many idle items, the oldest is dropped.
 const IDLE_MAX: usize = 2 * IN_USE_MAX;
 
@@ -18,20 +17,18 @@ const IDLE_MAX: usize = 2 * IN_USE_MAX;
 pub(crate) struct Pool<T> {
     /// Each with its user, oldest first. Another user's producer id would count against the caller's `producer_ids_rate`.
     idle: Mutex<VecDeque<(Arc<str>, T)>>,
-    permits: Shares,
-}
-
-impl<T> Default for Pool<T> {
-    fn default() -> Self {
-        Self { idle: Mutex::default(), permits: Shares::new(IN_USE_MAX, IN_USE_BY_USER_MAX) }
-    }
+    permits: Budget,
 }
 
 impl<T> Pool<T> {
+    pub(crate) fn new(budget: &'static str) -> Self {
+        Self { idle: Mutex::default(), permits: Budget::new(budget, IN_USE_MAX) }
+    }
+
     /// The item that this user had last, so that few are ever made; without one the caller makes it. The permit is to be kept until
     /// the item is put back.
     pub(crate) async fn take(&self, context: &RequestContext) -> (Option<T>, Permit) {
-        let permit = self.permits.of(context).acquire(1).await;
+        let permit = self.permits.of(principal(context)).acquire(1).await;
         let mut idle = self.idle.lock();
         let last = idle.iter().rposition(|(user, _)| *user == context.principal);
         (last.and_then(|at| idle.remove(at)).map(|(_, item)| item), permit)
@@ -55,10 +52,10 @@ mod tests {
 
     #[test]
     fn a_user_gets_only_its_share_and_its_own_items() {
-        let pool = Pool::<u8>::default();
+        let pool = Pool::<u8>::new("test");
         let take = |user: &str| pool.take(&caller(user, "")).now_or_never();
         let mut held: Vec<_> = std::iter::from_fn(|| take("slow")).collect();
-        assert_eq!(held.len(), IN_USE_BY_USER_MAX);
+        assert_eq!(held.len(), IN_USE_MAX);
         pool.put(&caller("slow", ""), 7);
         assert_eq!(take("other").unwrap().0, None);
         held.pop();

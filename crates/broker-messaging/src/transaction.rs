@@ -11,6 +11,7 @@ use semel_proto::v1::{
     self, Error, ErrorCode, group_service_client::GroupServiceClient,
     transaction_service_client::TransactionServiceClient,
 };
+use semel_service::budget::Permit;
 use tokio::time::Instant;
 
 use crate::{
@@ -20,7 +21,6 @@ use crate::{
     incarnation::Incarnation,
     node::IdleTransactional,
     placement::PartitionRecords,
-    shares::Permit,
 };
 
 /// After this the coordinator aborts a transaction. It is longer than a quota holds a request up; the transactions of a broker that

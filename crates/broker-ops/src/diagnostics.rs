@@ -1,13 +1,17 @@
 //! Health checks, as operators and other brokers ask for them.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use semel_broker_health::HealthCheck;
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
 use semel_proto::{internal::v1::ProbeBrokerResponse, v1};
+use semel_service::budget::Budget;
 
 use crate::{access::Access, context::RequestContext};
+
+/// A check connects to every node.
+static CHECKS: LazyLock<Budget> = LazyLock::new(|| Budget::new("health_checks", 4));
 
 /// Checks the cluster's health.
 pub struct Diagnostics {
@@ -26,6 +30,7 @@ impl Diagnostics {
         if request.min_free_disk_percent() > 100 {
             return Err(Failure::new(ErrorCode::InvalidRequest, "min_free_disk_percent must be 0 to 100"));
         }
+        let _permit = CHECKS.of(context).acquire(1).await;
         let causes = self.check.check(request).await;
         causes.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, "the health check panicked"))
     }

@@ -21,6 +21,7 @@ mod producer_ids;
 mod quotas;
 mod rates;
 mod records;
+mod searches;
 mod shares;
 mod throttles;
 
@@ -40,7 +41,7 @@ pub use diagnostics::Diagnostics;
 pub use inspection::Inspection;
 pub use log_dirs::LogDirAdmin;
 pub use operations::Operations;
-pub use quotas::{QuotaKind, Quotas};
+pub use quotas::{Announced, QuotaKind, Quotas};
 pub use records::{
     Records, TopicRef,
     fetch::{Fetch, FetchOptions, FetchPosition, Fetched},
@@ -49,6 +50,8 @@ pub use records::{
     produce::{PendingAck, PendingAppend, Produce, Receipt, require_transaction},
     visible::{Visible, VisibleRecords},
 };
+#[doc(hidden)]
+pub use searches::Searches;
 pub use semel_broker_replicas::{
     Acks, Claim, Demands, Duplicate, Ending, Failure, Found, Isolation, Position, Protocol, ServedBy, Slice,
     appended, storage_failure,

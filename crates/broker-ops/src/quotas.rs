@@ -30,8 +30,6 @@ use crate::{
 const TIME_REST_MAX: Duration = Duration::from_secs(20);
 /// One batch passes after each rest, so a byte rate holds only with long ones. A connection whose client has left is kept as long.
 const BYTES_REST_MAX: Duration = Duration::from_secs(600);
-/// A long rest ends early if its quota is raised or removed.
-const REST_STEP: Duration = Duration::from_secs(1);
 
 /// Clients whose use is known. Beyond that, those who owe nothing are forgotten, and then those who have owed for longest.
 const KNOWN_MAX: usize = 100_000;
@@ -92,6 +90,22 @@ impl Drop for Timed<'_> {
     }
 }
 
+/// Bytes that count against a quota until this is dropped.
+#[doc(hidden)]
+pub struct Announced {
+    quotas: Arc<Quotas>,
+    key: (QuotaKind, Entity),
+    bytes: u64,
+}
+
+impl Drop for Announced {
+    fn drop(&mut self) {
+        if let Some((used, _)) = self.quotas.usage.lock().get_mut(&self.key) {
+            used.refund(self.bytes);
+        }
+    }
+}
+
 impl Quotas {
     pub(crate) fn new(membership: Arc<Membership>, clock: Arc<dyn Clock>) -> Self {
         Self {
@@ -109,12 +123,23 @@ impl Quotas {
     /// that a caller who gives up meanwhile has neither written nor been charged.
     pub async fn throttle(&self, context: &RequestContext, kind: QuotaKind) {
         let owed = || self.charge(context, kind, 0).max(self.charge(context, QuotaKind::RequestTime, 0));
-        let mut left = owed();
-        while !left.is_zero() {
-            let step = left.min(REST_STEP);
-            tokio::time::sleep(step).await;
-            left = left.saturating_sub(step).min(owed());
-        }
+        semel_service::budget::rest(owed).await;
+    }
+
+    /// Counts the bytes of a produce request from before they arrive until they are charged, so that others wait for them too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn announce(self: &Arc<Self>, context: &RequestContext, bytes: u64) -> Option<Announced> {
+        let key = (QuotaKind::Produce, self.produce_quota(context)?);
+        self.usage.lock().get_mut(&key)?.0.take(bytes);
+        Some(Announced { quotas: self.clone(), key, bytes })
+    }
+
+    /// Who shares the client's `producer_byte_rate`, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn produce_quota(&self, context: &RequestContext) -> Option<Entity> {
+        self.has_any().then(|| self.rate(context, PRODUCER_BYTE_RATE))?.map(|(entity, _)| entity)
     }
 
     /// Counts a request's bytes; how long its client is to be throttled.

@@ -24,6 +24,9 @@ pub struct Failure {
     pub end_offset: Option<Offset>,
 }
 
+/// No topic has a longer one, and a response may repeat a message for each partition.
+const NAME_BYTES_MAX: usize = 256;
+
 impl Failure {
     /// `message` says what was being done, to what.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
@@ -32,11 +35,13 @@ impl Failure {
 
     /// UNKNOWN_TOPIC_OR_PARTITION, of a topic.
     pub fn unknown_topic(name: &str) -> Self {
+        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
         Self::new(ErrorCode::UnknownTopicOrPartition, format!("no topic {name:?}"))
     }
 
     /// UNKNOWN_TOPIC_OR_PARTITION, of a partition.
     pub fn unknown_partition(name: &str, partition: i32) -> Self {
+        let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
         Self::new(ErrorCode::UnknownTopicOrPartition, format!("no partition {partition} of topic {name:?}"))
     }
 

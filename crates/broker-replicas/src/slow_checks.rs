@@ -78,7 +78,7 @@ mod tests {
         thread::scope(|scope| {
             let turn = checks.turns.of(busy.clone()).charge(1);
             let waiting = scope.spawn(|| checks.run(&busy, || 1));
-            while !turn.share().is_exhausted() {
+            while checks.threads.used() == 0 {
                 thread::yield_now();
             }
             assert!(checks.run(&busy, || 2).is_err());

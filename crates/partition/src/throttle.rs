@@ -39,6 +39,12 @@ impl Quota {
         self.free = self.free.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
+    /// Returns bytes that were taken and not used.
+    #[doc(hidden)]
+    pub fn refund(&mut self, bytes: u64) {
+        self.free = self.free.saturating_add_unsigned(bytes);
+    }
+
     /// How long until there is room again, if nobody takes more.
     #[must_use]
     pub fn wait(&self, rate: u64) -> Millis {

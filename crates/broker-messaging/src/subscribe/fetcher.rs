@@ -78,7 +78,10 @@ impl Fetcher {
         if let Some(link) = links.get(&address) {
             return Ok(link.clone());
         }
-        let link = Arc::new(Link::open(&self.call, self.call.node.channel(address.clone(), Traffic::Other)?));
+        let link = Arc::new(Link::open(
+            &self.call,
+            self.call.node.channel(&self.call.context, address.clone(), Traffic::Other)?,
+        ));
         links.insert(address, link.clone());
         Ok(link)
     }

@@ -12,6 +12,7 @@ use semel_proto::v1::{
     list_offsets_request::{Position, Query, query::At},
     log_service_client::LogServiceClient,
 };
+use semel_service::budget::Permit;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::{Instant, timeout},
@@ -65,7 +66,7 @@ pub(super) struct Page {
 }
 
 /// Permits of the stream and of the broker.
-struct Memory([OwnedSemaphorePermit; 2]);
+struct Memory(OwnedSemaphorePermit, Permit);
 
 impl Source {
     pub(super) fn new(member: Arc<Member>) -> Self {
@@ -75,22 +76,21 @@ impl Source {
 
     async fn reserve_page(&self) -> Option<Memory> {
         let of_stream = self.read_ahead.clone().acquire_many_owned(PAGE_BYTES).await.ok()?;
-        let of_broker = self.member.call.node.read_ahead.clone().acquire_many_owned(PAGE_BYTES).await.ok()?;
-        Some(Memory([of_stream, of_broker]))
+        let of_broker = self.member.call.read_ahead().acquire(PAGE_BYTES as usize).await;
+        Some(Memory(of_stream, of_broker))
     }
 
     fn try_reserve(&self, bytes: u32) -> Option<Memory> {
         let of_stream = self.read_ahead.clone().try_acquire_many_owned(bytes).ok()?;
-        let of_broker = self.member.call.node.read_ahead.clone().try_acquire_many_owned(bytes).ok()?;
-        Some(Memory([of_stream, of_broker]))
+        let of_broker = self.member.call.read_ahead().try_acquire(bytes as usize)?;
+        Some(Memory(of_stream, of_broker))
     }
 }
 
 impl Memory {
     fn shrink_to(mut self, bytes: u32) -> Self {
-        for permit in &mut self.0 {
-            drop(permit.split(permit.num_permits().saturating_sub(bytes as usize)));
-        }
+        drop(self.0.split(self.0.num_permits().saturating_sub(bytes as usize)));
+        self.1.resize(bytes as usize);
         self
     }
 }
@@ -235,7 +235,8 @@ impl Reader {
         let request =
             &v1::ListOffsetsRequest { queries: vec![query], isolation: v1::Isolation::ReadCommitted.into() };
         let list = |address| async {
-            let mut leader = LogServiceClient::new(call.node.channel(address, Traffic::Other)?);
+            let mut leader =
+                LogServiceClient::new(call.node.channel(&call.context, address, Traffic::Other)?);
             match response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop() {
                 Some(v1::list_offsets_response::Answer { error: Some(error), .. }) => Err(error),
                 Some(found) => Ok(Offset(found.offset)),

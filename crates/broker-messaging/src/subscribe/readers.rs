@@ -20,7 +20,6 @@ use super::{
     member::Member,
     reader::{Page, Reader, Source},
 };
-use crate::node::READ_AHEAD_BYTES;
 
 /// Bytes of records in one response, unless a single one has more: well within the 4 MiB that gRPC clients take by default.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -118,9 +117,9 @@ impl Readers {
         records
     }
 
-    /// Gives old pages up if the broker is short of memory, so that slow callers do not starve the others.
+    /// Gives old pages up if the user is short of memory, so that its slow callers do not starve its others.
     pub(super) fn shed(&mut self) {
-        if self.member.call.node.read_ahead.available_permits() >= READ_AHEAD_BYTES / 8 {
+        if !self.member.call.read_ahead().is_exhausted() {
             return;
         }
         for page in std::mem::take(&mut self.pages) {
