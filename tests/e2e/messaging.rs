@@ -342,3 +342,37 @@ fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
     admin.publish(large, false)?;
     Ok(())
 }
+
+#[test]
+fn a_deleted_user_loses_its_open_streams_and_connections() -> Result<()> {
+    use semel_kafka_wire::messages::{self as m, alter_user_scram_credentials::ScramCredentialDeletion};
+    let mut secured = Secured::start_separate()?;
+    secured.add_users(&["stays", "goes"])?;
+    secured.grant("*", &["ALL topic:in", "READ group:*"])?;
+    let Nodes::Separate(cluster) = &secured.nodes else { unreachable!() };
+    crate::rights::fixture::create_topic(&mut secured.admin, "in")?;
+    let open = |user| {
+        let Identity::User(login) = secured.identity(user)? else { anyhow::bail!("no login") };
+        let stubs = Stubs::new(cluster.grpc_of(0), None)?.with("authorization", &login)?;
+        stubs.publish(vec![record("in", user)], false)?;
+        let mut stream = stubs.subscribe(subscription(user, "in"))?;
+        stream.until_records(1)?;
+        Ok((stubs, stream, secured.client(user)?))
+    };
+    let (mut stays, mut goes) = (open("stays")?, open("goes")?);
+    let mechanism = crate::rights::login::upsertion("goes").mechanism;
+    let deletions = vec![ScramCredentialDeletion { name: "goes".into(), mechanism }];
+    secured.admin.ask(0, m::AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })?;
+    semel_tests::wait::until("the connection is closed", Duration::from_secs(60), || {
+        Ok(goes.2.ask(9, m::MetadataRequest::default()).err())
+    })?;
+    ensure!(goes.1.failure()?.code() == Code::Unavailable);
+    ensure!(
+        goes.0
+            .publish(vec![record("in", "x")], false)
+            .is_err_and(|status| status.code() == Code::Unauthenticated)
+    );
+    stays.2.ask(9, m::MetadataRequest::default())?;
+    stays.0.publish(vec![record("in", "x")], false)?;
+    stays.1.until_records(3)
+}

@@ -100,6 +100,23 @@ fn a_batch_far_over_the_rate_is_paid_in_full_unless_the_quota_is_lifted() -> Res
     node.stop()
 }
 
+#[test]
+fn a_new_connection_escapes_no_quota_and_adds_no_debt() -> Result<()> {
+    let mut node = Dev::start()?;
+    Conn::open(node.kafka())?.create_topic("t", 1, &[])?;
+    let mut admin = Client::open(node.kafka())?;
+    ensure!(set(&mut admin, "client-id", None, "producer_byte_rate", Some(RATE / 4.0))? == E::None);
+    ensure!(set(&mut admin, "client-id", None, "consumer_byte_rate", Some(RATE / 250.0))? == E::None);
+    for _ in 0..2 {
+        let told = write(&mut Client::open(node.kafka())?)?;
+        ensure!(told < 5500, "{told} ms");
+    }
+    for attempt in 0..5 {
+        ensure!(Conn::open(node.kafka())?.fetch("t", 0, 0, 1)?.records.is_empty() == (attempt > 0));
+    }
+    node.stop()
+}
+
 /// A node with the topic `t` and two users who may do everything, of whom `noisy` has these quotas.
 fn with_quotas(quotas: &[(&str, f64)]) -> Result<Secured> {
     let mut secured = Secured::start(&[])?;

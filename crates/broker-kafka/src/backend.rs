@@ -65,7 +65,8 @@ impl KafkaBackend {
 impl Backend for KafkaBackend {
     type Range = Range;
 
-    fn call(&self, header: &Header, request: Request) -> Reply<Range> {
+    fn call(&self, header: &Header, mut request: Request) -> Reply<Range> {
+        crate::repeats::remove(&mut request);
         let call = Call::new(header, &self.services.access);
         rights::refusal(&call, &request).unwrap_or_else(|| requests::dispatch(&self.services, call, request))
     }
@@ -90,6 +91,10 @@ impl Backend for KafkaBackend {
             Traffic::RequestTime => QuotaKind::RequestTime,
         };
         self.services.quotas.charge_client(&client.user, &client.id, kind, bytes)
+    }
+
+    fn owed(&self, client: &Client, traffic: Traffic) -> Duration {
+        self.charge(client, traffic, 0)
     }
 
     fn admit(&self, peer: std::net::IpAddr) -> Duration {

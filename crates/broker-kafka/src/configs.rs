@@ -63,6 +63,10 @@ pub(crate) fn describe_configs(
     call: &Call,
     request: &DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
+    /// Any name has the defaults of a group or a subscription, so what exists does not bound these.
+    const OTHER_THAN_TOPICS_MAX: usize = 2000;
+    const TOPIC_TYPE: i8 = 2;
+    let mut others = 0;
     let results = request
         .resources
         .iter()
@@ -72,7 +76,13 @@ pub(crate) fn describe_configs(
                 resource_name: resource.resource_name.clone(),
                 ..Default::default()
             };
-            match entries(admin, call, request, resource) {
+            others += usize::from(resource.resource_type != TOPIC_TYPE);
+            let entries = if resource.resource_type == TOPIC_TYPE || others <= OTHER_THAN_TOPICS_MAX {
+                entries(admin, call, request, resource)
+            } else {
+                Err(Failure::new(ErrorCode::InvalidRequest, "too many resources in one request"))
+            };
+            match entries {
                 Err(failure) => {
                     result.error_code = crate::errors::code_for_name(failure.code, &resource.resource_name);
                     result.error_message = Some(KString::from(failure.message));

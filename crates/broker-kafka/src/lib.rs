@@ -25,6 +25,7 @@ mod quorum;
 mod quotas;
 mod range;
 mod reassignments;
+mod repeats;
 mod requests;
 mod rights;
 mod security;

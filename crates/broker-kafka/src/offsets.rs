@@ -4,7 +4,7 @@ use semel_acl::{Operation, Resource};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use semel_broker_ops::{Failure, Found, Isolation, Position, Records, within};
+use semel_broker_ops::{Failure, Found, Isolation, Position, Records, Searches, within};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{
     ErrorCode,
@@ -71,7 +71,12 @@ pub(crate) fn list_offsets(records: &Arc<Records>, call: Call, request: ListOffs
     }
     let records = records.clone();
     Reply::later(async move {
-        match tokio::task::spawn_blocking(move || list_all(&records, &call, &request)).await {
+        let turn = records.search_turn(&call.context).await;
+        let search = move || {
+            let _turn = turn;
+            list_all(&records, &call, &request)
+        };
+        match tokio::task::spawn_blocking(search).await {
             Ok(response) => Reply::now(response),
             Err(error) => Reply::Close { reason: format!("the response was abandoned: {error}") },
         }
@@ -79,7 +84,7 @@ pub(crate) fn list_offsets(records: &Arc<Records>, call: Call, request: ListOffs
 }
 
 fn list_all(records: &Records, call: &Call, request: &ListOffsetsRequest) -> ListOffsetsResponse {
-    let isolation = isolation(request.isolation_level);
+    let (isolation, mut searches) = (isolation(request.isolation_level), Searches::default());
     let topics = request
         .topics
         .iter()
@@ -88,7 +93,7 @@ fn list_all(records: &Records, call: &Call, request: &ListOffsetsRequest) -> Lis
             partitions: topic
                 .partitions
                 .iter()
-                .map(|asked| list_offset(records, call, &topic.name, asked, isolation))
+                .map(|asked| list_offset(records, call, &topic.name, asked, isolation, &mut searches))
                 .collect(),
         })
         .collect();
@@ -101,6 +106,7 @@ fn list_offset(
     topic: &str,
     asked: &ListOffsetsPartition,
     isolation: Isolation,
+    searches: &mut Searches,
 ) -> ListOffsetsPartitionResponse {
     let mut answer =
         ListOffsetsPartitionResponse { partition_index: asked.partition_index, ..Default::default() };
@@ -109,7 +115,7 @@ fn list_offset(
         Some(position) => records.list_offset(
             &call.context,
             (topic, asked.partition_index),
-            position,
+            searches.admit((topic, asked.partition_index), position)?,
             isolation,
             told(asked.current_leader_epoch),
         ),

@@ -38,8 +38,15 @@ pub trait Backend: Clone + Send + Sync + 'static {
         false
     }
 
-    /// Counts an amount against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready.
+    /// Counts an amount against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready;
+    /// a Produce is counted when it begins.
     fn charge(&self, _client: &Client, _traffic: Traffic, _amount: u64) -> Duration {
+        Duration::ZERO
+    }
+
+    /// How long a client has to rest for what it has used so far, by any connection.
+    #[doc(hidden)]
+    fn owed(&self, _client: &Client, _traffic: Traffic) -> Duration {
         Duration::ZERO
     }
 

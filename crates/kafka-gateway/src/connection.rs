@@ -1,5 +1,9 @@
 //! One connection: a loop over reading, asking the backend, collecting answers in order, and sending.
 
+mod begin;
+mod closed;
+mod quotas;
+
 use std::{
     collections::VecDeque,
     future::Future as _,
@@ -11,12 +15,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use semel_kafka_wire::{
-    ApiKey, DecodeError, EncodeError, Frame, Request, RequestHeader, decode_frame, encode_response,
-    encode_unsupported_api_versions,
-};
+use semel_kafka_wire::{ApiKey, Frame, encode_response};
 use semel_model::ANONYMOUS;
-use semel_service::shutdown::Watcher;
+use semel_service::{
+    budget::{Permit, Principal, Seat},
+    runtime::off_worker_if,
+    shutdown::Watcher,
+};
 use semel_tls::Socket;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -25,23 +30,21 @@ use tokio::{
 use tokio_util::{io::poll_read_buf, sync::CancellationToken};
 use tracing::Span;
 
+use self::begin::{Incoming, Wait};
+pub(crate) use self::closed::Closed;
 use crate::{
-    api_versions,
-    backend::{
-        Answer, Backend, Client, ClientSoftware, ConnectionInfo, FileRange, Later, Reply, RequestContext,
-        Traffic,
-    },
+    backend::{Answer, Backend, Client, ClientSoftware, ConnectionInfo, Later, Reply},
     gate::{Gate, Output},
     gateway::Shared,
-    inbound::{self, BadLength, Inbound},
+    inbound::{self, Inbound},
     mute::Mute,
-    outbound::{BadAnswer, Outbound, Sent},
+    outbound::{Outbound, Sent},
     pool::Share,
-    responses,
 };
 
-/// How much one poll of a connection may do before others get their turn: rounds of the loop, and bytes sent.
+/// How much one poll of a connection may do before others get their turn: rounds of the loop, time, and bytes sent.
 const ROUNDS_MAX: usize = 16;
+const TURN_MAX: Duration = Duration::from_millis(2);
 const SEND_BYTES_MAX: usize = 4 << 20;
 /// Bytes of an unfinished frame that count as a sign of life. A slow sender who lives on single bytes is idle.
 const SIGN_OF_LIFE_BYTES: usize = 64 << 10;
@@ -51,87 +54,18 @@ const LINGER: Duration = Duration::from_millis(500);
 const STRANGER_REQUESTS: u64 = 8;
 const STRANGER_TIME: Duration = Duration::from_secs(30);
 
-/// Why a connection ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Closed {
-    #[error("closed by client")]
-    ByClient,
-    #[error("idle for too long")]
-    Idle,
-    #[error(transparent)]
-    Length(#[from] BadLength),
-    #[error("malformed {what}: {cause}")]
-    Malformed { what: &'static str, cause: DecodeError },
-    #[error("{key} version {version} is not served")]
-    NotServed { key: ApiKey, version: i16 },
-    #[error("{0}")]
-    Refused(String),
-    #[error("not authenticated: {0}")]
-    Unauthenticated(String),
-    #[error("I/O error")]
-    Io(#[source] io::Error),
-    #[error("cannot encode answer to {key} version {version}")]
-    Encode { key: ApiKey, version: i16, cause: EncodeError },
-    #[error("answer to {key} is inconsistent")]
-    BadAnswer { key: ApiKey, cause: BadAnswer },
-    #[error("server is stopping")]
-    Stopped,
-    #[error("server has stopped")]
-    Cut,
-}
-
-impl Closed {
-    /// For the metric.
-    pub(crate) fn label(&self) -> &'static str {
-        match self {
-            Self::ByClient => "client",
-            Self::Idle => "idle",
-            Self::Length(_) | Self::Malformed { .. } => "malformed",
-            Self::NotServed { .. } => "not_served",
-            Self::Refused(_) => "refused",
-            Self::Unauthenticated(_) => "unauthenticated",
-            Self::Io(_) => "io",
-            Self::Encode { .. } | Self::BadAnswer { .. } => "internal",
-            Self::Stopped | Self::Cut => "stopped",
-        }
-    }
-
-    /// The one line.
-    pub(crate) fn log(&self, info: &ConnectionInfo) {
-        let (connection, peer, listener) = (info.id, info.peer, &*info.listener);
-        match self {
-            Self::ByClient | Self::Idle | Self::Stopped | Self::Cut => {
-                tracing::debug!(connection, %peer, listener, "connection ended: {self}");
-            }
-            Self::Length(_)
-            | Self::Malformed { .. }
-            | Self::NotServed { .. }
-            | Self::Refused(_)
-            | Self::Unauthenticated(_) => {
-                tracing::info!(connection, %peer, listener, "connection closed: {self}");
-            }
-            Self::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
-                // Not the peer's end, which is no error of writing: a file was shorter than its range.
-                tracing::error!(connection, %peer, listener, %cause, "connection closed, answer cannot be finished");
-            }
-            Self::Io(cause) => tracing::info!(connection, %peer, listener, %cause, "connection lost"),
-            Self::Encode { cause, .. } => {
-                tracing::error!(connection, %peer, listener, %cause, "connection closed: {self}");
-            }
-            Self::BadAnswer { cause, .. } => {
-                tracing::error!(connection, %peer, listener, %cause, "connection closed: {self}");
-            }
-        }
-    }
-}
-
 /// A request between its frame and its answer.
 struct Slot<R> {
     state: State<R>,
     key: ApiKey,
     version: i16,
     correlation_id: i32,
-    frame_bytes: usize,
+    /// Of the request in memory.
+    bytes: usize,
+    /// The room of a request with many entries.
+    entries: Option<Permit>,
+    /// Known once the answer has had to wait for those before it.
+    response_bytes: Option<usize>,
     received: Instant,
     span: Span,
 }
@@ -182,6 +116,12 @@ pub(crate) struct Connection<B: Backend> {
     client: Client,
     /// No request is begun while the client is over its quota.
     muted: Option<Mute>,
+    /// By [`Traffic`](crate::Traffic): whether it has had such a request.
+    has_used: [bool; 3],
+    /// Since when its fetches get no records because of a quota.
+    withheld_since: Option<Instant>,
+    parked: Option<(Incoming, Wait)>,
+    seat: Seat,
     /// The thread's time that no quota was charged with yet.
     busy: Duration,
     stream: Socket,
@@ -212,6 +152,7 @@ impl<B: Backend> Connection<B> {
         shared: Arc<Shared<B>>,
         stream: Socket,
         gate: Gate,
+        seat: Seat,
         info: Arc<ConnectionInfo>,
         stop: CancellationToken,
         cut: CancellationToken,
@@ -228,12 +169,16 @@ impl<B: Backend> Connection<B> {
             software: None,
             client: Client { user: ANONYMOUS.into(), id: "".into() },
             muted: None,
+            has_used: [false; 3],
+            withheld_since: None,
+            parked: None,
+            seat,
             busy: Duration::ZERO,
             stream,
             inbound: Inbound::new(frame_bytes_max),
             slots: VecDeque::new(),
             outbound: Outbound::new(),
-            share: Share::new(shared.pool.clone()),
+            share: Share::new(shared.pool.clone(), &Principal::Unauthenticated),
             slot_bytes: 0,
             requests: 0,
             buffer_charge: 0,
@@ -251,7 +196,8 @@ impl<B: Backend> Connection<B> {
 
     /// Does what can be done now; ready when the connection is over.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
-        match self.turn(cx) {
+        let is_long = self.slots.iter().any(|slot| slot.entries.is_some());
+        match off_worker_if(is_long, || self.turn(cx)) {
             Ok(()) => Poll::Pending,
             Err(closed) => Poll::Ready(closed),
         }
@@ -262,24 +208,29 @@ impl<B: Backend> Connection<B> {
             return Err(Closed::Cut);
         }
         self.stopping = self.stopping || self.stop.poll(cx);
-        let mut sent = Sent::default();
+        let (mut sent, end) = (Sent::default(), Instant::now() + TURN_MAX);
         for _ in 0..ROUNDS_MAX {
+            if self.poll_parked(cx)? {
+                break;
+            }
             // What has waited goes first: nothing more is read, nor the end of the stream, before that is done.
             let has_rested = self.poll_mute(cx);
             let has_stepped = self.poll_gate(cx);
-            let mut moved = (has_rested || has_stepped) && self.dispatch()?;
+            self.gate.poll_review(cx).map_err(Closed::Unauthenticated)?;
+            let mut moved = (has_rested || has_stepped) && self.dispatch(end)?;
             moved |= has_stepped;
             moved |= self.read(cx)?;
-            moved |= self.dispatch()?;
+            moved |= self.dispatch(end)?;
             self.poll_slots(cx);
             moved |= self.collect()?;
             moved |= self.send(cx, &mut sent)?;
+            self.hold_responses()?;
             if !moved {
                 self.inbound.rest();
                 self.settle_buffer();
                 return self.rest(cx);
             }
-            if sent.bytes >= SEND_BYTES_MAX {
+            if sent.bytes >= SEND_BYTES_MAX || Instant::now() >= end {
                 break;
             }
         }
@@ -290,7 +241,13 @@ impl<B: Backend> Connection<B> {
 
     /// Reads once, if there is room for another request.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, Closed> {
-        if self.end_of_stream || self.stopping || self.closing.is_some() || !self.has_room() {
+        if self.end_of_stream
+            || self.stopping
+            || self.closing.is_some()
+            || !self.has_room()
+            || self.inbound.has_frame()
+        {
+            self.share.stop_waiting();
             return Ok(false);
         }
         // An idle connection gets no buffer before there is something to read.
@@ -336,10 +293,13 @@ impl<B: Backend> Connection<B> {
     }
 
     /// Hands whole frames to the backend.
-    fn dispatch(&mut self) -> Result<bool, Closed> {
+    fn dispatch(&mut self, end: Instant) -> Result<bool, Closed> {
         let mut moved = false;
-        let mut now = None;
         while !self.stopping && self.closing.is_none() && self.has_room() {
+            let now = Instant::now();
+            if moved && now >= end {
+                break;
+            }
             let frame = match self.inbound.next_frame() {
                 Ok(None) => break,
                 Ok(Some(frame)) => frame,
@@ -349,7 +309,6 @@ impl<B: Backend> Connection<B> {
                 }
             };
             moved = true;
-            let now = *now.get_or_insert_with(Instant::now);
             self.active(now);
             self.share.return_pass();
             self.settle_buffer();
@@ -360,95 +319,9 @@ impl<B: Backend> Connection<B> {
         Ok(moved)
     }
 
-    fn begin(&mut self, frame: Bytes, now: Instant) -> Result<(), Closed> {
-        let frame_bytes = frame.len();
-        self.requests += 1;
-        if self.requests == 1 {
-            // The TLS handshake is done by now.
-            self.gate.certify(|| self.stream.peer_subject()).map_err(Closed::Unauthenticated)?;
-            self.follow_gate();
-        }
-        if self.gate.expects_token() {
-            self.gate.authenticate(&frame);
-            let (state, key, span) = (State::AtGate, ApiKey::SaslAuthenticate, Span::none());
-            self.push(Slot { state, key, version: 0, correlation_id: 0, frame_bytes, received: now, span });
-            return Ok(());
-        }
-        let began = Instant::now();
-        let (header, mut reader) =
-            decode_frame(frame).map_err(|cause| Closed::Malformed { what: "request header", cause })?;
-        let RequestHeader { key, version, correlation_id, client_id } = header;
-        self.gate.admit(key, now).map_err(Closed::Unauthenticated)?;
-        if self.gate.awaits_first_login() && self.requests > STRANGER_REQUESTS {
-            return Err(Closed::Unauthenticated("too many requests came before SASL was done".to_owned()));
-        }
-        if let Some(id) = client_id.as_deref().filter(|id| **id != *self.client.id) {
-            self.client.id = id.into();
-        }
-        let metrics = self.shared.metrics.api(key);
-        metrics.requests.inc();
-        metrics.request_bytes.inc_by(frame_bytes as u64);
-
-        let span = tracing::debug_span!(
-            "kafka",
-            otel.name = key.name(),
-            otel.kind = "server",
-            api = key.name(),
-            version,
-            correlation_id,
-            connection = self.info.id,
-        );
-        let state =
-            if self.shared.serves(key, version) {
-                let request = Request::decode(key, version, &mut reader)
-                    .map_err(|cause| Closed::Malformed { what: key.name(), cause })?;
-                let _entered = span.enter();
-                if let Request::ApiVersions(request) = request {
-                    let node = self.shared.backend.node();
-                    let (response, software) =
-                        api_versions::answer(&request, version, &self.shared.apis, &node);
-                    if let Some(software) = software {
-                        self.software = Some(Arc::new(software));
-                    }
-                    State::Ready(Answer::new(response))
-                } else if let Request::SaslHandshake(request) = request {
-                    self.gate.handshake(&request.mechanism, version);
-                    State::AtGate
-                } else if let Request::SaslAuthenticate(request) = request {
-                    self.gate.authenticate(&request.auth_bytes);
-                    State::AtGate
-                } else {
-                    let context = RequestContext {
-                        connection: self.info.clone(),
-                        software: self.software.clone(),
-                        client: self.client.clone(),
-                        client_id,
-                        key,
-                        version,
-                        correlation_id,
-                        number: self.requests,
-                        received: now,
-                    };
-                    self.shared.backend.call(&context, request).into()
-                }
-            } else if key == ApiKey::ApiVersions {
-                let frame = encode_unsupported_api_versions(correlation_id)
-                    .map_err(|cause| Closed::Encode { key, version, cause })?;
-                State::Frame(frame)
-            } else {
-                match responses::unsupported(key, version) {
-                    Some(response) => State::Ready(Answer::new(response)),
-                    None => return Err(Closed::NotServed { key, version }),
-                }
-            };
-        self.busy += began.elapsed();
-        self.push(Slot { state, key, version, correlation_id, frame_bytes, received: now, span });
-        Ok(())
-    }
-
     fn push(&mut self, slot: Slot<B::Range>) {
-        self.share.take(slot.frame_bytes);
-        self.slot_bytes += slot.frame_bytes;
+        self.share.take(slot.bytes);
+        self.slot_bytes += slot.bytes;
         self.shared.metrics.in_flight.inc();
         self.slots.push_back(slot);
     }
@@ -472,6 +345,11 @@ impl<B: Backend> Connection<B> {
     fn follow_gate(&mut self) {
         if let Some(user) = self.gate.user() {
             self.client.user = user.clone();
+            if *self.share.principal() == Principal::Unauthenticated {
+                let principal = Principal::User(user.clone());
+                self.seat.log_in(&principal);
+                self.share.belong_to(&principal);
+            }
         }
         self.inbound.allow(self.gate.frame_bytes_max().unwrap_or(self.shared.config.frame_bytes_max));
         self.inbound.expect_tokens(self.gate.expects_token());
@@ -530,10 +408,10 @@ impl<B: Backend> Connection<B> {
             moved = true;
             let now = *now.get_or_insert_with(Instant::now);
             self.shared.metrics.in_flight.dec();
-            self.share.give(slot.frame_bytes);
-            self.slot_bytes -= slot.frame_bytes;
-            let Slot { mut state, key, version, correlation_id, received, frame_bytes, .. } = slot;
-            self.throttle(key, frame_bytes, &mut state, now);
+            self.share.give(slot.bytes);
+            self.slot_bytes -= slot.bytes;
+            let Slot { mut state, key, version, correlation_id, received, .. } = slot;
+            self.throttle(key, &mut state, now);
             let metrics = self.shared.metrics.api(key);
             let (frame, ranges) = match state {
                 State::Ready(answer) => {
@@ -574,43 +452,25 @@ impl<B: Backend> Connection<B> {
         Ok(moved)
     }
 
-    /// Whether a rest has just ended.
-    fn poll_mute(&mut self, cx: &mut Context<'_>) -> bool {
-        let owed = || {
-            let kinds = [Traffic::Produced, Traffic::Fetched, Traffic::RequestTime];
-            kinds
-                .map(|traffic| self.shared.backend.charge(&self.client, traffic, 0))
-                .into_iter()
-                .max()
-                .unwrap_or_default()
-        };
-        self.muted.take_if(|mute| mute.poll(cx, owed).is_ready()).is_some()
-    }
-
-    /// Counts a request that is done against its client's quota. One that is over it is told so in the answer, and rests.
-    fn throttle(&mut self, key: ApiKey, frame_bytes: usize, state: &mut State<B::Range>, now: Instant) {
-        // Whose quota counts is not settled before a login, and a rest must not delay its renewal.
-        if self.gate.awaits_first_login() || matches!(key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate) {
-            return;
+    /// Counts the answers that cannot leave yet. They exist already, so only closing the connection sheds them.
+    fn hold_responses(&mut self) -> Result<(), Closed> {
+        /// How much larger an answer is than its encoding, about.
+        const IN_MEMORY: usize = 4;
+        let waiting = self.slots.iter_mut().map(|slot| match &slot.state {
+            // Theirs count with the entries of their requests.
+            State::Ready(answer)
+                if !matches!(slot.key, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch) =>
+            {
+                let measure =
+                    || encode_response(0, slot.version, &answer.response).map_or(0, |frame| frame.wire_len());
+                IN_MEMORY * *slot.response_bytes.get_or_insert_with(measure)
+            }
+            _ => 0,
+        });
+        if self.share.hold_responses(waiting.sum::<usize>() + self.outbound.memory()) {
+            return Ok(());
         }
-        let charge = |traffic, amount| self.shared.backend.charge(&self.client, traffic, amount);
-        let for_bytes = match (key, &*state) {
-            (ApiKey::Produce, _) => charge(Traffic::Produced, frame_bytes as u64),
-            (_, State::Ready(answer)) if !answer.ranges.is_empty() => {
-                charge(Traffic::Fetched, answer.ranges.iter().map(FileRange::len).sum())
-            }
-            _ => Duration::ZERO,
-        };
-        let nanos = u64::try_from(std::mem::take(&mut self.busy).as_nanos()).unwrap_or(u64::MAX);
-        let pause = for_bytes.max(charge(Traffic::RequestTime, nanos));
-        if !pause.is_zero() {
-            if self.muted.as_ref().is_none_or(|mute| mute.end() < now + pause) {
-                self.muted = Some(Mute::new(now, pause));
-            }
-            if let State::Ready(answer) = state {
-                responses::throttled(&mut answer.response, pause);
-            }
-        }
+        Err(Closed::Refused(format!("user {:?} leaves too many responses unread", self.client.user)))
     }
 
     fn send(&mut self, cx: &mut Context<'_>, sent: &mut Sent) -> Result<bool, Closed> {
@@ -658,6 +518,7 @@ impl<B: Backend> Connection<B> {
         if sent_all
             && self.end_of_stream
             && self.muted.is_none()
+            && self.parked.is_none()
             && !self
                 .slots
                 .iter()
@@ -672,7 +533,11 @@ impl<B: Backend> Connection<B> {
             }
             let now = Instant::now();
             // Waiting for us is not idling: for an answer, or for a turn to be read.
-            if (!self.slots.is_empty() && sent_all) || self.share.is_waiting() || self.muted.is_some() {
+            if (!self.slots.is_empty() && sent_all)
+                || self.share.is_waiting()
+                || self.muted.is_some()
+                || self.parked.is_some()
+            {
                 self.last_active = now;
             }
             let deadline = self.last_active + self.shared.config.idle_max;
@@ -696,7 +561,7 @@ impl<B: Backend> Connection<B> {
     fn drop_slots(&mut self) {
         for slot in self.slots.drain(..) {
             self.shared.metrics.in_flight.dec();
-            self.share.give(slot.frame_bytes);
+            self.share.give(slot.bytes);
         }
         self.slot_bytes = 0;
     }
@@ -704,6 +569,7 @@ impl<B: Backend> Connection<B> {
     fn has_room(&self) -> bool {
         let config = &self.shared.config;
         self.muted.is_none()
+            && self.parked.is_none()
             && !self.gate.is_pending()
             && self.slots.len() + self.outbound.frames() < config.requests_per_connection_max
             && self.slot_bytes < config.request_bytes_per_connection_max

@@ -32,6 +32,8 @@ use crate::{
 const FRAME_BYTES_MAX: usize = 8 << 10;
 /// Clients turn a lifetime into nanoseconds, which one of centuries overflows.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// How often a connection looks whether its user still has the password that it has logged in with.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(20);
 /// In place of a mechanism's name, in the audit log and the metric.
 const CERTIFICATE: &str = "certificate";
 const UNSUPPORTED: &str = "unsupported";
@@ -47,6 +49,16 @@ pub(crate) struct Gate {
     /// The last handshake was of version 0: tokens travel without Kafka's headers.
     is_raw: bool,
     pending: Option<Pending>,
+    /// The stored keys that the login under way is checked against.
+    claimed: Keys,
+    /// Those of the last login by a password, and its next review.
+    password: Option<(Keys, Pin<Box<Sleep>>)>,
+}
+
+type Keys = Vec<(Mechanism, Option<String>)>;
+
+fn stored(users: &dyn Users, user: &str, mechanism: Mechanism) -> Option<String> {
+    users.credential(user, mechanism).map(|credential| credential.stored())
 }
 
 /// The answer to a step of SASL.
@@ -116,7 +128,32 @@ impl Gate {
         policy.has_plain &= security.tls.is_some();
         let session =
             if policy.requires_sasl { Session::AwaitsFirst } else { Session::Lasting(ANONYMOUS.into()) };
-        Self { users, policy, info, logins, session, step: Step::Handshake, is_raw: false, pending: None }
+        Self {
+            users,
+            policy,
+            info,
+            logins,
+            session,
+            step: Step::Handshake,
+            is_raw: false,
+            pending: None,
+            claimed: Vec::new(),
+            password: None,
+        }
+    }
+
+    /// Errors: the reason to close, once the user is deleted or has another password.
+    pub(crate) fn poll_review(&mut self, cx: &mut Context<'_>) -> Result<(), String> {
+        while let (Some((keys, review)), Some(users)) = (&mut self.password, &self.users)
+            && let Session::Lasting(user) | Session::Expiring { user, .. } = &self.session
+            && review.as_mut().poll(cx).is_ready()
+        {
+            if keys.iter().any(|(mechanism, keys)| stored(&**users, user, *mechanism) != *keys) {
+                return Err(format!("the password of {user:?} was changed or deleted"));
+            }
+            review.as_mut().reset(Instant::now() + REVIEW_INTERVAL);
+        }
+        Ok(())
     }
 
     pub(crate) const fn awaits_first_login(&self) -> bool {
@@ -212,6 +249,7 @@ impl Gate {
             }
             (Step::First(method @ Method::Plain), Some(users)) => match Plain::parse(message) {
                 Ok(plain) => {
+                    self.claimed = Mechanism::ALL.map(|one| (one, stored(&*users, plain.user(), one))).into();
                     let claimed = Some(plain.user().to_owned());
                     self.pending = Some(Pending::Verifying(users.verify_password(plain), method, claimed));
                 }
@@ -290,6 +328,7 @@ impl Gate {
         let Some(credential) = users.credential(&user, mechanism) else {
             return self.deny(Method::Scram(mechanism), Some(&user), Denied::Credentials);
         };
+        self.claimed = vec![(mechanism, Some(credential.stored()))];
         let (challenge, answer) = greeting.challenge(credential, &format!("{:032x}", users.nonce()));
         self.step = Step::Proof(mechanism, user, Box::new(challenge));
         self.pending = Some(Pending::Ready(self.token(answer.into(), None)));
@@ -300,6 +339,8 @@ impl Gate {
             return self.deny(method, Some(&user), "a connection cannot change its user");
         }
         self.record_login(&user, method.name());
+        let keys = std::mem::take(&mut self.claimed);
+        self.password = (!keys.is_empty()).then(|| (keys, Box::pin(tokio::time::sleep(REVIEW_INTERVAL))));
         // To a client, 0 ms means for ever.
         let lifetime = lifetime.into_iter().chain(self.policy.lifetime_max).min();
         let lifetime = lifetime.map(|lifetime| lifetime.clamp(Duration::from_millis(1), LIFETIME_MAX));

@@ -205,12 +205,15 @@ async fn accept<B: Backend>(
 ) {
     let Listening { name, listener, security } = listening;
     let mut failures = 0_u32;
+    let has_logins =
+        security.tls.is_some() || security.users.as_ref().is_some_and(|users| users.policy().requires_sasl);
     loop {
+        let cut = cut.child_token();
         let accepted = async {
             let (stream, peer) = listener.accept().await?;
             // Over the bound it waits here, and those behind it in the kernel's queue. Not before `accept`: a quiet
             // listener would hold a place that another one needs.
-            let permit = shared.limits.admit(peer.ip()).await;
+            let permit = shared.limits.admit(peer.ip(), has_logins, cut.clone()).await;
             io::Result::Ok((stream, peer, permit))
         };
         let result = tokio::select! {
@@ -221,7 +224,7 @@ async fn accept<B: Backend>(
             Ok((stream, peer, permit)) => {
                 failures = 0;
                 shared.metrics.accepted.inc();
-                let Some(permit) = permit else {
+                let Some((permit, seat)) = permit else {
                     shared.metrics.refused.inc();
                     tracing::info!(%peer, listener = &*name, "connection refused: max.connections.per.ip is reached");
                     continue;
@@ -246,7 +249,7 @@ async fn accept<B: Backend>(
                 let socket = Socket::accepted(stream, security.tls.as_ref());
                 let gate = Gate::new(&security, info.clone(), shared.metrics.logins.clone());
                 let connection =
-                    Connection::new(shared.clone(), socket, gate, info.clone(), stop.clone(), cut.clone());
+                    Connection::new(shared.clone(), socket, gate, seat, info.clone(), stop.clone(), cut);
                 connections.spawn(serve_one(shared.clone(), connection, info, permit, delay));
             }
             Err(error) if is_connection_error(&error) => {}

@@ -145,6 +145,11 @@ impl Inbound {
         charge(self.buffer.capacity())
     }
 
+    /// Whether a whole frame waits to be taken.
+    pub(crate) fn has_frame(&self) -> bool {
+        self.total().is_ok_and(|total| total.is_some_and(|total| total <= self.buffer.len()))
+    }
+
     /// Whether part of a frame has arrived.
     pub(crate) fn is_partial(&self) -> bool {
         !self.buffer.is_empty()

@@ -1,44 +1,38 @@
-//! The bound on the bytes of all requests in flight.
+//! The memory of all connections' requests and responses, by principal.
 
 use std::{
-    future::Future as _,
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
-    task::Context,
+    sync::Arc,
+    task::{Context, Poll},
 };
 
-use tokio::sync::{Notify, futures::OwnedNotified};
+use semel_service::budget::{Acquire, Budget, Permit, Principal, REQUEST_ENTRIES_MAX, buffer_bytes};
 
-/// Bytes of request frames in memory, of all connections.
-///
-/// A frame that has arrived is always counted, so the bound can be passed by what one read brings; what it holds
-/// back is reading more. When half-received frames fill it, one connection at a time may pass it, or none would ever
-/// be finished.
+/// The responses that a connection may have, whatever its principal's others have.
+const FREE_RESPONSE_BYTES: usize = 64 << 10;
+
+/// A frame that has arrived is always counted, so a share can be passed by what one read brings; what it holds back is reading more.
+/// When half-received frames fill it, one connection at a time may pass it, or none would ever be finished.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    limit: usize,
-    used: AtomicUsize,
-    pass: AtomicBool,
-    waiting: AtomicUsize,
-    freed: Arc<Notify>,
+    requests: Budget,
+    passes: Budget,
+    entries: Budget,
+    responses: Budget,
 }
 
 impl Pool {
     pub(crate) fn new(limit: usize) -> Self {
         Self {
-            limit,
-            used: AtomicUsize::new(0),
-            pass: AtomicBool::new(false),
-            waiting: AtomicUsize::new(0),
-            freed: Arc::new(Notify::new()),
+            requests: Budget::new("kafka_request_bytes", limit),
+            passes: Budget::new("kafka_overdrafts", 1),
+            entries: Budget::new("kafka_request_entries", 2 * REQUEST_ENTRIES_MAX),
+            responses: Budget::new("kafka_response_bytes", buffer_bytes()),
         }
     }
 
     pub(crate) fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+        self.requests.used()
     }
 }
 
@@ -46,60 +40,64 @@ impl Pool {
 #[derive(Debug)]
 pub(crate) struct Share {
     pool: Arc<Pool>,
-    held: usize,
-    has_pass: bool,
-    wait: Option<Pin<Box<OwnedNotified>>>,
+    requests: Permit,
+    responses: Permit,
+    pass: Option<Permit>,
+    /// For bytes, and for the pass.
+    wait: Option<(Acquire, Option<Acquire>)>,
 }
 
 impl Share {
-    pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        Self { pool, held: 0, has_pass: false, wait: None }
+    pub(crate) fn new(pool: Arc<Pool>, principal: &Principal) -> Self {
+        let [requests, responses] =
+            [&pool.requests, &pool.responses].map(|budget| budget.of(principal.clone()).charge(0));
+        Self { pool, requests, responses, pass: None, wait: None }
+    }
+
+    pub(crate) fn principal(&self) -> &Principal {
+        self.requests.share().principal()
+    }
+
+    pub(crate) fn belong_to(&mut self, principal: &Principal) {
+        let before = std::mem::replace(self, Self::new(self.pool.clone(), principal));
+        self.take(before.requests.amount());
     }
 
     /// Counts what is in memory already.
     pub(crate) fn take(&mut self, bytes: usize) {
-        self.held += bytes;
-        self.pool.used.fetch_add(bytes, Ordering::SeqCst);
+        self.requests.resize(self.requests.amount() + bytes);
     }
 
     pub(crate) fn give(&mut self, bytes: usize) {
-        let bytes = bytes.min(self.held);
-        self.held -= bytes;
-        self.pool.used.fetch_sub(bytes, Ordering::SeqCst);
-        self.pool.tell();
+        self.requests.resize(self.requests.amount().saturating_sub(bytes));
     }
 
-    /// Asks for `bytes` (0: whether reading is allowed at all) before memory is made. `None`: not now; the task of
-    /// `cx` is woken to ask again.
+    /// Asks for `bytes` (0: whether reading is allowed at all) before memory is made. False: not now; the task of `cx` is woken to ask
+    /// again.
     ///
     /// `partial` says that part of a frame is held, and so that the connection may use the pass.
     pub(crate) fn ask(&mut self, bytes: usize, partial: bool, cx: &mut Context<'_>) -> bool {
-        loop {
-            if self.has_pass || self.try_take(bytes) {
-                if self.has_pass {
-                    self.take(bytes);
-                }
-                self.stop_waiting();
-                return true;
-            }
-            if partial && !self.pool.pass.swap(true, Ordering::SeqCst) {
-                self.has_pass = true;
-                continue;
-            }
-            let registered = self.wait.is_some();
-            let wait = self.wait.get_or_insert_with(|| {
-                self.pool.waiting.fetch_add(1, Ordering::SeqCst);
-                Box::pin(self.pool.freed.clone().notified_owned())
-            });
-            if wait.as_mut().poll(cx).is_ready() {
-                self.stop_waiting();
-                continue;
-            }
-            if registered {
-                return false;
-            }
-            // What was freed before this registration woke nobody: ask once more.
+        if self.pass.is_some() {
+            self.take(bytes);
+            return true;
         }
+        if self.wait.is_none() && self.requests.try_grow(bytes) {
+            return true;
+        }
+        let share = self.requests.share();
+        let (room, pass) = self.wait.get_or_insert_with(|| {
+            (share.acquire(bytes), partial.then(|| self.pool.passes.of(share.principal().clone()).acquire(1)))
+        });
+        let granted = Pin::new(room).poll(cx);
+        if granted.is_pending() {
+            let Some(Poll::Ready(pass)) = pass.as_mut().map(|pass| Pin::new(pass).poll(cx)) else {
+                return false;
+            };
+            self.pass = Some(pass);
+        }
+        self.take(bytes);
+        self.stop_waiting();
+        true
     }
 
     /// Whether a request for bytes is waiting.
@@ -107,53 +105,36 @@ impl Share {
         self.wait.is_some()
     }
 
+    /// For a connection that no longer reads, and so must not be given the pass.
+    pub(crate) fn stop_waiting(&mut self) {
+        self.wait = None;
+    }
+
     /// A frame is whole: others may pass now.
     pub(crate) fn return_pass(&mut self) {
-        if std::mem::take(&mut self.has_pass) {
-            self.pool.pass.store(false, Ordering::SeqCst);
-            self.pool.tell();
-        }
+        self.pass = None;
     }
 
-    fn try_take(&mut self, bytes: usize) -> bool {
-        let limit = self.pool.limit;
-        let taken = self.pool.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |used| {
-            (used.saturating_add(bytes) <= limit).then(|| used + bytes)
-        });
-        if taken.is_ok() {
-            self.held += bytes;
-        }
-        taken.is_ok()
+    /// Room to work on a request with many entries.
+    pub(crate) fn entries(&self, entries: usize) -> Acquire {
+        self.pool.entries.of(self.principal().clone()).acquire(entries)
     }
 
-    fn stop_waiting(&mut self) {
-        if self.wait.take().is_some() {
-            self.pool.waiting.fetch_sub(1, Ordering::SeqCst);
+    /// Counts the responses that the client has not read. False if its principal has too many.
+    pub(crate) fn hold_responses(&mut self, bytes: usize) -> bool {
+        let bytes = bytes.saturating_sub(FREE_RESPONSE_BYTES);
+        if bytes > self.responses.amount() {
+            return self.responses.try_grow(bytes - self.responses.amount());
         }
-    }
-}
-
-impl Pool {
-    fn tell(&self) {
-        // Waking takes a lock; most of the time nobody waits.
-        if self.waiting.load(Ordering::SeqCst) > 0 {
-            self.freed.notify_waiters();
-        }
-    }
-}
-
-impl Drop for Share {
-    fn drop(&mut self) {
-        self.stop_waiting();
-        self.return_pass();
-        self.give(self.held);
+        self.responses.resize(bytes);
+        true
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::{
-        sync::atomic::AtomicUsize,
+        sync::atomic::{AtomicUsize, Ordering},
         task::{Wake, Waker},
     };
 
@@ -174,9 +155,9 @@ mod tests {
         let count = Arc::new(Count::default());
         let waker = Waker::from(count.clone());
         let mut cx = Context::from_waker(&waker);
-        let (mut a, mut b) = (Share::new(pool.clone()), Share::new(pool.clone()));
+        let (mut a, mut b) =
+            (Share::new(pool.clone(), &Principal::Node), Share::new(pool.clone(), &Principal::Node));
         assert!(a.ask(80, false, &mut cx));
-        assert!(!b.ask(30, false, &mut cx) && b.is_waiting());
         assert!(b.ask(20, false, &mut cx) && !b.is_waiting());
         assert!(!b.ask(30, false, &mut cx));
         drop(a);
@@ -184,7 +165,7 @@ mod tests {
         assert!(b.ask(30, false, &mut cx));
         assert_eq!(pool.used(), 50);
         drop(b);
-        assert_eq!((pool.used(), pool.waiting.load(Ordering::SeqCst)), (0, 0));
+        assert_eq!(pool.used(), 0);
     }
 
     #[test]
@@ -192,7 +173,8 @@ mod tests {
         let pool = Arc::new(Pool::new(100));
         let waker = Waker::noop();
         let mut cx = Context::from_waker(waker);
-        let (mut a, mut b) = (Share::new(pool.clone()), Share::new(pool.clone()));
+        let (mut a, mut b) =
+            (Share::new(pool.clone(), &Principal::Node), Share::new(pool.clone(), &Principal::Node));
         assert!(a.ask(50, true, &mut cx) && b.ask(50, true, &mut cx));
         assert!(a.ask(40, true, &mut cx), "one may pass the bound");
         assert!(!b.ask(40, true, &mut cx), "but not two");

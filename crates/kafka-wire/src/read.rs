@@ -99,7 +99,7 @@ const BUDGET_PER_BYTE: usize = 16;
 const BUDGET_FLOOR: usize = 64 * 1024;
 
 /// A cursor over one frame.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reader {
     frame: Bytes,
     /// Position of the next byte, ≤ `end`.
@@ -108,6 +108,10 @@ pub struct Reader {
     end: usize,
     /// Bytes of memory that arrays may still take.
     budget: usize,
+    entries: usize,
+    entries_max: usize,
+    /// The longest string that the structs around the next value have had.
+    longest_name: usize,
 }
 
 macro_rules! integers {
@@ -125,7 +129,22 @@ impl Reader {
     pub fn new(frame: Bytes) -> Self {
         let end = frame.len();
         let budget = end.saturating_mul(BUDGET_PER_BYTE).saturating_add(BUDGET_FLOOR);
-        Self { frame, at: 0, end, budget }
+        Self { frame, at: 0, end, budget, entries: 0, entries_max: usize::MAX, longest_name: 0 }
+    }
+
+    /// Has it refuse more [`entries`](Self::entries) than this from here on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_entries_max(self, entries_max: usize) -> Self {
+        Self { entries: 0, entries_max, longest_name: 0, ..self }
+    }
+
+    /// The elements of the arrays that were read. A name is often copied for each entry below it, so each 16 bytes that it has beyond 256
+    /// count them once more.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn entries(&self) -> usize {
+        self.entries
     }
 
     /// Bytes not read yet.
@@ -179,6 +198,7 @@ impl Reader {
             });
         }
         let at = self.at;
+        self.longest_name = self.longest_name.max(length);
         let text = KString::from_utf8(self.slice(length)?).map_err(|_| DecodeError::NotUtf8 { at })?;
         Ok(Some(text))
     }
@@ -229,13 +249,16 @@ impl Reader {
             });
         }
         let memory = length.saturating_mul(size_of::<T>());
-        if memory > self.budget {
+        let longest_name = self.longest_name;
+        self.entries += length * (1 + longest_name.saturating_sub(256) / 16);
+        if memory > self.budget || self.entries > self.entries_max {
             return Err(DecodeError::TooMuchMemory { at: self.at, length });
         }
         self.budget -= memory;
         let mut elements = Vec::with_capacity(length);
         for _ in 0..length {
             elements.push(element(self)?);
+            self.longest_name = longest_name;
         }
         Ok(Some(elements))
     }

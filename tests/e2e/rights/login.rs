@@ -17,7 +17,7 @@ const SALTED_PASSWORD: &[u8] = b"thirty-two bytes for every user.";
 const SALT: &[u8] = b"salt of the tests";
 const ITERATIONS: i32 = 4096;
 
-pub(super) fn upsertion(user: &str) -> m::alter_user_scram_credentials::ScramCredentialUpsertion {
+pub(crate) fn upsertion(user: &str) -> m::alter_user_scram_credentials::ScramCredentialUpsertion {
     m::alter_user_scram_credentials::ScramCredentialUpsertion {
         name: user.into(),
         mechanism: 1,

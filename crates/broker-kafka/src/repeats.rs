@@ -1,0 +1,125 @@
+//! Removes what a request repeats, where the answer to one entry can be far larger than the entry.
+//!
+//! Requests that change something keep theirs: each has its own outcome. Descriptions of groups and transactions are made distinct
+//! where they are sent to the coordinators.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use semel_kafka_wire::{Request, messages::describe_configs::DescribeConfigsResource};
+use semel_model::TopicId;
+
+/// Keeps the last mention of each partition, as Kafka does, and drops the topics that lose all of theirs.
+macro_rules! partitions {
+    ($topics:expr, $seen:expr, |$topic:ident| $key:expr, $partitions:ident $(. $index:ident)?) => {{
+        let (topics, seen): (&mut Vec<_>, &mut BTreeMap<_, BTreeSet<i32>>) = ($topics, $seen);
+        retain_from_end(topics, |$topic| {
+            let seen = seen.entry($key).or_default();
+            retain_from_end(&mut $topic.$partitions, |one| seen.insert((*one)$(.$index)?))
+        })
+    }};
+}
+
+pub(crate) fn remove(request: &mut Request) {
+    match request {
+        Request::Metadata(request) => request.topics.iter_mut().for_each(|topics| {
+            distinct(topics, |one| {
+                (one.topic_id, one.name.clone().filter(|_| one.topic_id == TopicId::ZERO))
+            });
+        }),
+        Request::DescribeTopicPartitions(request) => distinct(&mut request.topics, |one| one.name.clone()),
+        Request::FindCoordinator(request) => distinct(&mut request.coordinator_keys, Clone::clone),
+        Request::DescribeConfigs(request) => merge(&mut request.resources),
+        Request::ListConfigResources(request) => distinct(&mut request.resource_types, |kind| *kind),
+        Request::ListGroups(request) => {
+            distinct(&mut request.states_filter, Clone::clone);
+            distinct(&mut request.types_filter, Clone::clone);
+        }
+        Request::ListTransactions(request) => {
+            distinct(&mut request.state_filters, Clone::clone);
+            distinct(&mut request.producer_id_filters, |id| *id);
+        }
+        Request::Fetch(request) => {
+            partitions!(
+                &mut request.topics,
+                &mut BTreeMap::new(),
+                |one| (one.topic_id, one.topic.clone()),
+                partitions.partition
+            );
+        }
+        Request::DescribeProducers(request) => {
+            partitions!(&mut request.topics, &mut BTreeMap::new(), |one| one.name.clone(), partition_indexes);
+        }
+        Request::DescribeQuorum(request) => {
+            partitions!(
+                &mut request.topics,
+                &mut BTreeMap::new(),
+                |one| one.topic_name.clone(),
+                partitions.partition_index
+            );
+        }
+        Request::DescribeLogDirs(request) => request.topics.iter_mut().for_each(|topics| {
+            partitions!(topics, &mut BTreeMap::new(), |one| one.topic.clone(), partitions);
+        }),
+        Request::ListPartitionReassignments(request) => request.topics.iter_mut().for_each(|topics| {
+            partitions!(topics, &mut BTreeMap::new(), |one| one.name.clone(), partition_indexes);
+        }),
+        Request::OffsetFetch(request) => {
+            if let Some(topics) = &mut request.topics {
+                partitions!(topics, &mut BTreeMap::new(), |one| one.name.clone(), partition_indexes);
+            }
+            let (mut whole, mut seen) = (BTreeSet::new(), BTreeMap::new());
+            retain_from_end(&mut request.groups, |group| match &mut group.topics {
+                None => whole.insert(group.group_id.clone()),
+                Some(topics) => partitions!(
+                    topics,
+                    &mut seen,
+                    |one| (group.group_id.clone(), one.topic_id, one.name.clone()),
+                    partition_indexes
+                ),
+            });
+        }
+        Request::DescribeShareGroupOffsets(request) => {
+            let (mut whole, mut seen) = (BTreeSet::new(), BTreeMap::new());
+            retain_from_end(&mut request.groups, |group| match &mut group.topics {
+                None => whole.insert(group.group_id.clone()),
+                Some(topics) => partitions!(
+                    topics,
+                    &mut seen,
+                    |one| (group.group_id.clone(), one.topic_name.clone()),
+                    partitions
+                ),
+            });
+        }
+        _ => {}
+    }
+}
+
+fn distinct<T, K: Ord>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    let mut seen = BTreeSet::new();
+    entries.retain(|entry| seen.insert(key(entry)));
+}
+
+/// False if it has removed all.
+fn retain_from_end<T>(entries: &mut Vec<T>, keep: impl FnMut(&mut T) -> bool) -> bool {
+    let was_empty = entries.is_empty();
+    entries.reverse();
+    entries.retain_mut(keep);
+    entries.reverse();
+    was_empty || !entries.is_empty()
+}
+
+/// Each resource once, with the keys of all its mentions. No keys means all.
+fn merge(resources: &mut Vec<DescribeConfigsResource>) {
+    let mut places = BTreeMap::new();
+    for one in std::mem::take(resources) {
+        let place = *places.entry((one.resource_type, one.resource_name.clone())).or_insert(resources.len());
+        let Some(first) = resources.get_mut(place) else {
+            resources.push(one);
+            continue;
+        };
+        match (&mut first.configuration_keys, one.configuration_keys) {
+            (Some(keys), Some(more)) if !keys.is_empty() && !more.is_empty() => keys.extend(more),
+            (keys, _) => *keys = None,
+        }
+    }
+}
