@@ -4,6 +4,7 @@
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use axum::{
+    body::{HttpBody as _, to_bytes},
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, header, uri::Authority},
     middleware::Next,
@@ -18,6 +19,7 @@ use subtle::ConstantTimeEq as _;
 use crate::{
     Config,
     error::{Failure, Result},
+    memory,
     state::{Shared, random_token},
 };
 
@@ -85,7 +87,7 @@ pub(crate) async fn check(State(shared): State<Arc<Shared>>, request: Request, n
     response
 }
 
-/// Serves a user within its shares of connections and requests.
+/// Serves a user within its shares of connections, requests and memory.
 async fn serve(shared: &Shared, session: Option<&str>, request: Request, next: Next) -> Response {
     let Some(session) = session.and_then(|id| shared.sessions.get(id, shared.monotonic())) else {
         return next.run(request).await;
@@ -94,7 +96,17 @@ async fn serve(shared: &Shared, session: Option<&str>, request: Request, next: N
         peer.belongs_to(&*session);
     }
     let _permit = shared.requests.of(&*session).acquire(1).await;
-    next.run(request).await
+    let memory = memory::of(&session);
+    memory.acquire(0).await;
+    let (head, body) = next.run(request).await.into_parts();
+    // A stream counts its pieces itself.
+    if body.size_hint().exact().is_none() {
+        return Response::from_parts(head, body);
+    }
+    match to_bytes(body, usize::MAX).await {
+        Ok(bytes) => Response::from_parts(head, memory::charged(&memory, bytes).into()),
+        Err(error) => Failure::unavailable(error.to_string()).into_response(),
+    }
 }
 
 fn admit(shared: &Shared, request: &Request) -> Result<()> {

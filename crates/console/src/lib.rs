@@ -18,6 +18,7 @@ mod config;
 mod error;
 mod extract;
 mod guard;
+mod memory;
 mod page;
 mod records;
 mod routes;

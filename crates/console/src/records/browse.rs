@@ -2,9 +2,13 @@
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
-use axum::Json;
+use axum::{
+    Json,
+    response::{IntoResponse as _, Response},
+};
 use futures::{StreamExt as _, stream};
 use semel_client::{Cluster, v1};
+use semel_service::runtime::off_worker_if;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,6 +21,7 @@ use super::{
 use crate::{
     error::{Failure, Result},
     extract::{Caller, Params},
+    memory::{self, ENCODING_BYTES},
     page::Paging,
 };
 
@@ -92,7 +97,7 @@ pub(crate) async fn page(
     }))
 }
 
-pub(crate) async fn one(Caller(session): Caller, Params(place): Params<Place>) -> Result<Json<LogRecord>> {
+pub(crate) async fn one(Caller(session): Caller, Params(place): Params<Place>) -> Result<Response> {
     let (cluster, Place { topic, partition, offset }) = (&session.cluster, place);
     let logs = Logs::inspect(cluster, &topic, &[partition], 1).await?.available;
     let selector = &Selector {
@@ -107,7 +112,9 @@ pub(crate) async fn one(Caller(session): Caller, Params(place): Params<Place>) -
         .find(|log| (log.log_start_offset..log.high_watermark).contains(&offset))
         .ok_or_else(missing)?;
     let (mut records, _) = Read { cluster, log, selector, limit: 1 }.forward(offset..offset + 1).await?;
-    records.pop().map(Json).ok_or_else(missing)
+    let record = records.pop().ok_or_else(missing)?;
+    let _room = memory::of(&session).acquire(ENCODING_BYTES).await;
+    Ok(off_worker_if(true, || Json(record).into_response()))
 }
 
 impl Read<'_> {

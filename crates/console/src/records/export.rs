@@ -7,6 +7,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use semel_service::runtime::off_worker_if;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -20,6 +21,7 @@ use super::{
 use crate::{
     error::{Failure, Result},
     extract::{Job, Params},
+    memory::ENCODING_BYTES,
 };
 
 const RECORDS_DEFAULT: usize = 10_000;
@@ -69,18 +71,22 @@ pub(crate) async fn start(
             output.buffer.extend(CSV_HEAD.as_bytes());
         }
         while let Some(records) = next {
-            for record in &records {
-                if record.truncated {
-                    return Err(Failure::bad_request(format!(
-                        "the record at offset {} is too large to export",
-                        record.offset
-                    )));
-                }
-                match format {
-                    FileFormat::Jsonl => output.line(&json_line(&topic, record)),
-                    FileFormat::Csv => output.buffer.extend(csv_line(record).as_bytes()),
-                }
+            if let Some(record) = records.iter().find(|record| record.truncated) {
+                return Err(Failure::bad_request(format!(
+                    "the record at offset {} is too large to export",
+                    record.offset
+                )));
             }
+            let room = output.memory.acquire(ENCODING_BYTES).await;
+            off_worker_if(true, || {
+                for record in records {
+                    match format {
+                        FileFormat::Jsonl => output.line(&json_line(&topic, &record)),
+                        FileFormat::Csv => output.buffer.extend(csv_line(&record).as_bytes()),
+                    }
+                }
+            });
+            drop(room);
             output.flush().await;
             next = search.step(limit).await?;
         }

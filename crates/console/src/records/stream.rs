@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
-use semel_service::budget::Permit;
+use semel_service::budget::{Permit, Share};
 use serde::Serialize;
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -18,6 +18,7 @@ use super::record::LogRecord;
 use crate::{
     auth::Session,
     error::{Failure, Result},
+    memory,
 };
 
 /// The sending end of a response.
@@ -25,6 +26,7 @@ use crate::{
 pub(super) struct Output {
     pieces: mpsc::Sender<io::Result<Bytes>>,
     pub(super) buffer: Vec<u8>,
+    pub(super) memory: Share,
 }
 
 /// How a stream tells that it has failed.
@@ -50,7 +52,10 @@ impl Output {
     pub(super) async fn flush(&mut self) {
         if !self.buffer.is_empty() {
             // The task ends when the browser has left.
-            let _ = self.pieces.send(Ok(std::mem::take(&mut self.buffer).into())).await;
+            let _ = self
+                .pieces
+                .send(Ok(memory::charged(&self.memory, std::mem::take(&mut self.buffer).into())))
+                .await;
         }
     }
 }
@@ -67,7 +72,8 @@ pub(super) fn respond<Job: Future<Output = Result<()>> + Send + 'static>(
     let (pieces, receiver) = mpsc::channel(2);
     // Kept for a failure, which must be told also to a browser that does not read.
     let last = pieces.clone().try_reserve_owned().map_err(|error| Failure::unavailable(error.to_string()))?;
-    let job = Box::pin(job(Output { pieces: pieces.clone(), buffer: Vec::new() }));
+    let job =
+        Box::pin(job(Output { pieces: pieces.clone(), buffer: Vec::new(), memory: memory::of(session) }));
     tokio::spawn(async move {
         let result = tokio::select! {
             biased;
