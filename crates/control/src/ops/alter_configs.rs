@@ -1,6 +1,6 @@
 //! Configuration changes of topics, brokers, groups, users, quotas and client metrics, entry by entry or as a whole (KIP-339).
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_metadata::{
     ClusterImage, ConfigResource, Configs, Record,
@@ -92,10 +92,9 @@ impl Control {
     pub(crate) fn alter_configs(&self, ctx: &Ctx, request: &AlterConfigs) -> Result<Outcome<Self>, Error> {
         let mut changes = Changes::on(self, ctx);
         let mut results = Vec::with_capacity(request.resources.len());
+        let twice = super::all_repeated(request.resources.iter().map(|asked| &asked.resource));
         for asked in &request.resources {
-            let is_repeated =
-                request.resources.iter().filter(|other| other.resource == asked.resource).count() > 1;
-            let result = if is_repeated {
+            let result = if twice.contains(&asked.resource) {
                 Err(Error::InvalidRequest("a resource is in the request twice".to_owned()))
             } else {
                 alter(&mut changes, asked)
@@ -310,18 +309,21 @@ fn value(
     Ok(match operation {
         ConfigOperation::Set(value) => Some(value.clone()),
         ConfigOperation::Delete => None,
+        ConfigOperation::Append(list) | ConfigOperation::Subtract(list)
+            if list.len() > CONFIG_VALUE_LENGTH_MAX =>
+        {
+            return Err(Error::InvalidConfig(format!("a value may have {CONFIG_VALUE_LENGTH_MAX} bytes")));
+        }
         ConfigOperation::Append(more) => {
             let mut entries = list()?;
-            for entry in split_list(more) {
-                if !entries.iter().any(|known| known == entry) {
-                    entries.push(entry.to_owned());
-                }
-            }
+            let mut known: BTreeSet<_> = entries.iter().cloned().collect();
+            entries.extend(split_list(more).map(str::to_owned).filter(|entry| known.insert(entry.clone())));
             Some(entries.join(","))
         }
         ConfigOperation::Subtract(less) => {
             let mut entries = list()?;
-            entries.retain(|entry| !split_list(less).any(|gone| gone == entry));
+            let gone: BTreeSet<_> = split_list(less).collect();
+            entries.retain(|entry| !gone.contains(entry.as_str()));
             Some(entries.join(","))
         }
     })

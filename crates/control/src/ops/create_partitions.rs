@@ -56,9 +56,9 @@ impl Control {
         let mut changes = Changes::on(self, ctx);
         let mut budget = self.partition_budget();
         let mut results = Vec::with_capacity(request.topics.len());
+        let twice = super::all_repeated(request.topics.iter().map(|topic| &topic.name));
         for topic in &request.topics {
-            let is_repeated = request.topics.iter().filter(|other| other.name == topic.name).count() > 1;
-            let result = if is_repeated {
+            let result = if twice.contains(&topic.name) {
                 Err(Error::InvalidRequest(format!("topic '{}' is in the request twice", topic.name)))
             } else {
                 widen(&mut changes, &mut random, &mut budget, topic)
