@@ -18,7 +18,7 @@ use crate::host::Host;
 const GRACE: Duration = Duration::from_secs(1);
 /// How often it looks at them meanwhile.
 const POLL: Duration = Duration::from_millis(25);
-/// A shard whose append has not succeeded for this long does not serve.
+/// A shard whose append or turn has not ended for this long does not serve.
 const APPEND_STALLED: Duration = Duration::from_secs(3);
 
 /// What holds one shard up. Its loop and the reader of its log write it, so a probe waits for neither.
@@ -27,6 +27,8 @@ pub(crate) struct ShardStatus(Mutex<Observed>);
 
 #[derive(Debug, Default)]
 struct Observed {
+    /// On the monotonic clock: since when its loop works on one event.
+    busy_since: Option<Duration>,
     /// On the monotonic clock: since when an append is under way, its retries included.
     appending_since: Option<Duration>,
     /// Of that append's last attempt.
@@ -36,6 +38,10 @@ struct Observed {
 }
 
 impl ShardStatus {
+    pub(crate) fn set_busy_since(&self, since: Option<Duration>) {
+        self.0.lock().busy_since = since;
+    }
+
     pub(crate) fn append_sent(&self, now: Duration) {
         self.0.lock().appending_since.get_or_insert(now);
     }
@@ -67,6 +73,10 @@ impl ShardStatus {
         let observed = self.0.lock();
         let append = observed.append_error.as_deref();
         if phase == Phase::Active {
+            let busy = observed.busy_since.map(|since| now.saturating_sub(since));
+            if let Some(busy) = busy.filter(|busy| *busy >= APPEND_STALLED) {
+                return Some(format!("it has worked on one request for {} s", busy.as_secs()));
+            }
             let waited = now.saturating_sub(observed.appending_since?);
             let why = append.unwrap_or("the partition's leader has not acknowledged it");
             return (waited >= APPEND_STALLED)

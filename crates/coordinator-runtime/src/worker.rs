@@ -149,8 +149,10 @@ impl<R: Role> Worker<R> {
                 self.inbox.close();
             }
             let has_failed = matches!(event, Event::Appended(Err(_)));
+            self.log.status.set_busy_since(Some(at.monotonic));
             self.tell(at, event, &mut errands);
             self.act(at, &mut errands);
+            self.log.status.set_busy_since(None);
             if has_failed && errands.append.is_none() {
                 self.log.status.append_ended();
             }
