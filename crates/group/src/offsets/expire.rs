@@ -53,6 +53,7 @@ impl Group {
         for (key, offset) in self.offsets.of_group(group_id) {
             let expiry = match since {
                 Since::Never => None,
+                _ if is_replay_progress(group_id, &key.topic) => None,
                 Since::Commit | Since::Emptied(_) if subscription.has(&key.topic) => None,
                 Since::Commit => Some(expiry(offset, offset.commit_timestamp, retention)),
                 Since::Emptied(at) => Some(expiry(offset, at.max(offset.commit_timestamp), retention)),
@@ -89,6 +90,11 @@ impl Group {
         let next = self.groups.contains_key(group_id).then_some(Timestamp(0));
         self.offsets.apply_checked(group_id, next);
     }
+}
+
+/// What `semel dlq` has replayed stays as long as its topic: without it the next replay would repeat everything.
+fn is_replay_progress(group_id: &str, topic: &str) -> bool {
+    group_id == "semel-dlq" || group_id.strip_suffix(":semel-dlq") == Some(topic)
 }
 
 fn since(group: Option<&GroupState>) -> Since {

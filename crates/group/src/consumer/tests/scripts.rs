@@ -565,3 +565,33 @@ fn offsets_outlive_the_last_member_by_the_retention_under_any_owner() {
         shard.fail_over();
     }
 }
+
+#[test]
+fn the_progress_of_replays_does_not_expire() {
+    use crate::offsets::commit::{Committer, NewOffset, OffsetCommit};
+
+    let (offsets_retention, offsets_retention_check_interval) = (Millis(1000), Millis(500));
+    let mut shard =
+        Shard::new(Config { offsets_retention, offsets_retention_check_interval, ..Config::default() });
+    shard.topics(&[("t", 1)]);
+    for (group, is_kept) in [("semel-dlq", true), ("t:semel-dlq", true), ("u:semel-dlq", false)] {
+        let (partition, offset) = (PartitionIndex(0), semel_model::Offset(1));
+        let commit = OffsetCommit {
+            group_id: group.into(),
+            committer: Committer { member_id: "".into(), instance_id: None, epoch: -1 },
+            knows_epochs: true,
+            forward_only: false,
+            retention: None,
+            offsets: vec![NewOffset {
+                topic: "t".into(),
+                partition,
+                offset,
+                leader_epoch: LeaderEpoch(0),
+                metadata: "".into(),
+            }],
+        };
+        shard.ask(Request::Commit(commit)).unwrap();
+        shard.wait(3000);
+        assert_eq!(shard.driver.latest_state().offsets.has_any(&group.into()), is_kept);
+    }
+}
