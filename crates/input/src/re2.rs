@@ -4,13 +4,16 @@ use std::fmt::Write as _;
 
 use regex::{Regex, RegexBuilder};
 
+const WIDE_MEMBERS: [&str; 7] = [r"\D", r"\S", r"\W", r"\x{", r"\u", r"\U", ":^"];
+const WIDE_CLASSES_MAX: usize = 32;
+
 /// A matcher of the texts that `expression` matches as a whole. Compiled, it takes at most `bytes_max`, and so does its cache.
 ///
 /// Errors: what is wrong with the expression, in one line.
 pub fn whole_re2(expression: &str, bytes_max: usize) -> Result<Regex, String> {
     let compile =
         |pattern: &str| RegexBuilder::new(pattern).size_limit(bytes_max).dfa_size_limit(bytes_max).build();
-    let pattern = re2_as_regex(expression);
+    let pattern = re2_as_regex(expression)?;
     // On its own first: `a)|(b` would be whole between the brackets, and escape the anchors.
     compile(&pattern).and_then(|_| compile(&format!(r"\A(?:{pattern})\z"))).map_err(|error| {
         // The last line says what is wrong, the others draw where.
@@ -22,25 +25,53 @@ pub fn whole_re2(expression: &str, bytes_max: usize) -> Result<Regex, String> {
 ///
 /// The two differ in `\Q…\E`, octal escapes, braces that are no repetition, `\<`, the operators and nested brackets in a class, and in
 /// that `\d`, `\w`, `\s` and `\b` know only ASCII in RE2. What RE2 refuses is passed on, for the compiler to judge.
-fn re2_as_regex(expression: &str) -> String {
-    let mut translation = Translation { rest: expression, out: String::with_capacity(expression.len()) };
+fn re2_as_regex(expression: &str) -> Result<String, String> {
+    let mut translation =
+        Translation { rest: expression, out: String::with_capacity(expression.len()), wide_classes: 0 };
     while let Some(next) = translation.next() {
         match next {
             '\\' if translation.skip("Q") => translation.quoted(),
             '\\' if translation.skip("b") => translation.out.push_str(r"(?-u:\b)"),
             '\\' if translation.skip("B") => translation.out.push_str(r"(?-u:\B)"),
             '\\' => translation.escape(),
-            '[' => translation.class(),
+            '[' => {
+                let before = translation.rest;
+                translation.class();
+                let class = &before[..before.len() - translation.rest.len()];
+                let is_wide = !class.is_ascii() || WIDE_MEMBERS.iter().any(|member| class.contains(member));
+                translation.wide_classes += usize::from(is_wide);
+            }
             '{' if !begins_with_bounds(translation.rest) => translation.literal('{'),
             other => translation.out.push(other),
         }
     }
-    translation.out
+    // The compiler folds the case of a class one character at a time, and before its size limit applies.
+    let has_flag = |after, flag| {
+        let is_flag = |char: &char| char.is_ascii_alphabetic() || *char == '-';
+        translation
+            .out
+            .split::<&str>(after)
+            .skip(1)
+            .any(|flags| flags.chars().take_while(is_flag).any(|one| one == flag))
+    };
+    match translation.wide_classes {
+        // Spaces and comments can hide a class from the translation.
+        _ if has_flag("(?", 'x') && has_flag("?", 'i') => {
+            Err("the flags i and x do not go together".to_owned())
+        }
+        1.. if has_flag("(?", 'i') => {
+            Err("with the flag i, a class may name only ASCII characters".to_owned())
+        }
+        0..=WIDE_CLASSES_MAX => Ok(translation.out),
+        _ => Err(format!("more than {WIDE_CLASSES_MAX} Unicode classes")),
+    }
 }
 
 struct Translation<'a> {
     rest: &'a str,
     out: String,
+    /// Classes that may reach beyond ASCII before they are negated.
+    wide_classes: usize,
 }
 
 impl Translation<'_> {
@@ -75,6 +106,7 @@ impl Translation<'_> {
 
     /// After a backslash.
     fn escape(&mut self) {
+        self.wide_classes += usize::from(self.rest.starts_with(['p', 'P']));
         let digits = self.rest.bytes().take(3).take_while(|digit| (b'0'..=b'7').contains(digit)).count();
         // One digit alone would be a back reference.
         if digits > 1 || self.rest.starts_with('0') {
@@ -110,6 +142,7 @@ impl Translation<'_> {
         self.out.push_str(opening);
         while !self.rest.is_empty() {
             let named = self.rest.strip_prefix("[:").and_then(|rest| rest.find(":]"));
+            let named = named.filter(|length| !self.rest[2..2 + length].contains(['[', ']', '\\']));
             if let Some(length) = named {
                 self.copy(length + "[::]".len());
             } else if self.member() && !self.rest.starts_with("-]") && self.skip("-") {
@@ -144,4 +177,20 @@ fn begins_with_bounds(text: &str) -> bool {
     }
     let rest = digits(text);
     rest.len() < text.len() && rest.strip_prefix(',').map_or(rest, digits).starts_with('}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_takes_long_to_compile_is_refused_first() {
+        for class in
+            [r"\p{Any}", r"[\x00-\x{10ffff}]", r"[\Sa]", "[a-\u{10ffff}]", "[[:^alpha:]a]", r"[[:\p{Any}:]]"]
+        {
+            assert!(re2_as_regex(&format!("(?si:{class})")).is_err(), "{class}");
+            assert!(re2_as_regex(&class.repeat(100)).is_err() && re2_as_regex(class).is_ok(), "{class}");
+        }
+        assert!(whole_re2(r"(?i)[^_][\w.-]+\S", 1 << 20).unwrap().is_match("Orders"));
+    }
 }
