@@ -149,7 +149,8 @@ impl Handler {
         publish(&Call::new(node, self.context), request, self.deadline).await
     }
 
-    fn subscribe(self, messages: Streaming<Bytes>) -> Result<Responses, Status> {
+    fn subscribe(self, request: Request<Streaming<Bytes>>) -> Result<Responses, Status> {
+        let (buffers, messages) = (request.extensions().get().cloned(), request.into_inner());
         let Self { api, context, deadline, admitted } = self;
         let (node, in_flight) = api.gate.enter()?;
         let permit = api.streams.of(principal(&context)).try_acquire(1).ok_or_else(|| {
@@ -166,7 +167,7 @@ impl Handler {
             Connection { requests: requests.boxed(), responses, deadline, stopping: api.gate.closed() };
         // Some clients send their first request only when they have the response's headers, so nothing is read here.
         let session = Box::pin(async move {
-            let last = subscribe(Call::new(node, context), connection).await;
+            let last = subscribe(Call { node, context, buffers }, connection).await;
             drop((in_flight, permit));
             last
         });
@@ -194,6 +195,6 @@ impl StreamingService<Bytes> for Handler {
     type Future = Ready<Result<Response<Responses>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        ready(self.clone().subscribe(request.into_inner()).map(Response::new))
+        ready(self.clone().subscribe(request).map(Response::new))
     }
 }

@@ -11,7 +11,7 @@ use semel_proto::v1::{Error, ErrorCode};
 use semel_service::{
     access::Rights,
     budget::Share,
-    grpc::{Channel, Delegation},
+    grpc::{Channel, Delegation, StreamBuffers},
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Request, Response, Status};
@@ -32,11 +32,13 @@ const METADATA_LAG: Duration = Duration::from_secs(1);
 pub(crate) struct Call {
     pub(crate) node: Arc<Node>,
     pub(crate) context: RequestContext,
+    /// Of a subscription.
+    pub(crate) buffers: Option<StreamBuffers>,
 }
 
 impl Call {
     pub(crate) const fn new(node: Arc<Node>, context: RequestContext) -> Self {
-        Self { node, context }
+        Self { node, context, buffers: None }
     }
 
     /// The broker itself, for clearing up after other brokers.

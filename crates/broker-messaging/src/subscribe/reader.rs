@@ -30,6 +30,8 @@ use crate::{
 
 /// The most that a leader decodes for one response, unless a single record has more.
 const PAGE_BYTES: u32 = 2 << 20;
+/// What is fetched for a user whose streams hold much memory.
+const SMALL_FETCH_BYTES: i32 = 32 << 10;
 /// Bytes of records that one stream holds for its caller.
 const STREAM_READ_AHEAD_BYTES: usize = 8 << 20;
 /// How long a reservation is kept for a fetch that a quota or an outage holds up.
@@ -130,6 +132,12 @@ impl Reader {
             self.has_fetched = true;
             let end = Offset(response.next_offset).max(offset);
             self.is_behind = offset < end && end.get() < response.last_stable_offset;
+            self.source
+                .member
+                .call
+                .buffers
+                .iter()
+                .try_for_each(|buffers| buffers.fit(response.encoded_len()))?;
             let records = response.records.unwrap_or_default().records;
             if records.is_empty() && (end == offset || self.is_behind) {
                 offset = end;
@@ -164,6 +172,11 @@ impl Reader {
             offset: offset.get(),
             isolation: v1::Isolation::ReadCommitted.into(),
             stop_at_end: self.is_behind,
+            max_bytes: if member.call.buffers.as_ref().is_some_and(|buffers| buffers.are_scarce()) {
+                SMALL_FETCH_BYTES
+            } else {
+                0
+            },
             ..Default::default()
         };
         let fetch = |address| fetcher.fetch(address, request.clone(), FETCH_WAIT_MS);

@@ -12,7 +12,7 @@ mod reflection;
 mod server;
 
 #[doc(hidden)]
-pub use admission::{Grants, ResponseShare, admit_messages};
+pub use admission::{Grants, ResponseShare, StreamBuffers, admit_messages};
 pub(crate) use authenticate::Handshake;
 pub use authenticate::{LoginVerifier, Peer};
 pub use calls::{CallError, Calls, Outgoing, answer_calls};

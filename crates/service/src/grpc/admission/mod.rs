@@ -62,6 +62,27 @@ const MESSAGING: &str = "/semel.v1.MessagingService/";
 #[derive(Clone, Debug)]
 pub struct ResponseShare(pub Share);
 
+/// The buffers of a stream's responses, which count until its call is over. Nodes' calls have no such extension.
+#[derive(Clone, Debug)]
+pub struct StreamBuffers {
+    permit: Arc<Mutex<Permit>>,
+    /// How many times its largest response they take.
+    copies: usize,
+}
+
+impl StreamBuffers {
+    /// Takes room for a response. Errors: THROTTLING_QUOTA_EXCEEDED.
+    pub fn fit(&self, bytes: usize) -> Result<(), Error> {
+        grow(&mut self.permit.lock(), bytes * self.copies)
+    }
+
+    /// Whether its user had better make small responses, so that further streams find room.
+    #[must_use]
+    pub fn are_scarce(&self) -> bool {
+        self.permit.lock().share().held() > *memory::BYTES / 16
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct Admit<S> {
     pub(super) inner: S,
@@ -108,14 +129,19 @@ where
             principal: principal.clone(),
             held: held.clone(),
         };
-        // A buffer grows by doubling. Subscribe also keeps that of its call to the leader.
-        let copies = if path.starts_with(MESSAGING) { 4 } else { 2 };
+        // A buffer grows by doubling. Subscribe also keeps that of its call to the leader, and a queued response.
+        let copies = if path.starts_with(MESSAGING) { 6 } else { 2 };
         // Acknowledgements are small, and must not be cut off.
-        let buffer = (method.streams_responses && !path.starts_with(PRODUCE))
-            .then(|| (STREAM_BYTES.of(principal.clone()).charge(0), copies));
+        let buffer = (method.streams_responses && !path.starts_with(PRODUCE)).then(|| StreamBuffers {
+            permit: Arc::new(STREAM_BYTES.of(principal.clone()).charge(0).into()),
+            copies,
+        });
         let share = buffers::RESPONSES.of(principal);
         if is_tenant {
             request.extensions_mut().insert(ResponseShare(share.clone()));
+            if let Some(buffer) = &buffer {
+                request.extensions_mut().insert(buffer.clone());
+            }
         }
         let mut response =
             Box::pin(self.inner.call(request.map(|body| messages::checked(body, Box::new(check)))));
@@ -181,7 +207,7 @@ impl Check for Limits {
         if std::mem::replace(&mut self.has_begun, true) && !self.method.streams_requests {
             return Err(invalid("this method takes one message".to_owned()));
         }
-        self.buffer.iter_mut().try_for_each(|buffer| grow(buffer, length))?;
+        self.buffer.iter_mut().try_for_each(|buffer| grow(buffer, length)).map_err(Error::into_status)?;
         self.counter = self.counter.take().map(|_| Counter::new(self.method, length));
         let acquire = || self.hold(REQUEST_BYTES.of(self.principal.clone()).acquire(length), false);
         Ok((self.takes_bytes && length > SMALL_BYTES).then(acquire))
@@ -204,12 +230,12 @@ impl Check for Limits {
     }
 }
 
-fn grow(buffer: &mut Permit, bytes: usize) -> Result<(), Status> {
+fn grow(buffer: &mut Permit, bytes: usize) -> Result<(), Error> {
     if bytes <= buffer.amount().max(4 * SMALL_BYTES) || buffer.try_grow(bytes - buffer.amount()) {
         return Ok(());
     }
     let why = "the user has too many streams with large messages at this node";
-    Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status())
+    Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, why))
 }
 
 fn invalid(why: String) -> Status {
@@ -221,8 +247,7 @@ struct Responses {
     peer: Peer,
     share: Share,
     request: Vec<Permit>,
-    /// Of a stream, with how many times its largest response it takes.
-    buffer: Option<(Permit, usize)>,
+    buffer: Option<StreamBuffers>,
     _call: Permit,
 }
 
@@ -234,11 +259,11 @@ impl http_body::Body for Responses {
         let Self { body, peer, share, request, buffer, .. } = self.get_mut();
         Pin::new(&mut *body).poll_frame(cx).map_ok(|frame| {
             request.clear();
-            if let (Some(bytes), Some((permit, copies))) = (frame.data_ref(), &mut *buffer)
-                && let Err(refusal) = grow(permit, bytes.len() * *copies)
+            if let (Some(bytes), Some(buffers)) = (frame.data_ref(), &*buffer)
+                && let Err(refusal) = buffers.fit(bytes.len())
             {
                 (*body, *buffer) = (Body::empty(), None);
-                return Frame::trailers(refusal.into_http::<()>().into_parts().0.headers);
+                return Frame::trailers(refusal.into_status().into_http::<()>().into_parts().0.headers);
             }
             frame.map_data(|bytes| peer.buffers().response(bytes, share, !peer.is_node()))
         })
