@@ -468,3 +468,31 @@ fn reported_faults_name_tests_that_exist() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
+    /// Each belongs to one connection or stream, or has callers of one kind only.
+    const SEMAPHORES: [&str; 8] = [
+        "broker-grpc/src/fetch_many.rs",
+        "broker-grpc/src/once.rs",
+        "broker-health/src/probe.rs",
+        "broker-messaging/src/subscribe/reader.rs",
+        "client/src/login/mod.rs",
+        "service/src/grpc/authenticate/logins.rs",
+        "service/src/grpc/authenticate/peer.rs",
+        "service/src/http.rs",
+    ];
+    let grep = |flags, pattern| -> Result<String> {
+        let found = Command::new("grep")
+            .args([flags, "--include=*.rs", pattern])
+            .current_dir(tools::root().join("crates"))
+            .output()?;
+        Ok(String::from_utf8(found.stdout)?)
+    };
+    assert_eq!(grep("-rlE", "Semaphore::(const_)?new")?.lines().collect::<BTreeSet<_>>(), SEMAPHORES.into());
+    let manual = std::fs::read_to_string(tools::root().join("docs/tenants.md"))?;
+    for name in grep("-rhoE", r#"Budget::new\("[a-z]+_[a-z_]+""#)?.split('"').skip(1).step_by(2) {
+        ensure!(manual.contains(&format!("`{name}`")), "docs/tenants.md lacks the budget {name}");
+    }
+    Ok(())
+}
