@@ -33,6 +33,8 @@ pub mod principal;
 mod probe;
 pub mod process;
 pub mod settings;
+#[doc(hidden)]
+pub mod stored;
 mod worker;
 
 pub use config::{Config, File, Surroundings};

@@ -2,10 +2,11 @@
 
 use std::future::Future;
 
-use semel_coordinator_runtime::{CallError, Unavailable};
+use semel_coordinator_runtime::{CallError, Unavailable, stored::StoredRows};
 use semel_group::{
     Error, GroupRole, Reply, Request, consumer,
     offsets::{
+        PartitionKey,
         joining::{Joining, Next},
         transaction::TxnOffsetCommit,
     },
@@ -75,11 +76,18 @@ pub(crate) struct Front<S> {
     metrics: Metrics,
     owners: ProducerOwners,
     pub(crate) members: MemberBudget,
+    pub(crate) stored: StoredRows<PartitionKey>,
 }
 
 impl<S: Shards> Front<S> {
     pub(crate) fn new(shards: S, metrics: Metrics) -> Self {
-        Self { shards, metrics, owners: ProducerOwners::new(), members: MemberBudget::new(MEMBER_BYTES_MAX) }
+        Self {
+            shards,
+            metrics,
+            owners: ProducerOwners::new(),
+            members: MemberBudget::new(MEMBER_BYTES_MAX),
+            stored: StoredRows::new("group_stored_bytes"),
+        }
     }
 
     pub(crate) fn shards(&self) -> &S {
@@ -89,6 +97,13 @@ impl<S: Shards> Front<S> {
     /// Asks a shard, as long as it takes.
     pub(crate) async fn ask(&self, shard: PartitionIndex, request: Request) -> Result<Reply, Failure> {
         let member = request.member_footprint();
+        if !self
+            .stored
+            .admit(shard, request.stored_offsets().chain(member.as_ref().map(|member| member.stored_group())))
+        {
+            let why = "the user has too many groups and offsets at this coordinator: delete some";
+            return Err(Error::InvalidRequest(why.to_owned()).into());
+        }
         let charge = member.as_ref().map(|member| self.members.admit(shard, member)).transpose()?;
         let answer = GroupRole::outcome(self.shards.call(shard, request).await);
         if let Some((member, charge)) = member.filter(|member| member.name.is_none()).zip(charge) {

@@ -80,8 +80,10 @@ impl Coordinator for GroupCoordinator {
         let conflicts = semel_coordinator_runtime::settings::report_conflicts(derived, host.follow());
         tokio::spawn(critical::task("setting conflicts", conflicts));
         let front = Arc::new(Front::new(Hosted::new(host.clone()), metrics.clone()));
-        let counting =
-            tokio::spawn(critical::task("coordinator metrics", count(host.clone(), front.clone(), metrics)));
+        let counting = tokio::spawn(critical::task(
+            "coordinator metrics",
+            keep_up(host.clone(), front.clone(), metrics),
+        ));
         Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
@@ -116,6 +118,13 @@ impl Coordinator for GroupCoordinator {
             self.stopped.cancel();
         }
     }
+}
+
+async fn keep_up(host: Host<GroupRole>, front: Arc<Front<Hosted>>, metrics: Metrics) {
+    tokio::join!(
+        count(host.clone(), front.clone(), metrics),
+        front.stored.sweep(&host, semel_group::Group::stores)
+    );
 }
 
 async fn count(host: Host<GroupRole>, front: Arc<Front<Hosted>>, metrics: Metrics) {

@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use semel_kafka_wire::encode_body;
+use semel_model::PartitionIndex;
 
-use crate::{Error, Group, GroupId, GroupState, Request, consumer, share, streams};
+use crate::{Error, Group, GroupId, GroupState, Request, consumer, offsets::PartitionKey, share, streams};
 
 /// The longest string that the log's records can hold. gRPC has no such limit.
 pub(crate) const STRING_BYTES_MAX: usize = i16::MAX as usize;
@@ -26,6 +27,21 @@ pub struct MemberFootprint {
     pub name: Option<Arc<str>>,
     /// An estimate.
     pub bytes: usize,
+}
+
+impl MemberFootprint {
+    /// Its group, which outlasts it, as an offset without a topic.
+    #[must_use]
+    pub fn stored_group(&self) -> (PartitionKey, usize) {
+        (
+            PartitionKey {
+                group_id: self.group_id.clone(),
+                topic: Arc::default(),
+                partition: PartitionIndex(0),
+            },
+            self.group_id.len(),
+        )
+    }
 }
 
 impl Request {
@@ -84,6 +100,26 @@ impl Request {
         Some(MemberFootprint { group_id: group_id.clone(), name: name.cloned(), bytes: MEMBER_BYTES + bytes })
     }
 
+    /// The offsets that it stores, each with the bytes of its texts.
+    #[doc(hidden)]
+    pub fn stored_offsets(&self) -> impl Iterator<Item = (PartitionKey, usize)> {
+        let commit = match self {
+            Self::Commit(commit) => Some((&commit.group_id, &commit.offsets)),
+            Self::TxnCommit(commit) => Some((&commit.group_id, &commit.offsets)),
+            _ => None,
+        };
+        commit.into_iter().flat_map(|(group_id, offsets)| {
+            offsets.iter().map(|new| {
+                let key = PartitionKey {
+                    group_id: group_id.clone(),
+                    topic: new.topic.clone(),
+                    partition: new.partition,
+                };
+                (key, group_id.len() + new.topic.len() + new.metadata.len())
+            })
+        })
+    }
+
     fn each_stored_string(&self, mut visit: impl FnMut(&Arc<str>)) {
         match self {
             Self::Commit(commit) => visit(&commit.group_id.0),
@@ -127,6 +163,16 @@ impl Request {
 }
 
 impl Group {
+    /// Whether it has one of [`Request::stored_offsets`], or a [`MemberFootprint::stored_group`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stores(&self, key: &PartitionKey) -> bool {
+        if key.topic.is_empty() {
+            return self.groups.contains_key(&key.group_id);
+        }
+        self.offsets.get(key).is_some() || self.offsets.is_undecided(key)
+    }
+
     /// A group's member ids, pending ones too, and the instance ids by which classic members join.
     #[doc(hidden)]
     #[must_use]

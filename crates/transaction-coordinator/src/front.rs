@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use semel_coordinator_runtime::{CallError, Unavailable};
+use semel_coordinator_runtime::{CallError, Unavailable, stored::StoredRows};
 use semel_metadata::{ClusterImage, CoordinatorKind, Topic};
 use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::v1::ClientIdentity;
@@ -57,6 +57,7 @@ pub(crate) struct Front<S> {
     pub(crate) fencings: Fencings,
     /// Threads that match the patterns of ListTransactions.
     pub(crate) patterns: Budget,
+    pub(crate) ids: StoredRows<String>,
 }
 
 impl<S: Shards> Front<S> {
@@ -66,6 +67,7 @@ impl<S: Shards> Front<S> {
             patience: PATIENCE,
             fencings: Fencings::new(),
             patterns: Budget::new("transaction_patterns", PATTERN_THREADS),
+            ids: StoredRows::new("transactional_id_bytes"),
         }
     }
 
@@ -86,6 +88,12 @@ impl<S: Shards> Front<S> {
         init: InitProducer,
         client: ClientIdentity,
     ) -> Result<Reply, Failure> {
+        let id = init.id.as_str();
+        if !self.ids.admit(shard, [(id.to_owned(), id.len())]) {
+            return Err(
+                Error::InvalidRequest("the user has too many transactional ids at this coordinator").into()
+            );
+        }
         // One that goes on after an error fences nobody.
         let new = init.current.is_none().then(|| init.id.clone());
         let reply = self.ask(shard, Request::InitProducer(init)).await?;

@@ -75,7 +75,10 @@ impl Coordinator for TransactionCoordinator {
         let authorizer = Authorizer::new(&surroundings.registry, AccessControl::of_file(&config.settings));
         let host = Host::start(role, MarkerWriter::new(metrics.clone()), config, surroundings)?;
         let front = Arc::new(Front::new(role::Hosted::new(host.clone())));
-        let counting = tokio::spawn(critical::task("coordinator metrics", count(host.clone(), metrics)));
+        let counting = tokio::spawn(critical::task(
+            "coordinator metrics",
+            keep_up(host.clone(), front.clone(), metrics),
+        ));
         Ok(Self { host, front, authorizer, counting, stopped: CancellationToken::new() })
     }
 
@@ -115,6 +118,10 @@ impl Coordinator for TransactionCoordinator {
             self.stopped.cancel();
         }
     }
+}
+
+async fn keep_up(host: Host<TransactionRole>, front: Arc<Front<role::Hosted>>, metrics: Metrics) {
+    tokio::join!(count(host.clone(), metrics), front.ids.sweep(&host, |shard, id| shard.get(id).is_some()));
 }
 
 async fn count(host: Host<TransactionRole>, metrics: Metrics) {
