@@ -120,7 +120,9 @@ fn semel_keeps_sessions_for_the_user_that_opened_them() -> Result<()> {
     assert_eq!(quiet.share_fetch("own", 0)?, E::None);
     for (epoch, expected) in [(1, E::FetchSessionIdNotFound), (0, E::None), (-1, E::None)] {
         assert_eq!(busy.fetch(id, epoch)?, (expected, 0));
-        assert_eq!(busy.share_fetch("own", epoch)?, E::ShareSessionNotFound);
+        if epoch != 0 {
+            assert_eq!(busy.share_fetch("own", epoch)?, E::ShareSessionNotFound);
+        }
     }
     assert_eq!((quiet.fetch(id, 1)?, quiet.share_fetch("own", 1)?), ((E::None, id), E::None));
     Ok(())

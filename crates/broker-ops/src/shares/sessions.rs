@@ -30,7 +30,8 @@ impl OwnedSessions {
         }
     }
 
-    /// As [`Sessions::enter`]. A member id is a claim: another principal's session is not found, and can't be replaced.
+    /// As [`Sessions::enter`]. A member id is a claim: another principal's session is not found. As in Kafka,
+    /// whoever may read the group can open a new one in its place.
     pub(super) fn enter(
         &mut self,
         principal: &Principal,
@@ -43,11 +44,10 @@ impl OwnedSessions {
             budget.of(principal.clone()).try_acquire(amount).ok_or(SessionError::ShareSessionLimitReached)
         };
         let slot = match self.permits.get(member) {
-            Some(known) if known.slot.share().principal() != principal => {
-                return Err(SessionError::ShareSessionNotFound);
-            }
-            None if epoch == Sessions::OPEN && fetch.is_some() => Some(take(&self.slots, 1)?),
-            _ => None,
+            Some(known) if known.slot.share().principal() == principal => None,
+            _ if epoch == Sessions::OPEN && fetch.is_some() => Some(take(&self.slots, 1)?),
+            Some(_) => return Err(SessionError::ShareSessionNotFound),
+            None => None,
         };
         if let Some((named, _)) = fetch.filter(|(named, _)| epoch != Sessions::CLOSE && !named.is_empty()) {
             // There must be room for all; those that turn out to be new are charged below.
