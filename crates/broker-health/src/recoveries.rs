@@ -55,7 +55,16 @@ fn leaderless(image: &ClusterImage, id: TopicPartition) -> Option<PartitionRecov
         (Some(_), Verdict::NeedsOperator) => NEEDS_OPERATOR,
         _ => WAITING,
     };
+    let is_damaged = |broker| {
+        image
+            .recovery(id)
+            .and_then(|one| one.reports.get(&broker))
+            .is_some_and(|report| report.log.is_damaged)
+    };
     let uncertainty = match assessment.candidate {
+        Some(candidate) if !assessment.may_lose_more && is_damaged(candidate) => {
+            "batches of the most complete replica are damaged"
+        }
         _ if !assessment.may_lose_more => "",
         None => "no replica that is online has reported its log",
         Some(_) => "no replica that had every committed record can say where its log ended",
