@@ -581,27 +581,28 @@ fn files_of_an_earlier_topic_of_the_same_name_are_not_served() -> Result<()> {
 
 fn put_back_an_earlier_topics_files(stop: fn(&mut Cluster, usize) -> Result<()>) -> Result<()> {
     const SEGMENT: &str = "00000000000000000000.log";
-    let mut cluster = Cluster::of(1, 2, &[])?;
+    // The journal may restore only "b", and beside a single other replica, damage before an intact batch is kept.
+    let mut cluster = Cluster::of(1, 3, &[])?;
     let mut earlier = Vec::new();
     for (topic, values, files) in [
         ("d", &["x"][..], &[SEGMENT, "partition.metadata"][..]),
         ("longer", &["x", "y", "z"], &[SEGMENT]),
         ("shorter", &["x"], &[SEGMENT]),
     ] {
-        semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
+        semel(&cluster, &format!("topic create {topic} --assign 0=1,2,3"))?;
         values.iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
         for path in files.iter().map(|file| cluster.path(&format!("b1/{topic}-0/{file}"))) {
             earlier.push((fs::read(&path)?, path));
         }
         semel(&cluster, &format!("topic delete {topic}"))?;
-        semel(&cluster, &format!("topic create {topic} --assign 0=1,2"))?;
+        semel(&cluster, &format!("topic create {topic} --assign 0=1,2,3"))?;
         ["a", "b"].iter().try_for_each(|value| append(&cluster, topic, 0, value))?;
     }
     stop(&mut cluster, 0)?;
     earlier.into_iter().try_for_each(|(bytes, path)| fs::write(path, bytes))?;
     cluster.start_broker(0)?;
     for topic in ["d", "longer", "shorter"] {
-        cluster.await_in_sync(topic, 2)?;
+        cluster.await_in_sync(topic, 3)?;
         cluster.await_same_bytes(topic, 0)?;
         await_values(&cluster, topic, 0, "ab")?;
     }
