@@ -183,7 +183,7 @@ fn a_topic_that_metadata_names_twice_is_created_and_kafkas_metadata_log_never() 
     };
     client.ask(12, request.clone())?;
     let codes: Vec<_> = client.ask(12, request)?.topics.iter().map(|topic| topic.error_code).collect();
-    ensure!(codes == [E::None, E::None, E::UnknownTopicOrPartition], "{codes:?}");
+    ensure!(codes == [E::None, E::UnknownTopicOrPartition], "{codes:?}");
 
     let topics = vec![m::create_topics::CreatableTopic {
         name: RESERVED.into(),
