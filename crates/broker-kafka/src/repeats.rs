@@ -19,6 +19,19 @@ macro_rules! partitions {
     }};
 }
 
+/// The same for each group. One that asks for all its topics is kept once.
+macro_rules! groups {
+    ($groups:expr, |$topic:ident| $key:expr, $partitions:ident) => {{
+        let (mut whole, mut seen) = (BTreeSet::new(), BTreeMap::new());
+        retain_from_end($groups, |group| match &mut group.topics {
+            None => whole.insert(group.group_id.clone()),
+            Some(topics) => {
+                partitions!(topics, &mut seen, |$topic| (group.group_id.clone(), $key), $partitions)
+            }
+        })
+    }};
+}
+
 pub(crate) fn remove(request: &mut Request) {
     match request {
         Request::Metadata(request) => request.topics.iter_mut().for_each(|topics| {
@@ -67,28 +80,10 @@ pub(crate) fn remove(request: &mut Request) {
             if let Some(topics) = &mut request.topics {
                 partitions!(topics, &mut BTreeMap::new(), |one| one.name.clone(), partition_indexes);
             }
-            let (mut whole, mut seen) = (BTreeSet::new(), BTreeMap::new());
-            retain_from_end(&mut request.groups, |group| match &mut group.topics {
-                None => whole.insert(group.group_id.clone()),
-                Some(topics) => partitions!(
-                    topics,
-                    &mut seen,
-                    |one| (group.group_id.clone(), one.topic_id, one.name.clone()),
-                    partition_indexes
-                ),
-            });
+            groups!(&mut request.groups, |one| (one.topic_id, one.name.clone()), partition_indexes);
         }
         Request::DescribeShareGroupOffsets(request) => {
-            let (mut whole, mut seen) = (BTreeSet::new(), BTreeMap::new());
-            retain_from_end(&mut request.groups, |group| match &mut group.topics {
-                None => whole.insert(group.group_id.clone()),
-                Some(topics) => partitions!(
-                    topics,
-                    &mut seen,
-                    |one| (group.group_id.clone(), one.topic_name.clone()),
-                    partitions
-                ),
-            });
+            groups!(&mut request.groups, |one| one.topic_name.clone(), partitions);
         }
         _ => {}
     }
