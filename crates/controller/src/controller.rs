@@ -24,6 +24,7 @@ use tokio::{runtime::Handle, sync::watch, time::Instant};
 
 use crate::{
     MESSAGE_BYTES_MAX,
+    clients::ClientShares,
     config::{Config, ConfigError},
     event_loop::{Event, EventLoop, INBOX, ProtoCodec, View},
     inbox::Inbox,
@@ -96,6 +97,7 @@ pub enum Stopped {
 pub struct Controller {
     clock: Arc<dyn Clock>,
     inbox: Inbox<Event>,
+    clients: ClientShares,
     own_id: ControllerId,
     cluster_id: Arc<OnceLock<String>>,
     view: watch::Receiver<View>,
@@ -176,7 +178,15 @@ impl Controller {
             let joining = join(config.join, config.node_id, own_address, view.clone(), inbox.clone());
             tokio::spawn(critical::task("join", joining));
         }
-        Ok(Self { clock, inbox, own_id: config.node_id, cluster_id, view, stopped })
+        Ok(Self {
+            clock,
+            inbox,
+            clients: ClientShares::new(),
+            own_id: config.node_id,
+            cluster_id,
+            view,
+            stopped,
+        })
     }
 
     /// The services other nodes call, to be added to a gRPC server.
@@ -198,6 +208,7 @@ impl Controller {
     fn rpc(&self) -> ControllerRpc {
         ControllerRpc {
             clock: Arc::clone(&self.clock),
+            clients: self.clients.clone(),
             inbox: self.inbox.clone(),
             own_id: self.own_id,
             cluster_id: Arc::clone(&self.cluster_id),

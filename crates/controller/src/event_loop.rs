@@ -14,6 +14,7 @@ use semel_env::{Clock, Entropy};
 use semel_metadata::{ClusterImage, Configs, Message, NodeVersion, Record};
 use semel_model::{ControllerEpoch, ControllerId, MetadataIndex};
 use semel_proto::metadata::{MalformedMetadata, decode_batch, decode_image, encode_batch, encode_image};
+use semel_service::budget::Permit;
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -49,7 +50,12 @@ pub(crate) struct Refused {
     pub(crate) leader: Option<String>,
 }
 
-pub(crate) type Caller = oneshot::Sender<Result<Answered, Refused>>;
+/// Where a request's answer goes.
+pub(crate) struct Caller {
+    pub(crate) answer: oneshot::Sender<Result<Answered, Refused>>,
+    /// Of a client's request. It is kept here, as the request stays when its call is abandoned.
+    pub(crate) _permit: Option<Permit>,
+}
 
 /// Where a controller stands, the others as it knows them, what it has applied, and whether it may vote.
 pub(crate) type Described = (Status, Vec<Replica>, ClusterImage, StoreState);
@@ -76,7 +82,7 @@ pub(crate) enum Event {
     /// A node wants every change after an index.
     Watch(MetadataIndex, WatchSender),
     /// Somebody wants to know where this controller stands, and the others as it knows them.
-    Describe(oneshot::Sender<Described>),
+    Describe(oneshot::Sender<Described>, Option<Permit>),
     /// A controller is to join, to vote or to go.
     ChangeVoters(VoterChange, Caller),
     /// A controller says where it is reached, which build it runs, and the cluster-wide settings in its file.
@@ -225,7 +231,7 @@ impl EventLoop {
                 }
             }
             Event::Watch(after, sender) => self.watch(after, sender)?,
-            Event::Describe(answer) => {
+            Event::Describe(answer, _permit) => {
                 let (status, replicas) = self.node.quorum();
                 let (is_admitted, is_disk_full) = (self.node.is_admitted(), self.metrics.disk_full.get() > 0);
                 // The asker may have gone.
@@ -344,7 +350,7 @@ impl EventLoop {
                 Refused { error, leader: leader.clone() }
             });
             // The caller may have gone; what it asked for is done all the same.
-            let _ = caller.send(answer);
+            let _ = caller.answer.send(answer);
         }
     }
 

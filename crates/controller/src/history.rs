@@ -26,7 +26,7 @@ impl HistoryService for ControllerRpc {
         &self,
         request: Rpc<pb::CheckHistoryRequest>,
     ) -> Result<Response<pb::CheckHistoryResponse>, Status> {
-        let (request, (_, _, image, _)) = (request.into_inner(), self.describe().await?);
+        let (request, (_, _, image, _)) = (request.into_inner(), self.describe(None).await?);
         let is_unrelated = image.cluster_id().is_some_and(|own| own != request.cluster_id);
         let seen = Seen::from(request);
         let verdict = match lineage(&image, &seen) {

@@ -14,6 +14,7 @@
 //!
 //! Start with [`Controller`], then [`event_loop`].
 
+mod clients;
 mod config;
 mod controller;
 mod convert;

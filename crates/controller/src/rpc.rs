@@ -19,12 +19,15 @@ use semel_proto::{
     v1::{self, ErrorCode},
     version,
 };
+use semel_service::budget::Permit;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request as Rpc, Response, Status, Streaming};
 
 use crate::{
-    LEADER_TRAILER, config,
+    LEADER_TRAILER,
+    clients::ClientShares,
+    config,
     controller::Stopped,
     convert::{self, Beat, malformed},
     event_loop::{Answered, Caller, Described, Event, Refused},
@@ -36,6 +39,7 @@ use crate::{
 #[derive(Clone)]
 pub struct ControllerRpc {
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) clients: ClientShares,
     pub(crate) inbox: Inbox<Event>,
     pub(crate) own_id: ControllerId,
     pub(crate) cluster_id: Arc<OnceLock<String>>,
@@ -56,12 +60,16 @@ pub struct RaftRpc {
 impl ControllerRpc {
     /// Asks the loop and waits until the answer may be given.
     pub(crate) async fn ask(&self, request: Request) -> Result<Answered, Status> {
-        self.ask_with(|caller| Event::Call(request, caller)).await
+        self.ask_with(None, |caller| Event::Call(request, caller)).await
     }
 
-    async fn ask_with(&self, event: impl FnOnce(Caller) -> Event) -> Result<Answered, Status> {
+    async fn ask_with(
+        &self,
+        permit: Option<Permit>,
+        event: impl FnOnce(Caller) -> Event,
+    ) -> Result<Answered, Status> {
         let (caller, answer) = oneshot::channel();
-        self.put(event(caller))?;
+        self.put(event(Caller { answer: caller, _permit: permit }))?;
         // A dropped caller: the loop ended with the request under way.
         let answer = answer.await.map_err(|_| refusal(Error::RequestTimedOut, None))?;
         answer.map_err(|Refused { error, leader }| refusal(error, leader.as_deref()))
@@ -69,10 +77,12 @@ impl ControllerRpc {
 
     async fn call<T>(
         &self,
+        permit: Option<Permit>,
         request: Request,
         convert: impl FnOnce(Reply, ControllerEpoch) -> Result<T, Status>,
     ) -> Result<Response<T>, Status> {
-        let Answered { reply, controller_epoch, .. } = self.ask(request).await?;
+        let Answered { reply, controller_epoch, .. } =
+            self.ask_with(permit, |caller| Event::Call(request, caller)).await?;
         convert(reply, controller_epoch).map(Response::new)
     }
 
@@ -86,9 +96,9 @@ impl ControllerRpc {
         })
     }
 
-    pub(crate) async fn describe(&self) -> Result<Described, Status> {
+    pub(crate) async fn describe(&self, permit: Option<Permit>) -> Result<Described, Status> {
         let (asker, answer) = oneshot::channel();
-        self.put(Event::Describe(asker))?;
+        self.put(Event::Describe(asker, permit))?;
         answer.await.map_err(|_| stopped())
     }
 }
@@ -120,7 +130,9 @@ impl ControllerService for ControllerRpc {
         let version = version::told(request.get_ref().build.as_ref());
         let request = convert::register_broker(request.into_inner()).map_err(malformed)?;
         let answered = self
-            .ask_with(|caller| Event::CallFrom(version, semel_metadata::Configs::new(), request, caller))
+            .ask_with(None, |caller| {
+                Event::CallFrom(version, semel_metadata::Configs::new(), request, caller)
+            })
             .await?;
         convert::registered(answered.reply, answered.controller_epoch).map(Response::new)
     }
@@ -160,55 +172,67 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Rpc<pb::CreateTopicsRequest>,
     ) -> Result<Response<pb::CreateTopicsResponse>, Status> {
-        self.call(convert::create_topics(request.into_inner()), convert::created_topics).await
+        let permit = self.clients.admit(request.metadata()).await;
+        self.call(permit, convert::create_topics(request.into_inner()), convert::created_topics).await
     }
 
     async fn delete_topics(
         &self,
         request: Rpc<pb::DeleteTopicsRequest>,
     ) -> Result<Response<pb::DeleteTopicsResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::delete_topics(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::deleted_topics).await
+        self.call(permit, request, convert::deleted_topics).await
     }
 
     async fn restore_topic(
         &self,
         request: Rpc<pb::RestoreTopicRequest>,
     ) -> Result<Response<pb::RestoreTopicResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::restore_topic(request.get_ref()).map_err(malformed)?;
         let answer = |reply, _| Ok(pb::RestoreTopicResponse { metadata_index: convert::left_trash(&reply)? });
-        self.call(request, answer).await
+        self.call(permit, request, answer).await
     }
 
     async fn purge_topic(
         &self,
         request: Rpc<pb::PurgeTopicRequest>,
     ) -> Result<Response<pb::PurgeTopicResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::purge_topic(request.get_ref()).map_err(malformed)?;
         let answer = |reply, _| Ok(pb::PurgeTopicResponse { metadata_index: convert::left_trash(&reply)? });
-        self.call(request, answer).await
+        self.call(permit, request, answer).await
     }
 
     async fn create_partitions(
         &self,
         request: Rpc<pb::CreatePartitionsRequest>,
     ) -> Result<Response<pb::CreatePartitionsResponse>, Status> {
-        self.call(convert::create_partitions(request.into_inner()), convert::created_partitions).await
+        let permit = self.clients.admit(request.metadata()).await;
+        self.call(permit, convert::create_partitions(request.into_inner()), convert::created_partitions).await
     }
 
     async fn alter_configs(
         &self,
         request: Rpc<pb::AlterConfigsRequest>,
     ) -> Result<Response<pb::AlterConfigsResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::alter_configs(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::altered_configs).await
+        self.call(permit, request, convert::altered_configs).await
     }
 
     async fn alter_acls(
         &self,
         request: Rpc<pb::AlterAclsRequest>,
     ) -> Result<Response<pb::AlterAclsResponse>, Status> {
-        self.call(convert::alter_acls(request.into_inner()).map_err(malformed)?, convert::altered_acls).await
+        let permit = self.clients.admit(request.metadata()).await;
+        self.call(
+            permit,
+            convert::alter_acls(request.into_inner()).map_err(malformed)?,
+            convert::altered_acls,
+        )
+        .await
     }
 
     async fn allocate_producer_ids(
@@ -216,7 +240,7 @@ impl ControllerService for ControllerRpc {
         request: Rpc<pb::AllocateProducerIdsRequest>,
     ) -> Result<Response<pb::AllocateProducerIdsResponse>, Status> {
         let request = convert::allocate_producer_ids(&request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::producer_ids).await
+        self.call(None, request, convert::producer_ids).await
     }
 
     async fn alter_partition(
@@ -224,23 +248,25 @@ impl ControllerService for ControllerRpc {
         request: Rpc<pb::AlterPartitionRequest>,
     ) -> Result<Response<pb::AlterPartitionResponse>, Status> {
         let request = convert::alter_partition(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::altered_partitions).await
+        self.call(None, request, convert::altered_partitions).await
     }
 
     async fn elect_leaders(
         &self,
         request: Rpc<pb::ElectLeadersRequest>,
     ) -> Result<Response<pb::ElectLeadersResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::elect_leaders(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::elected_leaders).await
+        self.call(permit, request, convert::elected_leaders).await
     }
 
     async fn alter_partition_reassignments(
         &self,
         request: Rpc<pb::AlterPartitionReassignmentsRequest>,
     ) -> Result<Response<pb::AlterPartitionReassignmentsResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let request = convert::alter_reassignments(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::altered_reassignments).await
+        self.call(permit, request, convert::altered_reassignments).await
     }
 
     async fn give_up_replicas(
@@ -248,7 +274,7 @@ impl ControllerService for ControllerRpc {
         request: Rpc<pb::GiveUpReplicasRequest>,
     ) -> Result<Response<pb::GiveUpReplicasResponse>, Status> {
         let request = convert::give_up_replicas(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::given_up_replicas).await
+        self.call(None, request, convert::given_up_replicas).await
     }
 
     async fn report_logs(
@@ -256,39 +282,43 @@ impl ControllerService for ControllerRpc {
         request: Rpc<pb::ReportLogsRequest>,
     ) -> Result<Response<pb::ReportLogsResponse>, Status> {
         let request = convert::report_logs(request.into_inner()).map_err(malformed)?;
-        self.call(request, convert::reported_logs).await
+        self.call(None, request, convert::reported_logs).await
     }
 
     async fn unregister_broker(
         &self,
         request: Rpc<pb::UnregisterBrokerRequest>,
     ) -> Result<Response<pb::UnregisterBrokerResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let broker = BrokerId(request.into_inner().broker_id);
         let request = Request::UnregisterBroker(UnregisterBroker { broker });
-        self.call(request, convert::unregistered_broker).await
+        self.call(permit, request, convert::unregistered_broker).await
     }
 
     async fn update_features(
         &self,
         request: Rpc<pb::UpdateFeaturesRequest>,
     ) -> Result<Response<pb::UpdateFeaturesResponse>, Status> {
-        self.call(convert::update_features(request.into_inner()), convert::updated_features).await
+        let permit = self.clients.admit(request.metadata()).await;
+        self.call(permit, convert::update_features(request.into_inner()), convert::updated_features).await
     }
 
     async fn change_voters(
         &self,
         request: Rpc<pb::ChangeVotersRequest>,
     ) -> Result<Response<pb::ChangeVotersResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
         let change: VoterChange = convert::change_voters(request.into_inner())?;
-        self.ask_with(|caller| Event::ChangeVoters(change, caller)).await?;
+        self.ask_with(permit, |caller| Event::ChangeVoters(change, caller)).await?;
         Ok(Response::new(pb::ChangeVotersResponse {}))
     }
 
     async fn describe_quorum(
         &self,
-        _: Rpc<pb::DescribeQuorumRequest>,
+        request: Rpc<pb::DescribeQuorumRequest>,
     ) -> Result<Response<pb::DescribeQuorumResponse>, Status> {
-        let (status, replicas, image, store) = self.describe().await?;
+        let permit = self.clients.admit(request.metadata()).await;
+        let (status, replicas, image, store) = self.describe(permit).await?;
         let (voters, observers) = replicas.iter().partition::<Vec<_>, _>(|replica| replica.is_voter);
         Ok(Response::new(pb::DescribeQuorumResponse {
             leader_id: status.leadership.leader.map_or(0, |id| id.0),
@@ -337,7 +367,7 @@ async fn signs_of_life<Q, A>(
             open = Some(OpenStream::new(&rpc.inbox, member));
         }
         let answer = tokio::select! {
-            answer = rpc.ask_with(|caller| Event::CallFrom(version, file, request, caller)) => answer,
+            answer = rpc.ask_with(None, |caller| Event::CallFrom(version, file, request, caller)) => answer,
             () = sender.closed() => return,
         };
         let answer = answer.and_then(|Answered { reply, controller_epoch, committed }| {

@@ -104,7 +104,8 @@ impl Admin {
             .membership
             .controller
             .ask(Duration::from_secs(5), |mut client| async move {
-                client.describe_quorum(internal::DescribeQuorumRequest {}).await
+                let request = internal::DescribeQuorumRequest {};
+                client.describe_quorum(super::forwarded::request(request, &context.forwarded())).await
             })
             .await?;
         Ok(response)
