@@ -472,10 +472,9 @@ fn reported_faults_name_tests_that_exist() -> Result<()> {
 #[test]
 fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
     /// Each belongs to one connection or stream, or has callers of one kind only.
-    const SEMAPHORES: [&str; 8] = [
+    const SEMAPHORES: [&str; 7] = [
         "broker-grpc/src/fetch_many.rs",
         "broker-grpc/src/once.rs",
-        "broker-health/src/probe.rs",
         "broker-messaging/src/subscribe/reader.rs",
         "client/src/login/mod.rs",
         "service/src/grpc/authenticate/logins.rs",

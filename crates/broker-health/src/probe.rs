@@ -26,7 +26,7 @@ use semel_service::{
     grpc::{Channel, ChannelConfig, OPEN_NODE_HEADER, channel, probe_process},
     node,
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 use tonic::{Response, Status, metadata::MetadataMap};
 
 use crate::{
@@ -46,9 +46,6 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(1500);
 const COMMIT_POLL: Duration = Duration::from_millis(50);
 
-/// Checks at a time, each with a connection to every node; further ones wait.
-const CHECKS_MAX: usize = 8;
-
 /// Checks the health of the cluster, and reports this broker's.
 pub struct HealthCheck {
     membership: Arc<Membership>,
@@ -56,7 +53,6 @@ pub struct HealthCheck {
     clock: Arc<dyn Clock>,
     /// One for each log directory, in their order.
     inspectors: Vec<Arc<Inspector>>,
-    checks: Semaphore,
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
     logins: ListenerLogins,
@@ -290,14 +286,12 @@ impl HealthCheck {
     #[must_use]
     pub fn new(membership: Arc<Membership>, partitions: Arc<Partitions>, clock: Arc<dyn Clock>) -> Self {
         let inspectors = partitions.directories().iter().map(|_| Arc::default()).collect();
-        let (checks, letter_failures) = (Semaphore::new(CHECKS_MAX), LetterFailures::default());
         Self {
             membership,
             partitions,
             clock,
             inspectors,
-            checks,
-            letter_failures,
+            letter_failures: LetterFailures::default(),
             metadata_lag: MetadataLag::default(),
             logins: ListenerLogins::default(),
             connection_limit: Box::new(|| None),
@@ -333,7 +327,6 @@ impl HealthCheck {
 
     /// Asks every node, and names the causes of ill health. `None` if the diagnosis panicked.
     pub async fn check(&self, request: v1::CheckHealthRequest) -> Option<v1::CheckHealthResponse> {
-        let _permit = self.checks.acquire().await;
         // New connections: an old one outlives an expired certificate.
         let facts = Prober::default().gather(self, Scope::Cluster).await;
         // It looks at every partition.
