@@ -175,9 +175,16 @@ fn a_recovery_says_whom_it_waits_for_or_what_an_election_loses() {
         epochs: [EpochEnd { leader_epoch: LeaderEpoch(0), end_offset: Offset(10) }].into(),
     };
     let broker_epoch = facts.image.broker(ME).unwrap().epoch;
-    let reports =
-        [(ME, LogReport { broker_epoch, leader_epoch: LeaderEpoch(0), log, has_timed_out: true })].into();
-    recovering(&mut facts, None, PartitionRecovery { reports, ..Default::default() });
+    let reported = |log| {
+        let report = LogReport { broker_epoch, leader_epoch: LeaderEpoch(0), log, has_timed_out: true };
+        PartitionRecovery { reports: [(ME, report)].into(), ..Default::default() }
+    };
+    let damaged = ReplicaLog { completeness: Completeness::Unverified, is_damaged: true, ..log.clone() };
+    recovering(&mut facts, None, reported(damaged));
+    let needed = cause(&facts, "election_needed").message;
+    assert!(needed.contains("an unknown number of offsets, as batches of the most complete"), "{needed}");
+
+    recovering(&mut facts, None, reported(log));
     let needed = cause(&facts, "election_needed");
     assert!(needed.message.contains("would lose at least 90 committed offsets"), "{needed:?}");
     assert!(needed.remedy.ends_with("semel topic elect-leaders t --unclean"), "{needed:?}");
