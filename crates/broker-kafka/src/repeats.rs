@@ -5,7 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_kafka_wire::{Request, messages::describe_configs::DescribeConfigsResource};
+use semel_kafka_wire::{
+    Request,
+    messages::{describe_configs::DescribeConfigsResource, fetch::FetchTopic},
+};
 use semel_model::TopicId;
 
 /// Keeps the last mention of each partition, as Kafka does, and drops the topics that lose all of theirs.
@@ -43,15 +46,7 @@ pub(crate) fn remove(request: &mut Request) {
         Request::FindCoordinator(request) => distinct(&mut request.coordinator_keys, Clone::clone),
         Request::DescribeConfigs(request) => merge(&mut request.resources),
         Request::ListConfigResources(request) => distinct(&mut request.resource_types, |kind| *kind),
-        Request::ListGroups(request) => {
-            distinct(&mut request.states_filter, Clone::clone);
-            distinct(&mut request.types_filter, Clone::clone);
-        }
-        Request::ListTransactions(request) => {
-            distinct(&mut request.state_filters, Clone::clone);
-            distinct(&mut request.producer_id_filters, |id| *id);
-        }
-        Request::Fetch(request) => {
+        Request::Fetch(request) if may_repeat(&request.topics) => {
             partitions!(
                 &mut request.topics,
                 &mut BTreeMap::new(),
@@ -89,6 +84,19 @@ pub(crate) fn remove(request: &mut Request) {
     }
 }
 
+/// Clears the usual Fetch without allocating: up to 32 different topics, each with different partitions below 1,024.
+fn may_repeat(topics: &[FetchTopic]) -> bool {
+    topics.len() > 32
+        || topics.iter().enumerate().any(|(index, topic)| {
+            let mut seen = [false; 1024];
+            topics[..index].iter().any(|other| other.topic_id == topic.topic_id && other.topic == topic.topic)
+                || topic.partitions.iter().any(|one| {
+                    let seen = usize::try_from(one.partition).ok().and_then(|index| seen.get_mut(index));
+                    seen.is_none_or(|seen| std::mem::replace(seen, true))
+                })
+        })
+}
+
 fn distinct<T, K: Ord>(entries: &mut Vec<T>, key: impl Fn(&T) -> K) {
     let mut seen = BTreeSet::new();
     entries.retain(|entry| seen.insert(key(entry)));
@@ -115,6 +123,29 @@ fn merge(resources: &mut Vec<DescribeConfigsResource>) {
         match (&mut first.configuration_keys, one.configuration_keys) {
             (Some(keys), Some(more)) if !keys.is_empty() && !more.is_empty() => keys.extend(more),
             (keys, _) => *keys = None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_fetch_with_a_repeat_is_cleared() {
+        use semel_kafka_wire::messages::fetch::FetchPartition;
+        let topic = |name: &str, indexes: &[i32]| FetchTopic {
+            topic: name.into(),
+            partitions: indexes
+                .iter()
+                .map(|&partition| FetchPartition { partition, ..Default::default() })
+                .collect(),
+            ..Default::default()
+        };
+        assert!(!may_repeat(&[topic("a", &[2, 0, 1]), topic("b", &[0])]));
+        assert!(may_repeat(&[topic("a", &[0]), topic("b", &[0]), topic("a", &[0])]));
+        for index in [-1, 0, 1024] {
+            assert!(may_repeat(&[topic("a", &[index, 5, index])]));
         }
     }
 }
