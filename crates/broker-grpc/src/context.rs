@@ -31,7 +31,7 @@ pub fn context<T>(request: &Request<T>) -> RequestContext {
 }
 
 /// The same before its message is read.
-pub(crate) fn of_head(request: &mut http::Request<Body>) -> RequestContext {
+pub fn of_head(request: &mut http::Request<Body>) -> RequestContext {
     let metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
     let call = Request::from_parts(metadata, std::mem::take(request.extensions_mut()), ());
     let (context, (metadata, extensions, ())) = (context(&call), call.into_parts());

@@ -27,6 +27,8 @@ mod tickets;
 pub use admission::{ENVELOPE_BYTES, admit};
 pub use api::GrpcApi;
 pub use authentication::AuthenticationApi;
+#[doc(hidden)]
+pub use context::of_head as context_of_head;
 pub use context::{CLIENT_ID, context};
 pub use gate::{Gate, InFlight, stopping};
 pub use tickets::Tickets;

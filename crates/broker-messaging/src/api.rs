@@ -13,7 +13,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use opentelemetry::context::FutureExt as _;
-use semel_broker_grpc::{Gate, context};
+use semel_broker_grpc::{Gate, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_proto::v1::{self, ErrorCode, messaging_service_server::SERVICE_NAME};
 use semel_service::{budget::Budget, critical, grpc::Server, trace_context};
@@ -23,7 +23,6 @@ use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
     codegen::{Service, http},
-    metadata::MetadataMap,
     server::{Grpc, NamedService, StreamingService, UnaryService},
 };
 use tracing::Instrument as _;
@@ -132,14 +131,13 @@ struct Handler {
 type Responses = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
 
 impl Handler {
-    fn new(api: &MessagingApi, request: http::Request<Body>, is_stream: bool) -> (http::Request<Body>, Self) {
-        let (mut head, body) = request.into_parts();
-        let call = Request::from_parts(MetadataMap::from_headers(head.headers), head.extensions, ());
-        let (context, deadline) = (context(&call), deadline::of(call.metadata()));
-        let (metadata, extensions, ()) = call.into_parts();
-        (head.headers, head.extensions) = (metadata.into_headers(), extensions);
-        let (request, admitted) =
-            api.admission.admit(http::Request::from_parts(head, body), &context, is_stream);
+    fn new(
+        api: &MessagingApi,
+        mut request: http::Request<Body>,
+        is_stream: bool,
+    ) -> (http::Request<Body>, Self) {
+        let (context, deadline) = (context_of_head(&mut request), deadline::of(request.headers()));
+        let (request, admitted) = api.admission.admit(request, &context, is_stream);
         (request, Self { api: api.clone(), context, deadline, admitted })
     }
 

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use tonic::metadata::MetadataMap;
+use tonic::codegen::http::HeaderMap;
 
 /// The longest that a call ends before its deadline.
 const MARGIN_MAX: Duration = Duration::from_millis(250);
 
 /// When to end a call: a little before its `grpc-timeout`, so that the caller still learns what was in the way.
-pub(crate) fn of(metadata: &MetadataMap) -> Option<Instant> {
-    let timeout = parse(metadata.get("grpc-timeout")?.to_str().ok()?)?;
+pub(crate) fn of(headers: &HeaderMap) -> Option<Instant> {
+    let timeout = parse(headers.get("grpc-timeout")?.to_str().ok()?)?;
     Instant::now().checked_add(timeout - (timeout / 10).min(MARGIN_MAX))
 }
 
