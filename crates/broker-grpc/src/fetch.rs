@@ -11,8 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use semel_broker_ops::{
-    Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin, QuotaKind, Quotas,
-    RequestContext, ServedBy, TopicRef, Visible, VisibleRecords, storage_failure,
+    CLIENT_THREADS, Failure, Fetch, FetchOptions, FetchPosition, Fetched, Isolation, Operations, Origin,
+    QuotaKind, Quotas, RequestContext, ServedBy, TopicRef, Visible, VisibleRecords, storage_failure,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_metadata::CoordinatorKind;
@@ -152,7 +152,7 @@ impl Reading {
                 continue;
             };
             let Ok(room) = room else { return Ok(()) };
-            let (message, rest) = match decoding.take() {
+            let (piece, rest) = match decoding.take() {
                 Some(decoding) => self.piece(decoding).await?,
                 None => {
                     tokio::select! {
@@ -162,7 +162,7 @@ impl Reading {
                     }
                     let changed = self.fetch.subscribe();
                     match self.read().await? {
-                        Found::Batches(message) => (message, None),
+                        Found::Batches(message) => (Piece::undecoded(message), None),
                         Found::Records(decoding) => self.piece(decoding).await?,
                         Found::End(_) if self.stop_at_end => return Ok(()),
                         Found::End(_) => {
@@ -175,11 +175,11 @@ impl Reading {
                     }
                 }
             };
-            self.offset = Offset(message.next_offset);
+            self.offset = Offset(piece.message.next_offset);
             self.fetch.seek(self.offset);
             decoding = rest;
-            let memory = self.charge(&message);
-            room.send((Ok(message), memory));
+            let memory = self.charge(&piece);
+            room.send((Ok(piece.message), memory));
         }
         Ok(())
     }
@@ -188,18 +188,8 @@ impl Reading {
         Some(self.memory.as_ref()?.0.acquire(self.read_bytes).await)
     }
 
-    fn charge(&self, message: &v1::FetchResponse) -> Option<Permit> {
-        let ResponseShare(share) = self.memory.as_ref()?;
-        let records = message.records.iter().flat_map(|records| &records.records);
-        let bytes = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
-        let header = |header: &v1::Header| size_of_val(header) + header.key.len() + bytes(&header.value);
-        let size = |one: &v1::Record| {
-            size_of_val(one)
-                + bytes(&one.key)
-                + bytes(&one.value)
-                + one.headers.iter().map(header).sum::<usize>()
-        };
-        Some(share.charge(message.batches.len() + records.map(size).sum::<usize>()))
+    fn charge(&self, piece: &Piece) -> Option<Permit> {
+        Some(self.memory.as_ref()?.0.charge(piece.bytes))
     }
 
     /// One message: as soon as there is something to read, or without records once `wait` is over or the end is where
@@ -223,13 +213,13 @@ impl Reading {
             let permit =
                 permit.map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
             let (reserved, changed) = (self.reserve().await, self.fetch.subscribe());
-            let message = match self.read().await? {
-                Found::Batches(message) => Some(message),
+            let piece = match self.read().await? {
+                Found::Batches(message) => Some(Piece::undecoded(message)),
                 Found::Records(decoding) => Some(self.piece(decoding).await?.0),
-                Found::End(message) => is_over.then_some(message),
+                Found::End(message) => is_over.then(|| Piece::undecoded(message)),
             };
-            if let Some(message) = message {
-                return Ok((self.charge(&message), message, permit));
+            if let Some(piece) = piece {
+                return Ok((self.charge(&piece), piece.message, permit));
             }
             drop((reserved, permit));
             tokio::select! {
@@ -255,7 +245,7 @@ impl Reading {
         // Before the read, so that the client's other fetches do not pass meanwhile.
         self.quotas.charge(&self.context, QuotaKind::Fetch, slice.len.into());
         let bytes = if slice.len > READ_IN_PLACE {
-            tokio::task::spawn_blocking(move || slice.read()).await.unwrap_or_else(|panic| Err(panic.into()))
+            CLIENT_THREADS.offload((&self.context).into(), move || slice.read()).await?
         } else {
             slice.read()
         };
@@ -281,22 +271,17 @@ impl Reading {
     }
 
     /// The next message of what is being decoded, and the rest of it if there is one.
-    async fn piece(
-        &self,
-        mut decoding: Box<Decoding>,
-    ) -> Result<(v1::FetchResponse, Option<Box<Decoding>>), Failure> {
+    async fn piece(&self, mut decoding: Box<Decoding>) -> Result<(Piece, Option<Box<Decoding>>), Failure> {
         loop {
             // Decompression is bounded in memory, not in time: off the network's threads.
-            let filled = tokio::task::spawn_blocking(move || {
+            let filled = CLIENT_THREADS.offload((&self.context).into(), move || {
                 let piece = decoding.piece();
                 (decoding, piece)
             });
-            let (back, piece) = filled
-                .await
-                .map_err(|error| Failure::new(ErrorCode::UnknownServerError, error.to_string()))?;
+            let (back, piece) = filled.await?;
             decoding = back;
             match piece {
-                Ok(Piece { message, last }) => return Ok((message, (!last).then_some(decoding))),
+                Ok(piece @ Piece { last, .. }) => return Ok((piece, (!last).then_some(decoding))),
                 Err(BatchError::DecompressedTooLarge { .. }) if decoding.large.is_none() => {
                     decoding.large = Some(LARGE_BATCHES.of(&self.context).acquire(1).await);
                     decoding.records.raise(DecodeLimits::default());
@@ -322,7 +307,15 @@ struct Decoding {
 /// A message, and whether it is the last of its batches.
 struct Piece {
     message: v1::FetchResponse,
+    /// In memory.
+    bytes: usize,
     last: bool,
+}
+
+impl Piece {
+    const fn undecoded(message: v1::FetchResponse) -> Self {
+        Self { bytes: message.batches.len(), message, last: true }
+    }
 }
 
 impl Decoding {
@@ -346,7 +339,7 @@ impl Decoding {
                 None => {
                     let message =
                         v1::FetchResponse { records: Some(v1::Records { records }), ..self.template.clone() };
-                    return Ok(Piece { message, last: true });
+                    return Ok(Piece { message, bytes: size, last: true });
                 }
             };
             let bytes = size_in_memory(&visible);
@@ -363,7 +356,7 @@ impl Decoding {
             next_offset,
             ..self.template.clone()
         };
-        Ok(Piece { message, last: false })
+        Ok(Piece { message, bytes: size, last: false })
     }
 }
 
@@ -444,7 +437,7 @@ mod tests {
         let mut decoding = decoding(batch.clone(), count, 0);
         let (mut next, mut pieces) = (0, 0);
         loop {
-            let Piece { message, last } = decoding.piece().unwrap();
+            let Piece { message, last, .. } = decoding.piece().unwrap();
             let records = message.records.unwrap().records;
             assert!(records.len() * size_of::<v1::Record>() <= RECORDS_BYTES);
             for record in records {
@@ -476,7 +469,7 @@ mod tests {
         bad[end - 8..].fill(0xff);
         bytes.extend(bad);
         let mut decoding = decoding(bytes.into(), 4, 0);
-        let Piece { message, last } = decoding.piece().unwrap();
+        let Piece { message, last, .. } = decoding.piece().unwrap();
         assert_eq!((message.next_offset, last), (3, false));
         assert_eq!(message.records.unwrap().records.len(), 3);
         assert!(decoding.piece().is_err());
@@ -484,7 +477,7 @@ mod tests {
 
     #[test]
     fn a_reader_that_sees_nothing_moves_on() {
-        let Piece { message, last } = decoding(tiny_records(5), 5, 5).piece().unwrap();
+        let Piece { message, last, .. } = decoding(tiny_records(5), 5, 5).piece().unwrap();
         assert!(last && message.records.unwrap().records.is_empty());
         assert_eq!(message.next_offset, 5);
     }

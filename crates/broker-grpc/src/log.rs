@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use semel_broker_ops::{Failure, Isolation, Operations, Position, RequestContext, Searches};
+use semel_broker_ops::{CLIENT_THREADS, Failure, Isolation, Operations, Position, RequestContext, Searches};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, Timestamp};
 use semel_proto::v1::{self, log_service_server::LogService};
@@ -56,7 +56,7 @@ impl LogService for LogApi {
         let reading = Reading::new(&self.gate, memory, &context, request)?;
         // One message ahead of HTTP/2's own window, while the next is made.
         let (sender, receiver) = mpsc::channel(1);
-        tokio::spawn(reading.run(sender));
+        tokio::spawn(CLIENT_THREADS.run((&context).into(), reading.run(sender)));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
     }
 
@@ -67,8 +67,9 @@ impl LogService for LogApi {
         request: Request<Streaming<v1::FetchManyRequest>>,
     ) -> Result<Response<Self::FetchManyStream>, Status> {
         let (sender, receiver) = mpsc::channel(1);
-        let fetches = Fetches::new(self.gate.clone(), request.extensions().get().cloned(), context(&request));
-        tokio::spawn(fetches.run(request.into_inner(), sender));
+        let (memory, (context, requests)) = (request.extensions().get().cloned(), split(request));
+        let (principal, fetches) = ((&context).into(), Fetches::new(self.gate.clone(), memory, context));
+        tokio::spawn(CLIENT_THREADS.run(principal, fetches.run(requests, sender)));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
     }
 
@@ -84,12 +85,8 @@ impl LogService for LogApi {
         if let Some(quotas) = &quotas {
             quotas.throttle(&context, semel_broker_ops::QuotaKind::RequestTime).await;
         }
-        let thread = match gate.get() {
-            Ok(ops) if needs_records => Some(ops.records.search_turn(&context).await),
-            _ => None,
-        };
-        let list = move || {
-            let (_thread, mut searches) = (thread, Searches::default());
+        let principal = (&context).into();
+        let list = move |mut searches: Searches| {
             let _timed = quotas.as_ref().map(|quotas| quotas.time(&context));
             let isolation = isolation(request.isolation());
             request
@@ -98,10 +95,13 @@ impl LogService for LogApi {
                 .map(|query| list_offset(&gate, &context, query, isolation, &mut searches))
                 .collect()
         };
-        let answers = if needs_records {
-            tokio::task::spawn_blocking(list).await.map_err(|error| Status::internal(error.to_string()))?
-        } else {
-            list()
+        let answers = match self.gate.get() {
+            Ok(ops) if needs_records => ops
+                .records
+                .search(principal, list)
+                .await
+                .map_err(|error| Status::internal(error.to_string()))?,
+            _ => CLIENT_THREADS.run(principal, async { list(Searches::default()) }).await,
         };
         Ok(Response::new(v1::ListOffsetsResponse { answers }))
     }
@@ -123,7 +123,8 @@ impl LogService for LogApi {
     ) -> Result<Response<v1::DeleteRecordsResponse>, Status> {
         let (context, request) = split(request);
         let (partition, before) = ((&*request.topic, request.partition), Offset(request.before_offset));
-        let (deletion, _) = self.gate.write(|ops| ops.records.delete_records(&context, partition, before))?;
+        let delete = async { self.gate.write(|ops| ops.records.delete_records(&context, partition, before)) };
+        let (deletion, _) = CLIENT_THREADS.run((&context).into(), delete).await?;
         let log_start_offset = deletion.durable(Instant::now() + WITHIN).await?;
         Ok(Response::new(v1::DeleteRecordsResponse { log_start_offset: log_start_offset.get() }))
     }

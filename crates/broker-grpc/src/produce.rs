@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use semel_broker_ops::{
-    Acks, Announced, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol, QuotaKind,
-    RequestContext, TopicRef,
+    Acks, Announced, CLIENT_THREADS, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol,
+    QuotaKind, RequestContext, TopicRef,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -40,12 +40,12 @@ struct Pending {
 }
 
 pub(crate) async fn produce(
-    gate: &Gate<Operations>,
+    gate: &Arc<Gate<Operations>>,
     context: &RequestContext,
     request: v1::ProduceRequest,
     grant: Option<Grant>,
 ) -> Result<v1::ProduceResponse, Failure> {
-    append(gate, context, request, grant)?.done().await
+    append_in_turn(gate, context, request, grant).await?.done().await
 }
 
 pub(crate) fn produce_stream(
@@ -57,14 +57,19 @@ pub(crate) fn produce_stream(
     // Each item is appended when it is read, and waits for its acknowledgement beside the ones before it.
     let state = (gate.clone(), context, requests, grants);
     let appends = futures::stream::unfold(state, |(gate, context, mut requests, grants)| async move {
-        let item = requests.next().await?.map(|v1::ProduceStreamRequest { number, request }| {
-            let grant = grants.as_ref().and_then(|grants| grants.take());
-            let request = request.ok_or_else(|| {
-                Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request")
-            });
-            (number, request.and_then(|request| append(&gate, &context, request, grant)))
-        });
-
+        let item = match requests.next().await? {
+            Ok(v1::ProduceStreamRequest { number, request }) => {
+                let grant = grants.as_ref().and_then(|grants| grants.take());
+                let pending = match request {
+                    Some(request) => append_in_turn(&gate, &context, request, grant).await,
+                    None => {
+                        Err(Failure::new(ErrorCode::InvalidRequest, "a produce stream item has no request"))
+                    }
+                };
+                Ok((number, pending))
+            }
+            Err(status) => Err(status),
+        };
         Some((item, (gate, context, requests, grants)))
     });
     // What was appended is still answered when the broker stops.
@@ -78,6 +83,20 @@ pub(crate) fn produce_stream(
     });
     // Keeps the order of the answers, and stops reading at the bound.
     answers.buffered(STREAM_IN_FLIGHT)
+}
+
+/// Appends in place, unless the user has to wait for a thread.
+async fn append_in_turn(
+    gate: &Arc<Gate<Operations>>,
+    context: &RequestContext,
+    request: v1::ProduceRequest,
+    grant: Option<Grant>,
+) -> Result<Pending, Failure> {
+    if let Some(_permit) = CLIENT_THREADS.try_acquire(|| context.into()) {
+        return append(gate, context, request, grant);
+    }
+    let (gate, context) = (gate.clone(), context.clone());
+    CLIENT_THREADS.offload((&context).into(), move || append(&gate, &context, request, grant)).await?
 }
 
 /// Appends at once; the order of calls is the order in the log.

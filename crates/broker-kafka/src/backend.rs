@@ -1,8 +1,12 @@
 //! The broker as the Kafka listener's backend.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
 
-use semel_broker_ops::{ClientMetrics, Operations, QuotaKind, RequestContext};
+use semel_broker_ops::{CLIENT_THREADS, ClientMetrics, Operations, QuotaKind, RequestContext};
 use semel_env::Clock;
 use semel_kafka_gateway::{
     ApiRange, Backend, Client, ConnectionInfo, FeatureLevel, FeatureRange, NodeInfo, Reply,
@@ -10,6 +14,7 @@ use semel_kafka_gateway::{
 };
 use semel_kafka_wire::{ApiKey, Request};
 use semel_metadata::feature::{FEATURES, KRAFT_LEVEL, KRAFT_VERSION};
+use semel_service::budget::{Acquire, Principal};
 
 use crate::{
     call::Call,
@@ -93,8 +98,12 @@ impl Backend for KafkaBackend {
         self.services.quotas.charge_client(&client.user, &client.id, kind, bytes)
     }
 
-    fn owed(&self, client: &Client, traffic: Traffic) -> Duration {
-        self.charge(client, traffic, 0)
+    fn poll_thread(
+        user: &Arc<str>,
+        queued: &mut Option<Acquire>,
+        cx: &mut Context<'_>,
+    ) -> Poll<impl Sized + use<>> {
+        CLIENT_THREADS.poll_acquire(|| Principal::User(user.clone()), queued, cx)
     }
 
     fn admit(&self, peer: std::net::IpAddr) -> Duration {

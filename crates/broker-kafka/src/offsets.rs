@@ -67,24 +67,26 @@ fn needs_records(request: &ListOffsetsRequest) -> bool {
 
 pub(crate) fn list_offsets(records: &Arc<Records>, call: Call, request: ListOffsetsRequest) -> Reply<Range> {
     if !needs_records(&request) {
-        return Reply::now(list_all(records, &call, &request));
+        return Reply::now(list_all(records, &call, &request, Searches::default()));
     }
     let records = records.clone();
     Reply::later(async move {
-        let turn = records.search_turn(&call.context).await;
-        let search = move || {
-            let _turn = turn;
-            list_all(&records, &call, &request)
-        };
-        match tokio::task::spawn_blocking(search).await {
+        let (principal, searched) = ((&call.context).into(), records.clone());
+        match records.search(principal, move |searches| list_all(&searched, &call, &request, searches)).await
+        {
             Ok(response) => Reply::now(response),
             Err(error) => Reply::Close { reason: format!("the response was abandoned: {error}") },
         }
     })
 }
 
-fn list_all(records: &Records, call: &Call, request: &ListOffsetsRequest) -> ListOffsetsResponse {
-    let (isolation, mut searches) = (isolation(request.isolation_level), Searches::default());
+fn list_all(
+    records: &Records,
+    call: &Call,
+    request: &ListOffsetsRequest,
+    mut searches: Searches,
+) -> ListOffsetsResponse {
+    let isolation = isolation(request.isolation_level);
     let topics = request
         .topics
         .iter()

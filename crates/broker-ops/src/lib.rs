@@ -23,6 +23,7 @@ mod rates;
 mod records;
 mod searches;
 mod shares;
+mod threads;
 mod throttles;
 
 pub use access::Access;
@@ -62,3 +63,5 @@ pub use shares::{
     Shares, Taken,
     fetch::{SHARE_PARTITIONS_MAX, ShareBounds, ShareFetch, ShareRequest, ShareResult},
 };
+#[doc(hidden)]
+pub use threads::{CLIENT_THREADS, ClientThreads, ThreadPermit};

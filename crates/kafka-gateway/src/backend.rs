@@ -7,10 +7,12 @@ use std::{
     os::fd::BorrowedFd,
     pin::Pin,
     sync::Arc,
+    task::{Context, Poll},
     time::Duration,
 };
 
 use semel_kafka_wire::{ApiKey, KString, Request, Response};
+use semel_service::budget::Acquire;
 use tokio::time::Instant;
 
 /// Answers Kafka requests: the broker.
@@ -39,15 +41,20 @@ pub trait Backend: Clone + Send + Sync + 'static {
     }
 
     /// Counts an amount against a client's quota; how long its connection must then rest (KIP-219). Asked when an answer is ready;
-    /// a Produce is counted when it begins.
+    /// a Produce is counted when it begins. An amount of 0 only asks what the client owes.
     fn charge(&self, _client: &Client, _traffic: Traffic, _amount: u64) -> Duration {
         Duration::ZERO
     }
 
-    /// How long a client has to rest for what it has used so far, by any connection.
+    /// A permit that a user's connection holds while it is on a thread, where requests and file ranges may wait for a disk. `queued` keeps
+    /// its place between calls.
     #[doc(hidden)]
-    fn owed(&self, _client: &Client, _traffic: Traffic) -> Duration {
-        Duration::ZERO
+    fn poll_thread(
+        _user: &Arc<str>,
+        _queued: &mut Option<Acquire>,
+        _cx: &mut Context<'_>,
+    ) -> Poll<impl Sized + use<Self>> {
+        Poll::Ready(())
     }
 
     /// Counts a new connection against the rates of connections (KIP-612); how long it waits before it is served. One that would wait for

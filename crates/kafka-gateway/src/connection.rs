@@ -10,7 +10,7 @@ use std::{
     io,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use semel_kafka_wire::{ApiKey, Frame, encode_response};
 use semel_model::ANONYMOUS;
 use semel_service::{
-    budget::{Permit, Principal, Seat},
+    budget::{Acquire, Permit, Principal, Seat},
     runtime::off_worker_if,
     shutdown::Watcher,
 };
@@ -122,6 +122,9 @@ pub(crate) struct Connection<B: Backend> {
     withheld_since: Option<Instant>,
     parked: Option<(Incoming, Wait)>,
     seat: Seat,
+    /// See [`Backend::poll_thread`].
+    thread_wait: Option<Acquire>,
+    has_thread_permit: bool,
     /// The thread's time that no quota was charged with yet.
     busy: Duration,
     stream: Socket,
@@ -173,6 +176,8 @@ impl<B: Backend> Connection<B> {
             withheld_since: None,
             parked: None,
             seat,
+            thread_wait: None,
+            has_thread_permit: false,
             busy: Duration::ZERO,
             stream,
             inbound: Inbound::new(frame_bytes_max),
@@ -196,6 +201,18 @@ impl<B: Backend> Connection<B> {
 
     /// Does what can be done now; ready when the connection is over.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
+        if self.cut.poll(cx) {
+            self.thread_wait = None;
+            return Poll::Ready(Closed::Cut);
+        }
+        // Nothing reaches a disk before the login.
+        self.has_thread_permit = !self.gate.awaits_first_login();
+        let _permit = if self.has_thread_permit {
+            let user = self.gate.user().unwrap_or(&self.client.user);
+            Some(ready!(B::poll_thread(user, &mut self.thread_wait, cx)))
+        } else {
+            None
+        };
         let is_long = self.slots.iter().any(|slot| slot.entries.is_some());
         match off_worker_if(is_long, || self.turn(cx)) {
             Ok(()) => Poll::Pending,
@@ -204,9 +221,6 @@ impl<B: Backend> Connection<B> {
     }
 
     fn turn(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
-        if self.cut.poll(cx) {
-            return Err(Closed::Cut);
-        }
         self.stopping = self.stopping || self.stop.poll(cx);
         let (mut sent, end) = (Sent::default(), Instant::now() + TURN_MAX);
         for _ in 0..ROUNDS_MAX {
@@ -296,6 +310,10 @@ impl<B: Backend> Connection<B> {
     fn dispatch(&mut self, end: Instant) -> Result<bool, Closed> {
         let mut moved = false;
         while !self.stopping && self.closing.is_none() && self.has_room() {
+            // What follows a login is left to the next poll, which is charged to the user.
+            if !self.has_thread_permit && !self.gate.awaits_first_login() {
+                return Ok(true);
+            }
             let now = Instant::now();
             if moved && now >= end {
                 break;

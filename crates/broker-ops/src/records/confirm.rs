@@ -39,7 +39,7 @@ pub(crate) fn confirm(records: &Records, principal: &Principal, mut asked: Vec<A
     if let Principal::User(user) = principal {
         context.principal = user.clone();
     }
-    tokio::spawn(async move {
+    tokio::spawn(crate::CLIENT_THREADS.run(principal.clone(), async move {
         while let Some(one) = asked.first() {
             let transaction = transaction(one);
             let (together, rest) = asked.into_iter().partition(|one| self::transaction(one) == transaction);
@@ -51,7 +51,7 @@ pub(crate) fn confirm(records: &Records, principal: &Principal, mut asked: Vec<A
                 together.into_iter().zip(answers).filter_map(|(one, answer): (Asked, _)| one.answer(answer)),
             );
         }
-    });
+    }));
 }
 
 /// The answers, in the order of `asked`.

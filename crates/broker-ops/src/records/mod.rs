@@ -13,7 +13,7 @@ pub(crate) mod visible;
 use semel_acl::{Operation, Resource};
 use semel_kafka_wire::ErrorCode;
 use semel_service::access::{Denied, Rights};
-use semel_service::budget::{Acquire, Budget};
+use semel_service::budget::{Budget, Principal};
 use std::sync::Arc;
 
 use semel_broker_membership::Membership;
@@ -23,13 +23,15 @@ use semel_model::{PartitionIndex, TopicId, TopicPartition};
 
 use crate::{
     access::Access, context::RequestContext, coordinators::Coordinators, peers::Peers,
-    producer_ids::ProducerIds, quotas::Quotas,
+    producer_ids::ProducerIds, quotas::Quotas, searches::Searches,
 };
 
 /// A user's calls to coordinators about the first batches of transactions.
 const VERIFICATIONS_MAX: usize = 1024;
 /// A user's searches by timestamp. Each takes a blocking thread, and decompresses a batch.
 const SEARCHES_MAX: usize = 16;
+/// Lookups of one topic's idempotency keys for other brokers. Each takes a blocking thread.
+const KEY_LOOKUPS_MAX: usize = 16;
 
 /// A topic as a request names it.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +52,7 @@ pub struct Records {
     producer_ids: ProducerIds,
     verifications: Budget,
     searches: Budget,
+    key_lookups: Budget,
     pub(crate) peers: Arc<Peers>,
     clock: Arc<dyn Clock>,
 }
@@ -76,14 +79,19 @@ impl Records {
             producer_ids,
             verifications: Budget::new("transaction_verifications", VERIFICATIONS_MAX),
             searches: Budget::new("offset_searches", SEARCHES_MAX),
+            key_lookups: Budget::new("key_lookups", KEY_LOOKUPS_MAX),
             clock,
         }
     }
 
-    /// The client's turn to search logs by timestamp on a blocking thread.
+    /// Searches logs by timestamp on a blocking thread, in the client's turn. Once this is dropped no further search is admitted.
     #[doc(hidden)]
-    pub fn search_turn(&self, context: &RequestContext) -> Acquire {
-        self.searches.of(context).acquire(1)
+    pub async fn search<T: Send + 'static>(
+        &self,
+        principal: Principal,
+        search: impl FnOnce(Searches) -> T + Send + 'static,
+    ) -> Result<T, tokio::task::JoinError> {
+        Searches::run(self.searches.of(principal).acquire(1).await, search).await
     }
 
     /// The partition that a client names, if it may do `operation` to the topic.

@@ -20,6 +20,7 @@ use semel_proto::{
     metadata::topic_id_bytes,
 };
 use semel_record::idempotency::key_digest;
+use semel_service::budget::Principal;
 
 use super::Records;
 use crate::context::RequestContext;
@@ -126,8 +127,11 @@ impl Records {
             return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may lead by now"));
         }
         let partition = self.partitions.by_id(id)?;
+        // The call names no user, and tenants share no topic.
+        let permit = self.key_lookups.of(Principal::User(partition.topic.as_str().into())).acquire(1).await;
         let image = self.membership.metadata.image();
         let found = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
             partition.has_keys_of(&digests, fence.map(|partitions| (&*image, partitions)))
         })
         .await;

@@ -31,12 +31,12 @@ impl<B: Backend> Connection<B> {
         };
         let is_first = !std::mem::replace(&mut self.has_used[traffic as usize], true);
         let tolerated = if is_first { DEBT_TOLERATED } else { REST_MAX };
-        if self.shared.backend.owed(&self.client, traffic) < tolerated {
+        if self.shared.backend.charge(&self.client, traffic, 0) < tolerated {
             return None;
         }
         let (backend, client) = (self.shared.backend.clone(), self.client.clone());
         Some(Box::pin(async move {
-            rest(move || backend.owed(&client, traffic)).await;
+            rest(move || backend.charge(&client, traffic, 0)).await;
             None
         }))
     }
@@ -47,7 +47,7 @@ impl<B: Backend> Connection<B> {
             return Duration::ZERO;
         };
         let (owed, since) = (
-            self.shared.backend.owed(&self.client, Traffic::Fetched),
+            self.shared.backend.charge(&self.client, Traffic::Fetched, 0),
             self.withheld_since.take().unwrap_or(now),
         );
         // After a long wait it is served all the same: the client's other connections must not starve this one.

@@ -139,7 +139,9 @@ impl Backend for Toy {
         if traffic != Traffic::RequestTime {
             return Duration::ZERO;
         }
-        self.charged.lock().unwrap().push((client.user.to_string(), amount));
+        if amount > 0 {
+            self.charged.lock().unwrap().push((client.user.to_string(), amount));
+        }
         self.rest
     }
 
