@@ -75,7 +75,9 @@ impl Joining {
             }
             // The last transaction's marker came in between. An epoch belongs to one transaction here, so asking again can't
             // lead into a later one.
-            Err(Error::InvalidTxnState) if !self.is_verifying && self.attempts > 0 => self.begin(),
+            Err(Error::InvalidTxnState | Error::Unproven) if !self.is_verifying && self.attempts > 0 => {
+                self.begin()
+            }
             answer => Next::Done(answer),
         }
     }

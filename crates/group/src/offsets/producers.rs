@@ -6,6 +6,7 @@ use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Timestamp};
 use crate::{
     machine::Record,
     offsets::{
+        OpenTransaction,
         order::Order,
         transaction::{Ended, Verification},
     },
@@ -37,37 +38,61 @@ impl Producer {
 }
 
 /// Producers in two ages: those not heard of while the young ones grew old are forgotten. A fenced producer is still
-/// refused then, by verification; a commit that was held up for as long is no longer known to be late.
+/// refused then, by verification. Another user's producers can cause that at any time, so absence here must prove nothing: see
+/// [`Self::may_have_forgotten`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Producers {
     young: OrdMap<ProducerId, Producer>,
     old: OrdMap<ProducerId, Producer>,
+    /// Ids rise, so this spares most new producers a repetition.
+    highest_forgotten: Option<ProducerId>,
 }
 
 /// How many are young, at the most.
-const YOUNG_MAX: usize = 50_000;
+const YOUNG_MAX: usize = if cfg!(test) { 100 } else { 50_000 };
+/// Of the marker by which a snapshot names the highest forgotten id. To earlier versions it is one more that ends nothing.
+pub(super) const FORGOTTEN: CoordinatorEpoch = CoordinatorEpoch(i32::MIN);
 
 impl Producers {
     pub(super) fn get(&self, id: ProducerId) -> Option<&Producer> {
         self.young.get(&id).or_else(|| self.old.get(&id))
     }
 
+    /// Whether the producer may have done more than [`get`](Self::get) shows.
+    pub(super) fn may_have_forgotten(&self, id: ProducerId) -> bool {
+        Some(id) <= self.highest_forgotten
+    }
+
+    pub(super) fn note_forgotten(&mut self, id: ProducerId) {
+        self.highest_forgotten = self.highest_forgotten.max(Some(id));
+    }
+
     /// A marker for each that has had one, which ends nothing: whoever loads them knows that late commits may come.
     pub(super) fn snapshot(&self) -> impl Iterator<Item = Record> {
         let all = self.old.iter().filter(|(id, _)| !self.young.contains_key(*id)).chain(&self.young);
-        all.filter(|(_, producer)| producer.coordinator_epoch.0 >= 0).map(|(&producer_id, producer)| {
+        let ended = all
+            .map(|(id, producer)| (*id, producer.epoch, producer.coordinator_epoch))
+            .filter(|(.., epoch)| epoch.0 >= 0);
+        let forgotten = self.highest_forgotten.map(|id| (id, ProducerEpoch::FIRST, FORGOTTEN));
+        ended.chain(forgotten).map(|(producer_id, producer_epoch, coordinator_epoch)| {
             Record::TxnEnded(Ended {
                 producer_id,
-                producer_epoch: producer.epoch,
-                coordinator_epoch: producer.coordinator_epoch,
+                producer_epoch,
+                coordinator_epoch,
                 committed: false,
                 transaction_start: Timestamp::NONE,
             })
         })
     }
 
-    /// Changes what is known of a producer, from nothing if need be.
-    pub(super) fn update(&mut self, id: ProducerId, change: impl FnOnce(&mut Producer)) {
+    /// Changes what is known of a producer, from nothing if need be. Those with an `open` transaction are never forgotten: a late
+    /// marker could end it.
+    pub(super) fn update(
+        &mut self,
+        id: ProducerId,
+        open: &OrdMap<ProducerId, OpenTransaction>,
+        change: impl FnOnce(&mut Producer),
+    ) {
         let mut producer = self.get(id).copied().unwrap_or(Producer {
             epoch: ProducerEpoch::NONE,
             coordinator_epoch: CoordinatorEpoch(-1),
@@ -78,7 +103,13 @@ impl Producers {
         change(&mut producer);
         self.young.insert(id, producer);
         if self.young.len() > YOUNG_MAX {
-            self.old = std::mem::take(&mut self.young);
+            for (id, producer) in std::mem::replace(&mut self.old, std::mem::take(&mut self.young)) {
+                if open.contains_key(&id) {
+                    self.old.entry(id).or_insert(producer);
+                } else if !self.old.contains_key(&id) {
+                    self.note_forgotten(id);
+                }
+            }
         }
     }
 }

@@ -511,3 +511,53 @@ fn a_commit_that_only_goes_forward_undoes_no_later_one() {
         "#]],
     );
 }
+
+#[test]
+fn other_producers_cannot_evict_the_guards_against_late_requests() {
+    use semel_model::{ProducerEpoch, ProducerId};
+
+    use super::{
+        commit::Committer,
+        transaction::{TxnOffsetCommit, Verification},
+    };
+
+    let mut world = World::new(Config::default());
+    world.run(
+        "topics t
+        txn 7 e=0 - t-0=9 sent=2.2
+        commit-txn 7 e=0
+        commit-txn 8 e=0 began=100
+        txn 8 e=0 - t-1=1",
+    );
+    (1000..1250).for_each(|other| world.line(&format!("abort-txn {other} e=0")));
+    let mut restored = crate::Group::new(Config::default().into());
+    for record in world.driver.committed_state().offsets.snapshot() {
+        semel_rsm::StateMachine::apply(&mut restored, &record);
+    }
+    assert!(restored.offsets.producers.may_have_forgotten(ProducerId(7)));
+
+    let verified_before = TxnOffsetCommit {
+        group_id: "g".into(),
+        producer_id: ProducerId(7),
+        producer_epoch: ProducerEpoch(0),
+        verification: Some(Verification(1)),
+        sent: None,
+        committer: Committer { member_id: "".into(), instance_id: None, epoch: -1 },
+        offsets: Vec::new(),
+    };
+    world.ask("txn", Request::TxnCommit(verified_before));
+    assert!(world.out.trim_end().ends_with("COORDINATOR_LOAD_IN_PROGRESS"));
+    world.line("commit-txn 8 e=0 began=100");
+    for (line, expected) in [
+        ("txn 7 e=0 - t-0=5 sent=1.2", "COORDINATOR_LOAD_IN_PROGRESS"),
+        ("txn 7 e=0 - t-0=12 sent=2.3", "COORDINATOR_LOAD_IN_PROGRESS"),
+        ("txn 7 e=0 - t-0=12 sent=2.4", "ok"),
+        ("commit-txn 7 e=0", "ok"),
+        ("txn 2000 e=0 - t-0=1 sent=3.2", "ok"),
+        ("fetch", "[t-0=12]"),
+    ] {
+        world.out.clear();
+        world.line(line);
+        assert!(world.out.contains(expected), "{line}: {}", world.out);
+    }
+}

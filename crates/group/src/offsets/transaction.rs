@@ -16,6 +16,7 @@ use crate::{
         CommittedOffset, Offsets, OpenTransaction, PartitionKey, Placed,
         commit::{Committer, NewOffset},
         order::Order,
+        producers::FORGOTTEN,
     },
 };
 
@@ -114,6 +115,14 @@ impl Group {
         let (producer_id, producer_epoch) = (request.producer_id, request.producer_epoch);
         if !self.offsets.is_open(producer_id, producer_epoch)? {
             let verification = self.offsets.verification(producer_id, producer_epoch);
+            let producers = &self.offsets.producers;
+            if request.verification.is_some()
+                && verification != request.verification
+                && producers.may_have_forgotten(producer_id)
+            {
+                // It may have been evicted. The client repeats the request, which is verified again.
+                return Err(Error::Unproven);
+            }
             // One of an earlier epoch has lost its marker, and would share the outcome of this one.
             let has_earlier = self.offsets.open.contains_key(&producer_id);
             if has_earlier || verification.is_none() || verification != request.verification {
@@ -240,11 +249,15 @@ impl Offsets {
 
     fn order(&self, id: ProducerId, epoch: ProducerEpoch) -> Order {
         let producer = self.producers.get(id).filter(|producer| producer.epoch == epoch);
-        producer.map(|producer| producer.order).unwrap_or_default()
+        let mut order = producer.map(|producer| producer.order).unwrap_or_default();
+        if self.producers.may_have_forgotten(id) {
+            order.written();
+        }
+        order
     }
 
     pub(crate) fn apply_ordered(&mut self, id: ProducerId, epoch: ProducerEpoch, order: Order) {
-        self.producers.update(id, |producer| {
+        self.producers.update(id, &self.open, |producer| {
             if let Some(known) = producer.enter(epoch) {
                 *known = order;
             }
@@ -257,7 +270,7 @@ impl Offsets {
         epoch: ProducerEpoch,
         verification: Verification,
     ) {
-        self.producers.update(id, |producer| producer.verification = Some((epoch, verification)));
+        self.producers.update(id, &self.open, |producer| producer.verification = Some((epoch, verification)));
     }
 
     pub(crate) fn apply_pending(
@@ -280,7 +293,7 @@ impl Offsets {
         let open = self.open.entry(id).or_insert(new);
         open.producer_epoch = epoch;
         open.offsets.insert(key, placed);
-        self.producers.update(id, |producer| {
+        self.producers.update(id, &self.open, |producer| {
             if let Some(order) = producer.enter(epoch) {
                 order.written();
             }
@@ -289,9 +302,12 @@ impl Offsets {
 
     pub(crate) fn apply_end(&mut self, config: &Config, end: &Ended) {
         let open = self.open.remove(&end.producer_id);
+        if end.coordinator_epoch == FORGOTTEN && open.is_none() {
+            return self.producers.note_forgotten(end.producer_id);
+        }
         // With an epoch for each transaction the next one is often being verified when the last one's marker comes.
         let ended = open.as_ref().map_or(end.producer_epoch, |open| open.producer_epoch);
-        self.producers.update(end.producer_id, |producer| {
+        self.producers.update(end.producer_id, &self.open, |producer| {
             if let Some(order) = producer.enter(end.producer_epoch) {
                 order.ended(end.committed);
             }
