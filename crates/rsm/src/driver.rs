@@ -171,6 +171,14 @@ impl<M: StateMachine, T> Driver<M, T> {
         self.in_flight.len()
     }
 
+    /// Whether a request would be decided, and not end with [`Busy::InFlight`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.in_flight.len() < self.limits.in_flight
+            && self.in_flight.back().is_none_or(|batch| batch.held.len() < HELD_MAX)
+    }
+
     /// How many requests are parked.
     #[must_use]
     pub fn parked(&self) -> usize {
@@ -247,8 +255,7 @@ impl<M: StateMachine, T> Driver<M, T> {
             return (None, step);
         }
         // Asked before the decision: a batch that could not be kept must not be decided.
-        let is_waited_for = self.in_flight.back().is_some_and(|batch| batch.held.len() >= HELD_MAX);
-        if self.in_flight.len() >= self.limits.in_flight || is_waited_for {
+        if !self.has_room() {
             step.ended.push((token, Ended::Busy(Busy::InFlight)));
             return (None, step);
         }

@@ -99,6 +99,16 @@ impl Outbox {
         self.parcels.is_empty()
     }
 
+    /// Whether further requests should wait in their queues. There users take turns; here each waits for all that came before.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        const BYTES_MAX: usize = 4 << 20;
+        let unsent = self.parcels.iter().skip(self.sent).map(|parcel| match &parcel.content {
+            Content::Open(batch) => batch.size_in_bytes(),
+            Content::Sealed(bytes) => bytes.len(),
+        });
+        unsent.sum::<usize>() >= BYTES_MAX.max(self.append_bytes)
+    }
+
     /// Takes what a decision writes; `false` if there is nothing to wait for: it is committed already.
     ///
     /// Errors: [`BatchError::TooLarge`] if it is over `bytes_max`, and nothing was taken.

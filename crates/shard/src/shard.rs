@@ -296,8 +296,9 @@ impl<R: Role, T> Shard<R, T> {
     /// Whether there is room for a request from outside. Until then they wait in their queue.
     pub fn has_room(&self) -> bool {
         !matches!(self.stage, Stage::Loading { soon: Some(_), .. })
+            && !matches!(&self.stage, Stage::Active(hold) if hold.outbox.is_backlogged())
             && self.own.is_empty()
-            && self.driver.in_flight() < self.limits.in_flight
+            && self.driver.has_room()
     }
 
     /// How many decisions the log has not taken yet, and how many requests are parked.
@@ -660,7 +661,7 @@ impl<R: Role, T> Shard<R, T> {
 
     /// Does what waits for room or time, and gives the log what there is.
     fn go_on(&mut self, at: Moment) {
-        while matches!(self.stage, Stage::Active(_)) && self.driver.in_flight() < self.limits.in_flight {
+        while matches!(self.stage, Stage::Active(_)) && self.driver.has_room() {
             if let Some((request, caller)) = self.own.pop_front() {
                 self.decide(at, request, caller);
             } else if let Some(timer) = self.timers.pop_due(at.monotonic) {

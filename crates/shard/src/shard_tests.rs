@@ -603,6 +603,26 @@ fn what_is_too_large_or_too_much_is_named() {
 }
 
 #[test]
+fn one_callers_backlog_makes_the_next_wait_and_refuses_nobody() {
+    for (is_large, taken) in [(false, 10_000), (true, 6)] {
+        let (mut log, mut rig) = (Log::new(), Rig::new(A));
+        rig.cluster(&cluster(A, 1, None));
+        rig.settle(&mut log);
+        rig.ask(0, Ask::Add(name("x"), 1));
+        for caller in 1..taken {
+            assert!(rig.shard.has_room());
+            rig.ask(caller, if is_large { Ask::Large(900_000) } else { Ask::Get(name("x")) });
+        }
+        assert!(!rig.shard.has_room());
+        rig.append(&mut log, false);
+        assert!(rig.shard.has_room());
+        rig.ask(taken, Ask::Add(name("y"), 1));
+        rig.settle(&mut log);
+        assert!((0..=taken).all(|caller| rig.answers[&caller].is_ok()));
+    }
+}
+
+#[test]
 fn timers_fire_and_effects_are_settled_once() {
     let (mut log, mut rig) = (Log::new(), Rig::new(A));
     rig.cluster(&cluster(A, 1, None));
