@@ -11,6 +11,7 @@ use semel_metadata::ClusterImage;
 use semel_model::{CoordinatorEpoch, causes::one_line};
 use semel_service::controllers::Proofs;
 use semel_service::critical;
+use semel_service::runtime::off_worker_if;
 use semel_service::shutdown::{ShutdownTracker, Watcher};
 use semel_shard::{
     Action, Answer, Append, AppendError, Appended, Effect, Moment, Phase, Request, Role, Shard, Standing,
@@ -35,6 +36,9 @@ use crate::{
 
 /// After such a turn the thread's other tasks come first: tokio counts turns, not their time.
 const LONG_TURN: Duration = Duration::from_millis(1);
+/// After such a turn the next [`OFF_WORKER_TURNS`] leave the runtime's threads to others. Doing so always would cost more than most turns.
+const BLOCKING_TURN: Duration = Duration::from_millis(25);
+const OFF_WORKER_TURNS: u32 = 256;
 /// Messages of the log that wait for the shard.
 const READS: usize = 2;
 /// After a log that can't be read, before it is tried again at the same leader.
@@ -141,6 +145,7 @@ impl<R: Role> Worker<R> {
         };
         let mut event = Event::Cluster;
         let mut ended = false;
+        let mut off_worker_turns = 0_u32;
         loop {
             let at = self.moment();
             if matches!(event, Event::Ended) {
@@ -150,7 +155,8 @@ impl<R: Role> Worker<R> {
             }
             let has_failed = matches!(event, Event::Appended(Err(_)));
             self.log.status.set_busy_since(Some(at.monotonic));
-            self.tell(at, event, &mut errands);
+            let is_request = matches!(event, Event::Asked(_));
+            off_worker_if(off_worker_turns > 0, || self.tell(at, event, &mut errands));
             self.act(at, &mut errands);
             self.log.status.set_busy_since(None);
             if has_failed && errands.append.is_none() {
@@ -161,7 +167,13 @@ impl<R: Role> Worker<R> {
             } else if !self.shard.is_draining() {
                 break;
             }
-            if self.clock.monotonic().saturating_sub(at.monotonic) > LONG_TURN {
+            let took = self.clock.monotonic().saturating_sub(at.monotonic);
+            if is_request {
+                self.inbox.charge(took);
+            }
+            off_worker_turns =
+                if took > BLOCKING_TURN { OFF_WORKER_TURNS } else { off_worker_turns.saturating_sub(1) };
+            if took > LONG_TURN {
                 tokio::task::yield_now().await;
             }
             event = self.next(&mut errands, ended).await;
