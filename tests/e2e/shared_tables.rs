@@ -137,3 +137,32 @@ fn semel_stores_a_batch_that_is_too_large_for_a_quick_check() -> Result<()> {
     assert_eq!(busy.produce(&batch)?, E::None);
     Ok(())
 }
+
+#[test]
+fn semel_gives_a_user_its_whole_share_of_offsets_once_the_shard_is_counted() -> Result<()> {
+    use m::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+
+    let (mut secured, mut busy, mut quiet) = start(&[])?;
+    secured.grant("*", &["READ group:*"])?;
+    // Until then it may hold 16 MiB.
+    for (tenant, groups) in [(&mut busy, 300), (&mut quiet, 1)] {
+        for number in 0..groups {
+            let group = format!("{}{number:030000}", tenant.name);
+            wait::until("a commit", LIMIT, || {
+                tenant
+                    .client
+                    .ask(1, m::FindCoordinatorRequest { key: "both".into(), ..Default::default() })?;
+                let partitions = vec![OffsetCommitRequestPartition::default()];
+                let topics = vec![OffsetCommitRequestTopic {
+                    name: tenant.name.into(),
+                    partitions,
+                    ..Default::default()
+                }];
+                let commit =
+                    m::OffsetCommitRequest { group_id: group.as_str().into(), topics, ..Default::default() };
+                Ok(tenant.client.ask(7, commit)?.topics[0].partitions[0].error_code.is_none().then_some(()))
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use semel_coordinator_runtime::{CallError, Unavailable, stored::StoredRows};
 use semel_group::{
-    Error, GroupRole, Reply, Request, consumer,
+    Error, Group, GroupRole, Reply, Request, consumer,
     offsets::{
         PartitionKey,
         joining::{Joining, Next},
@@ -76,7 +76,7 @@ pub(crate) struct Front<S> {
     metrics: Metrics,
     owners: ProducerOwners,
     pub(crate) members: MemberBudget,
-    pub(crate) stored: StoredRows<PartitionKey>,
+    pub(crate) stored: StoredRows<PartitionKey, Group>,
 }
 
 impl<S: Shards> Front<S> {
@@ -86,7 +86,7 @@ impl<S: Shards> Front<S> {
             metrics,
             owners: ProducerOwners::new(),
             members: MemberBudget::new(MEMBER_BYTES_MAX),
-            stored: StoredRows::new("group_stored_bytes"),
+            stored: StoredRows::new("group_stored_bytes", Group::stored_size),
         }
     }
 
@@ -97,10 +97,10 @@ impl<S: Shards> Front<S> {
     /// Asks a shard, as long as it takes.
     pub(crate) async fn ask(&self, shard: PartitionIndex, request: Request) -> Result<Reply, Failure> {
         let member = request.member_footprint();
-        if !self
-            .stored
-            .admit(shard, request.stored_offsets().chain(member.as_ref().map(|member| member.stored_group())))
-        {
+        if !self.stored.admit(
+            shard,
+            request.stored_offsets().chain(member.as_ref().map(|member| member.stored_group())),
+        )? {
             let why = "the user has too many groups and offsets at this coordinator: delete some";
             return Err(Error::InvalidRequest(why.to_owned()).into());
         }

@@ -31,6 +31,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{
     Config, Coordinator, Host, NothingOwed, StartError, Surroundings, principal::ChargedToCaller,
+    stored::row_bytes,
 };
 use semel_group::GroupRole;
 use semel_metadata::{CoordinatorKind, config::Role};
@@ -123,7 +124,7 @@ impl Coordinator for GroupCoordinator {
 async fn keep_up(host: Host<GroupRole>, front: Arc<Front<Hosted>>, metrics: Metrics) {
     tokio::join!(
         count(host.clone(), front.clone(), metrics),
-        front.stored.sweep(&host, semel_group::Group::stores)
+        front.stored.sweep(&host, |shard| shard.stored_sizes().map(row_bytes).sum())
     );
 }
 

@@ -9,8 +9,12 @@ use crate::{Error, Group, GroupId, GroupState, Request, consumer, offsets::Parti
 
 /// The longest string that the log's records can hold. gRPC has no such limit.
 pub(crate) const STRING_BYTES_MAX: usize = i16::MAX as usize;
+/// The group in which `semel dlq replay` records the progress of all topics.
+pub(crate) const REPLAY_GROUP: &str = "semel-dlq";
 /// Of a classic member. Choosing the group's protocol compares each with each.
 const PROTOCOLS_MAX: usize = 100;
+/// Pairs of a member and a topic that it subscribes to, or a standby task, in one group. An assignor looks at each.
+pub(crate) const ASSIGNMENT_PAIRS_MAX: usize = if cfg!(test) { 50_000 } else { 5_000_000 };
 /// A request has the group id once, but it is part of each offset's key.
 const KEY_BYTES_MAX: usize = 64 << 20;
 /// Estimates of memory: for a member with its timers, and for each string besides its bytes.
@@ -68,9 +72,27 @@ impl Request {
             Self::Join(join) if join.protocols.len() > PROTOCOLS_MAX => {
                 format!("a member may have at most {PROTOCOLS_MAX} protocols")
             }
+            // Members would keep every tenant's replay from committing.
+            _ if self.joined_group().is_some_and(|group| &*group.0 == REPLAY_GROUP) => {
+                format!("the group {REPLAY_GROUP} is reserved for the progress of dead-letter replays")
+            }
             _ => return Ok(()),
         };
         Err(Error::InvalidRequest(why))
+    }
+
+    /// The group to which it may give a member or a protocol.
+    fn joined_group(&self) -> Option<&GroupId> {
+        match self {
+            Self::Join(join) => Some(&join.group_id),
+            Self::Consumer(consumer::Request::Heartbeat(heartbeat)) => Some(&heartbeat.group_id),
+            Self::Share(share::Request::Heartbeat(heartbeat)) => Some(&heartbeat.group_id),
+            Self::Share(share::Request::Progress(group_id, share::progress::Request::Reset(_))) => {
+                Some(group_id)
+            }
+            Self::Streams(streams::Request::Heartbeat(heartbeat)) => Some(&heartbeat.group_id),
+            _ => None,
+        }
     }
 
     /// `None` for a request that neither adds a member nor changes one.
@@ -163,14 +185,25 @@ impl Request {
 }
 
 impl Group {
-    /// Whether it has one of [`Request::stored_offsets`], or a [`MemberFootprint::stored_group`].
+    /// The bytes of the texts of one of [`Request::stored_offsets`] or a [`MemberFootprint::stored_group`], if it has that.
     #[doc(hidden)]
     #[must_use]
-    pub fn stores(&self, key: &PartitionKey) -> bool {
+    pub fn stored_size(&self, key: &PartitionKey) -> Option<usize> {
         if key.topic.is_empty() {
-            return self.groups.contains_key(&key.group_id);
+            return self.groups.contains_key(&key.group_id).then(|| key.group_id.len());
         }
-        self.offsets.get(key).is_some() || self.offsets.is_undecided(key)
+        let metadata = self.offsets.get(key).map(|offset| offset.metadata.len());
+        Some(
+            key.group_id.len()
+                + key.topic.len()
+                + metadata.or_else(|| self.offsets.is_undecided(key).then_some(0))?,
+        )
+    }
+
+    /// The [`stored_size`](Self::stored_size) of each group and offset.
+    #[doc(hidden)]
+    pub fn stored_sizes(&self) -> impl Iterator<Item = usize> {
+        self.groups.keys().map(|id| id.len()).chain(self.offsets.stored_sizes())
     }
 
     /// A group's member ids, pending ones too, and the instance ids by which classic members join.

@@ -8,7 +8,7 @@ use semel_model::{PartitionIndex, ProducerEpoch, ProducerId};
 use semel_proto::v1::ClientIdentity;
 use semel_service::budget::Budget;
 use semel_txn::{
-    Error, InitProducer, Reply, Request,
+    Error, InitProducer, Reply, Request, Transactions,
     asking::{Next, PATIENCE},
 };
 use tokio::time::Instant;
@@ -57,7 +57,7 @@ pub(crate) struct Front<S> {
     pub(crate) fencings: Fencings,
     /// Threads that match the patterns of ListTransactions.
     pub(crate) patterns: Budget,
-    pub(crate) ids: StoredRows<String>,
+    pub(crate) ids: StoredRows<String, Transactions>,
 }
 
 impl<S: Shards> Front<S> {
@@ -67,7 +67,9 @@ impl<S: Shards> Front<S> {
             patience: PATIENCE,
             fencings: Fencings::new(),
             patterns: Budget::new("transaction_patterns", PATTERN_THREADS),
-            ids: StoredRows::new("transactional_id_bytes"),
+            ids: StoredRows::new("transactional_id_bytes", |shard: &Transactions, id: &String| {
+                shard.get(id).map(|_| id.len())
+            }),
         }
     }
 
@@ -89,7 +91,7 @@ impl<S: Shards> Front<S> {
         client: ClientIdentity,
     ) -> Result<Reply, Failure> {
         let id = init.id.as_str();
-        if !self.ids.admit(shard, [(id.to_owned(), id.len())]) {
+        if !self.ids.admit(shard, [(id.to_owned(), id.len())])? {
             return Err(
                 Error::InvalidRequest("the user has too many transactional ids at this coordinator").into()
             );

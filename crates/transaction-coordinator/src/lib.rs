@@ -27,7 +27,7 @@ use semel_service::critical;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use semel_coordinator_runtime::{
-    Config, Coordinator, Host, StartError, Surroundings, principal::ChargedToCaller,
+    Config, Coordinator, Host, StartError, Surroundings, principal::ChargedToCaller, stored::row_bytes,
 };
 use semel_metadata::{CoordinatorKind, config::Role};
 use semel_proto::{
@@ -121,7 +121,10 @@ impl Coordinator for TransactionCoordinator {
 }
 
 async fn keep_up(host: Host<TransactionRole>, front: Arc<Front<role::Hosted>>, metrics: Metrics) {
-    tokio::join!(count(host.clone(), metrics), front.ids.sweep(&host, |shard, id| shard.get(id).is_some()));
+    tokio::join!(
+        count(host.clone(), metrics),
+        front.ids.sweep(&host, |shard| shard.id_lengths().map(row_bytes).sum())
+    );
 }
 
 async fn count(host: Host<TransactionRole>, metrics: Metrics) {

@@ -285,6 +285,12 @@ impl Transactions {
         }
     }
 
+    /// The length of each transactional id.
+    #[doc(hidden)]
+    pub fn id_lengths(&self) -> impl Iterator<Item = usize> {
+        self.by_id.keys().map(|id| id.as_str().len())
+    }
+
     /// What is known of a transactional id.
     #[must_use]
     pub fn get(&self, id: &str) -> Option<&Transaction> {

@@ -300,6 +300,9 @@ impl Turn<'_> {
         if is_outdated {
             self.resolve_regexes()?;
         }
+        if reason.is_some() {
+            self.group().check_size()?;
+        }
         let topics_changed = self.see_topics();
         let reason = reason.or_else(|| topics_changed.then(|| "subscribed topics changed".to_owned()));
         if let Some(reason) = reason {

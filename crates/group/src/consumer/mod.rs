@@ -20,6 +20,7 @@ pub mod heartbeat;
 mod leave;
 mod migrate;
 mod offsets;
+mod pattern;
 mod reconcile;
 mod stored;
 mod subscription;

@@ -8,40 +8,30 @@ use std::{
 use semel_metadata::{ClusterImage, access::Viewer};
 use semel_model::{Millis, Timestamp};
 
-use super::{Change, ConsumerGroup, Resolved, Seen, SeenTopic, turn::Turn};
-use crate::{error::Error, ids::fingerprint};
+use super::{Change, ConsumerGroup, Resolved, Seen, SeenTopic, pattern::TopicMatcher, turn::Turn};
+use crate::{bounds::ASSIGNMENT_PAIRS_MAX, error::Error, ids::fingerprint};
 
-/// What a compiled expression may take, in bytes. Matching is linear in the topic's name whatever the expression.
-const COMPILED_MAX: usize = 1 << 20;
-/// Longest expression, in bytes.
-const LENGTH_MAX: usize = 16 * 1024;
 /// Different expressions in a group: one heartbeat may have to compile them all.
 const EXPRESSIONS_MAX: usize = 100;
 /// A group with expressions looks at the cluster's topics this often at the most, since it must look at them all.
 const RESOLVE_INTERVAL: Millis = Millis(1000);
 
-/// The names that an expression matches as a whole and the viewer may see, in order. Errors: `INVALID_REGULAR_EXPRESSION`.
-fn resolve(
-    expression: &str,
-    image: &ClusterImage,
-    viewer: Option<&Viewer>,
-) -> Result<Arc<[Arc<str>]>, Error> {
-    let invalid = |why: String| Error::InvalidRegularExpression(format!("{expression:.100}: {why}"));
-    if expression.len() > LENGTH_MAX {
-        return Err(invalid(format!("longer than {LENGTH_MAX} bytes")));
-    }
-    let compiled = semel_input::whole_re2(expression, COMPILED_MAX).map_err(invalid)?;
-    let mut names: Vec<Arc<str>> = image
-        .topics()
-        .map(|topic| topic.name.as_str())
-        .filter(|name| compiled.is_match(name) && viewer.is_none_or(|viewer| viewer.sees(image, name)))
-        .map(Arc::from)
-        .collect();
-    names.sort_unstable();
-    Ok(names.into())
+/// Of the topics that the viewer may see: other tenants' names must not use up its work.
+fn matcher<'a>(image: &'a ClusterImage, viewer: Option<&Viewer>) -> TopicMatcher<'a> {
+    let names = image.topics().map(|topic| topic.name.as_str());
+    TopicMatcher::new(names.filter(|name| viewer.is_none_or(|viewer| viewer.sees(image, name))).collect())
 }
 
 impl ConsumerGroup {
+    /// Errors: `GROUP_MAX_SIZE_REACHED` if an assignment would hold up the shard.
+    pub(super) fn check_size(&self) -> Result<(), Error> {
+        let pairs = self.members.values().map(|member| {
+            let resolved = member.regex.as_ref().and_then(|regex| self.regexes.get(regex));
+            member.topics.len() + resolved.map_or(0, |resolved| resolved.topics.len())
+        });
+        if pairs.sum::<usize>() > ASSIGNMENT_PAIRS_MAX { Err(Error::GroupMaxSizeReached) } else { Ok(()) }
+    }
+
     /// Whether the cluster may have changed under the group's subscriptions since they were last looked at.
     pub(super) fn is_outdated(&self, image: &ClusterImage, now: Timestamp) -> bool {
         let Some(index) = self.seen.index else { return true };
@@ -67,19 +57,31 @@ impl Turn<'_> {
     ///
     /// Errors: `INVALID_REGULAR_EXPRESSION`, for one that is new.
     pub(super) fn resolve_regexes(&mut self) -> Result<(), Error> {
-        for regex in self.drop_unused_regexes() {
+        // A new one gets the work that all others leave.
+        let (old, new): (Vec<_>, Vec<_>) = self
+            .drop_unused_regexes()
+            .into_iter()
+            .partition(|regex| self.group().regexes.contains_key(regex));
+        let (has_new, mut visible, mut failure) = (!new.is_empty(), None, None);
+        for regex in old.into_iter().chain(new) {
             let known = self.group().regexes.get(&regex);
-            if known.is_some_and(|known| known.version == self.image.index()) {
+            if !has_new && known.is_some_and(|known| known.version == self.image.index()) {
                 continue;
             }
             if known.is_none() && self.group().regexes.len() >= EXPRESSIONS_MAX {
                 let why = format!("the group has {EXPRESSIONS_MAX} other expressions, which is the limit");
                 return Err(Error::InvalidRegularExpression(why));
             }
-            let topics = match resolve(&regex, self.image, self.viewer.as_ref()) {
+            let topics = match visible
+                .get_or_insert_with(|| matcher(self.image, self.viewer.as_ref()))
+                .resolve(&regex)
+            {
                 Ok(topics) => topics,
-                // An earlier version took it: its member is not at fault now.
-                Err(_) if known.is_some() => continue,
+                // It was taken by an earlier version, or with fewer topics: the member that asks is not at fault.
+                Err(error) if known.is_some() => {
+                    failure.get_or_insert(error);
+                    continue;
+                }
                 Err(error) => return Err(error),
             };
             // Written only if it says something new: what was looked at is soft state.
@@ -87,6 +89,9 @@ impl Turn<'_> {
                 let resolved = Resolved { topics, version: self.image.index(), at: self.ctx.now };
                 self.push(Change::Regex(regex, Some(Arc::new(resolved))));
             }
+        }
+        if let Some(error) = failure {
+            tracing::warn!(group = %self.id, %error, "a subscription keeps its topics and gets no new ones");
         }
         Ok(())
     }
@@ -168,7 +173,7 @@ mod tests {
             ("a)(b", None),
             ("a\\", None),
         ] {
-            let matched = resolve(expression, &image, None).ok().map(|names| names.join(" "));
+            let matched = matcher(&image, None).resolve(expression).ok().map(|names| names.join(" "));
             assert_eq!(matched.as_deref(), expected, "{expression}");
         }
     }
@@ -202,7 +207,7 @@ mod tests {
         ] {
             image.apply(MetadataIndex(1), &record);
         }
-        let matched = |viewer| resolve("o.*", &image, Some(&viewer)).unwrap().join(" ");
+        let matched = |viewer| matcher(&image, Some(&viewer)).resolve("o.*").unwrap().join(" ");
         assert_eq!(matched(Viewer::User { name: "alice".into(), host: None }), "own");
         assert_eq!(matched(Viewer::Node), "other own");
     }

@@ -108,6 +108,12 @@ impl Offsets {
         self.committed.iter().map(|(key, placed)| (key.clone(), placed.offset.offset))
     }
 
+    /// The bytes of the texts of each offset, committed or not.
+    pub(crate) fn stored_sizes(&self) -> impl Iterator<Item = usize> {
+        let all = self.committed.iter().chain(self.open.values().flat_map(|open| &open.offsets));
+        all.map(|(key, placed)| key.group_id.len() + key.topic.len() + placed.offset.metadata.len())
+    }
+
     /// How many there are.
     pub(crate) fn count(&self) -> usize {
         self.committed.len()

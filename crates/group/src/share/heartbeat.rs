@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat: how members join, hear of their partitions, and leave.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use semel_model::{Millis, TopicId};
 use semel_rsm::{Ctx, Outcome, TimerOp};
@@ -111,7 +111,7 @@ impl ShareGroup {
             {
                 0
             }
-            Some(had) if topics.iter().all(|topic| had.topics.contains(topic)) => 1,
+            Some(had) if BTreeSet::from_iter(topics).is_subset(&had.topics.iter().collect()) => 1,
             Some(_) => 2,
         };
         self.epoch.max(1).saturating_add(rise)

@@ -124,6 +124,9 @@ impl Group {
         }
         let reason = turn.describe_itself(request);
         turn.look_at_topics(reason);
+        if request.epoch == 0 {
+            turn.check_size()?;
+        }
         turn.assign();
         turn.reconcile(id, request.owned.as_ref());
         let config = self.config.streams.members.of(self.image.group_configs(group_id));

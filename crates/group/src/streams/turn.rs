@@ -13,8 +13,10 @@ use super::{
     records,
 };
 use crate::{
+    bounds::ASSIGNMENT_PAIRS_MAX,
     config::own_number,
     consumer::GroupEpoch,
+    error::Error,
     ids::{GroupId, MemberId, fingerprint},
     machine::{Group, Reply, Timer},
 };
@@ -143,6 +145,19 @@ impl<'a> Turn<'a> {
     fn standbys(&self) -> usize {
         let own = own_number(self.shard.image.group_configs(self.id), STREAMS_STANDBY_REPLICAS);
         own.unwrap_or(self.shard.config.streams.standby_replicas)
+    }
+
+    /// Errors: `GROUP_MAX_SIZE_REACHED` if placing the standbys, each of which looks at all members, would hold up the shard.
+    pub(super) fn check_size(&self) -> Result<(), Error> {
+        if let (Some(topology), Some(layout), standbys @ 1..) =
+            (&self.group.topology, &self.group.soft.layout, self.standbys())
+        {
+            let stateful = layout.tasks(topology).into_values().filter(|has_state| *has_state).count();
+            if (stateful * self.group.members.len()).saturating_mul(standbys) > ASSIGNMENT_PAIRS_MAX {
+                return Err(Error::GroupMaxSizeReached);
+            }
+        }
+        Ok(())
     }
 
     /// Works out who is to have what, if anything has changed since the last time and the first members have waited.

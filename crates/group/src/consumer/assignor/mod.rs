@@ -49,7 +49,8 @@ impl Assignor {
     /// Gives each partition of each topic that anybody subscribes to, to exactly one of its subscribers. Each member is
     /// in the answer, also with nothing.
     ///
-    /// The answer depends on the arguments alone, and assigning again on top of it changes nothing.
+    /// The answer depends on the arguments alone, and assigning again on top of it changes nothing, unless `uniform` stopped
+    /// balancing a huge group with differing subscriptions: then it goes on.
     #[must_use]
     pub fn assign(
         self,

@@ -1,11 +1,17 @@
 //! Equal shares, and as few partitions as possible move.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use semel_model::{TopicId, TopicPartition};
 
 use super::{Subscriber, partitions};
 use crate::ids::MemberId;
+
+/// Comparisons of loads in one assignment. Beyond them it is complete but less even: other groups wait for the shard.
+const STEPS_MAX: usize = 10_000_000;
 
 /// In the order of `members`.
 pub(super) fn assign(
@@ -102,6 +108,7 @@ struct Mixed {
     class_of: Vec<usize>,
     /// Which classes subscribe to a topic.
     subscribers: BTreeMap<TopicId, Vec<usize>>,
+    steps: Cell<usize>,
 }
 
 impl Mixed {
@@ -129,18 +136,26 @@ impl Mixed {
                 part.entry(of.topic).or_default().push(of);
             }
         }
-        Self { parts, loads, free, classes, class_of, subscribers }
+        Self { parts, loads, free, classes, class_of, subscribers, steps: Cell::new(0) }
     }
 
     fn run(mut self) -> Vec<Vec<TopicPartition>> {
         let mut free = std::mem::take(&mut self.free);
         // Topics with few takers first: the others can make up for it.
-        free.sort_by_cached_key(|of| {
+        let takers: BTreeMap<TopicId, usize> = self
+            .subscribers
+            .iter()
+            .map(|(topic, classes)| (*topic, classes.iter().map(|class| self.classes[*class].len()).sum()))
+            .collect();
+        free.sort_by_cached_key(|of| (takers[&of.topic], *of));
+        for (nth, of) in free.into_iter().enumerate() {
             let classes = &self.subscribers[&of.topic];
-            (classes.iter().map(|class| self.classes[*class].len()).sum::<usize>(), *of)
-        });
-        for of in free {
-            if let Some((_, taker)) = self.emptiest(of.topic) {
+            let among = if self.steps.get() < STEPS_MAX {
+                classes
+            } else {
+                std::slice::from_ref(&classes[nth % classes.len()])
+            };
+            if let Some((_, taker)) = self.emptiest(among) {
                 self.give(taker, of);
             }
         }
@@ -148,9 +163,24 @@ impl Mixed {
         self.parts.into_iter().map(|part| part.into_values().flatten().collect()).collect()
     }
 
-    /// The subscriber of a topic with the fewest partitions, and how many those are.
-    fn emptiest(&self, topic: TopicId) -> Option<(usize, usize)> {
-        self.subscribers.get(&topic)?.iter().filter_map(|class| self.classes[*class].first().copied()).min()
+    /// The member of these classes with the fewest partitions, after how many those are.
+    fn emptiest(&self, classes: &[usize]) -> Option<(usize, usize)> {
+        self.steps.set(self.steps.get() + classes.len());
+        classes.iter().filter_map(|class| self.classes[*class].first().copied()).min()
+    }
+
+    /// The emptiest subscriber of any topic that `from` has, and that topic.
+    fn taker(&self, from: usize) -> Option<((usize, usize), TopicId)> {
+        let mut best = None;
+        for topic in self.parts[from].keys() {
+            let classes = self.subscribers.get(topic)?;
+            best = best.into_iter().chain([(self.emptiest(classes)?, *topic)]).min();
+            // No other topic can have an emptier one.
+            if classes.len() == self.classes.len() {
+                break;
+            }
+        }
+        best
     }
 
     fn level(&mut self) {
@@ -160,8 +190,10 @@ impl Mixed {
             let mut fullest: BTreeSet<(usize, usize)> =
                 self.loads.iter().enumerate().map(|(at, load)| (*load, at)).collect();
             while let Some((load, from)) = fullest.pop_last() {
-                let taker =
-                    self.parts[from].keys().filter_map(|topic| Some((self.emptiest(*topic)?, *topic))).min();
+                if self.steps.get() >= STEPS_MAX {
+                    return;
+                }
+                let taker = self.taker(from);
                 let Some(((least, to), topic)) = taker.filter(|((least, _), _)| least + 1 < load) else {
                     continue;
                 };
@@ -201,5 +233,27 @@ impl Mixed {
         class.remove(&(self.loads[member], member));
         class.insert((load, member));
         self.loads[member] = load;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    fn without_steps_left_every_partition_still_gets_a_subscriber() {
+        let [a, b] = [1, 2].map(|id| TopicId::from_bytes([id; 16]));
+        let [both, one] = [BTreeSet::from([a, b]), BTreeSet::from([b])].map(|topics| Subscriber {
+            instance_id: None,
+            topics: Arc::new(topics),
+            assigned: None,
+        });
+        let mixed = Mixed::new(&[&both, &one], &BTreeMap::from([(a, 4), (b, 4)]));
+        mixed.steps.set(STEPS_MAX);
+        let parts = mixed.run();
+        assert_eq!((parts[0].len(), parts[1].len()), (6, 2));
+        assert!(parts[1].iter().all(|of| of.topic == b));
     }
 }

@@ -165,3 +165,15 @@ impl Client {
         }
     }
 }
+
+#[test]
+fn a_group_with_too_many_subscriptions_keeps_its_members_and_takes_no_more() {
+    let mut shard = Shard::new(Config::default());
+    let topics: Vec<Arc<str>> =
+        (0..crate::bounds::ASSIGNMENT_PAIRS_MAX / 2).map(|n| format!("{n:05}").into()).collect();
+    let [mut a, mut b, mut c] =
+        ["a", "b", "c"].map(|id| Client { topics: topics.clone(), ..Client::new(id) });
+    assert!(a.beat(&mut shard).is_ok() && b.beat(&mut shard).is_ok());
+    assert_eq!(c.beat(&mut shard).err(), Some(Error::GroupMaxSizeReached));
+    assert!(a.beat(&mut shard).is_ok());
+}
