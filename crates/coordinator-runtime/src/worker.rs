@@ -168,6 +168,9 @@ impl<R: Role> Worker<R> {
                 break;
             }
             let took = self.clock.monotonic().saturating_sub(at.monotonic);
+            if took > BLOCKING_TURN {
+                self.shard.was_blocked(took);
+            }
             if is_request {
                 self.inbox.charge(took);
             }

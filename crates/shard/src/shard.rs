@@ -321,6 +321,12 @@ impl<R: Role, T> Shard<R, T> {
         matches!(self.stage, Stage::Active(_)).then(|| self.driver.committed_state().clone())
     }
 
+    /// The shell could not talk to the controllers for so long, which must not count as their silence.
+    #[doc(hidden)]
+    pub fn was_blocked(&mut self, time: Duration) {
+        self.unproven.since += time;
+    }
+
     /// Changes [`Limits::linger`] from the next append on.
     pub const fn set_linger(&mut self, linger: Duration) {
         self.limits.linger = linger;
