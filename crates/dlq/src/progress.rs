@@ -15,9 +15,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_client::{Cluster, Error, GroupPosition, v1};
 use semel_model::{Offset, PartitionIndex};
 
-use crate::{Span, names::ReplayNames};
+use crate::{Span, names::own_group};
 
-/// The group in which earlier releases kept the positions of all topics. They count beside those of a topic's own group.
+/// The group that holds the positions of all topics. They count beside those of a topic's own group.
 pub const GROUP: &str = "semel-dlq";
 /// What a group's coordinator takes (`offset.metadata.max.bytes`).
 const NOTE_BYTES_MAX: usize = 4096;
@@ -46,15 +46,14 @@ impl Progress {
         spans: &[Span],
     ) -> Result<BTreeMap<PartitionIndex, Self>, Error> {
         let mut all = Self::load_group(cluster, GROUP, topic, spans).await?;
-        for (partition, own) in Self::load_group(cluster, &ReplayNames::of(topic).group, topic, spans).await?
-        {
+        for (partition, own) in Self::load_group(cluster, &own_group(topic), topic, spans).await? {
             all.entry(partition).and_modify(|progress| progress.merge(&own));
         }
         Ok(all)
     }
 
     /// What one of the two groups knows.
-    pub(crate) async fn load_group(
+    async fn load_group(
         cluster: &Cluster,
         group: &str,
         topic: &str,
@@ -63,7 +62,7 @@ impl Progress {
         let partitions = spans.iter().map(|span| span.partition.get()).collect();
         let wanted = v1::GroupPartitions { topic: topic.to_owned(), partitions };
         let known = match cluster.group(group).positions(vec![wanted]).await {
-            // A server of an earlier release, where every replay needs a right to the legacy group.
+            // A server of an earlier release, where every replay needs a right to the shared group.
             Err(error) if group != GROUP && error.is_permission_denied() => Vec::new(),
             known => known?,
         };
@@ -121,7 +120,7 @@ impl Progress {
         Offset(self.done.first_key_value().map_or(0, |(_, last)| last + 1))
     }
 
-    pub(crate) fn merge(&mut self, other: &Self) {
+    fn merge(&mut self, other: &Self) {
         other.done.iter().for_each(|(first, last)| self.insert(*first, *last));
     }
 

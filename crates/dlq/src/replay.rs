@@ -6,13 +6,13 @@ use std::{
 };
 
 use semel_client::{
-    Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Receipt, Transaction,
-    TransactionError, Transactional, TransactionalConfig,
+    Aborted, Cluster, Error, Fatal, Forwarder, ProducerRecord, Reason, Transaction, TransactionError,
+    Transactional, TransactionalConfig, v1,
 };
 use tokio::time::Instant;
 
 use crate::{
-    Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, Unverified, names::NameChoice,
+    Filter, Found, GROUP, Letters, Progress, Span, Summary, TooScattered, Unverified, names::progress_groups,
     origin::OriginCheck, summary::KINDS_MAX,
 };
 
@@ -81,18 +81,12 @@ pub enum ReplayError {
     /// The progress can't be noted.
     #[error(transparent)]
     TooScattered(#[from] TooScattered),
-    /// All were put back but these, which need [`Replay::to`].
-    #[doc(hidden)]
-    #[error(transparent)]
-    Unverified(Unverified),
 }
 
 /// Why a pass ended early.
 enum Stopped {
     /// Nothing of the last transaction counts, or nobody knows: the group does.
-    Again(ReplayError),
-    /// A commit to both groups was refused. Any of its users can make the legacy group unusable, so the replay does without.
-    WithoutLegacy,
+    Again(TransactionError),
     Failed(ReplayError),
 }
 
@@ -117,7 +111,7 @@ fn stopped(error: TransactionError) -> Stopped {
             Stopped::Failed(Error::Undelivered(record).into())
         }
         TransactionError::Aborted(_) | TransactionError::Undecided(_) | TransactionError::Committed(_) => {
-            Stopped::Again(ReplayError::Transaction(error))
+            Stopped::Again(error)
         }
         TransactionError::Fenced(_) => Stopped::Failed(ReplayError::Fenced),
         TransactionError::Fatal(_) | TransactionError::Unavailable(_) => {
@@ -128,7 +122,7 @@ fn stopped(error: TransactionError) -> Stopped {
 
 impl Replay {
     /// Puts back the chosen letters of `spans`. `tally` counts what was done, also if it fails. `is_cancelled` is asked before each
-    /// transaction.
+    /// transaction. Letters whose source cannot be verified are left out, and reported at the end as `POLICY_VIOLATION`.
     pub async fn run(
         &self,
         cluster: &Cluster,
@@ -136,24 +130,41 @@ impl Replay {
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
     ) -> Result<(), ReplayError> {
-        let mut names = Box::pin(NameChoice::by_rights(cluster, &self.topic)).await?;
+        let Some(letters) = self.run_verified(cluster, spans, is_cancelled, tally).await? else {
+            return Ok(());
+        };
+        Err(ReplayError::Client(Error::Call {
+            doing: "replay all dead letters".to_owned(),
+            address: "this process".to_owned(),
+            attempts: 1,
+            uncertain: false,
+            cause: Box::new(v1::Error::new(v1::ErrorCode::PolicyViolation, letters.to_string())),
+        }))
+    }
+
+    /// As [`run`](Self::run), but returns the letters that were left out. They need [`Replay::to`].
+    #[doc(hidden)]
+    pub async fn run_verified(
+        &self,
+        cluster: &Cluster,
+        spans: &[Span],
+        is_cancelled: &(dyn Fn() -> bool + Sync),
+        tally: &mut Tally,
+    ) -> Result<Option<Unverified>, ReplayError> {
+        let groups = Box::pin(progress_groups(cluster, &self.topic)).await?;
         let mut heard = Instant::now();
         loop {
             let before = tally.count();
-            let error = match Box::pin(self.attempt(cluster, &names, spans, is_cancelled, tally)).await {
-                Ok(()) => return Ok(()),
+            let error = match Box::pin(self.attempt(cluster, &groups, spans, is_cancelled, tally)).await {
+                Ok(unverified) => return Ok(unverified),
                 Err(Stopped::Failed(cause)) => return Err(cause),
                 Err(Stopped::Again(error)) => error,
-                Err(Stopped::WithoutLegacy) => {
-                    names.has_both = false;
-                    continue;
-                }
             };
             if tally.count() > before {
                 heard = Instant::now();
             }
             if heard.elapsed() >= self.timeout {
-                return Err(error);
+                return Err(ReplayError::Transaction(error));
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -162,22 +173,16 @@ impl Replay {
     async fn attempt(
         &self,
         cluster: &Cluster,
-        names: &NameChoice,
+        groups: &[String],
         spans: &[Span],
         is_cancelled: &(dyn Fn() -> bool + Sync),
         tally: &mut Tally,
-    ) -> Result<(), Stopped> {
+    ) -> Result<Option<Unverified>, Stopped> {
         let mut producer = if self.dry_run {
             None
         } else {
             // One for each dead-letter topic: what an earlier run left open is decided first, and one that still runs is fenced.
-            if names.has_both {
-                // Whoever else holds the legacy id must not be able to stop this replay.
-                let _ = cluster
-                    .transactional(&names.other.transactional_id, TransactionalConfig::default())
-                    .await;
-            }
-            let id = &names.used.transactional_id;
+            let id = &format!("{GROUP}-{}", self.topic);
             Some(cluster.transactional(id, TransactionalConfig::default()).await.map_err(stopped)?)
         };
         (tally.uncertain, tally.without_copy) = (0, 0);
@@ -186,10 +191,10 @@ impl Replay {
         let mut origins = OriginCheck::new(cluster, &self.topic);
         for span in spans {
             let Some(progress) = progress.remove(&span.partition) else { continue };
-            let pass = Pass { cluster, forwarder, replay: self, is_cancelled, names, span: *span, progress };
+            let pass = Pass { cluster, forwarder, replay: self, is_cancelled, groups, span: *span, progress };
             pass.run(&mut origins, producer.as_mut(), tally).await?;
         }
-        origins.unverified.map_or(Ok(()), |letters| Err(ReplayError::Unverified(letters).into()))
+        Ok(origins.unverified)
     }
 }
 
@@ -199,7 +204,7 @@ struct Pass<'a> {
     forwarder: &'a Forwarder,
     replay: &'a Replay,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
-    names: &'a NameChoice,
+    groups: &'a [String],
     span: Span,
     progress: Progress,
 }
@@ -245,7 +250,7 @@ impl Pass<'_> {
     }
 
     async fn put_back(
-        &mut self,
+        &self,
         letters: Vec<Found>,
         producer: &mut Option<&mut Transactional>,
         tally: &mut Tally,
@@ -268,82 +273,28 @@ impl Pass<'_> {
         Ok(())
     }
 
-    async fn commit(&mut self, letters: &[Found], producer: &mut Transactional) -> Result<(), Stopped> {
+    async fn commit(&self, letters: &[Found], producer: &mut Transactional) -> Result<(), Stopped> {
+        let position =
+            self.progress.commit(&self.replay.topic, self.span.partition).map_err(ReplayError::from)?;
         let mut transaction = producer.begin().await.map_err(stopped)?;
-        let has_both = match self.fill(&mut transaction, letters).await {
-            Ok(has_both) => has_both,
-            Err(stop) => {
+        for found in letters {
+            if let Err(stop) = self.send(&transaction, found).await {
                 // Left open, it would hold up the targets' consumers. If this fails, its timeout ends it.
                 let _ = transaction.abort().await;
                 return Err(stop);
             }
-        };
-        transaction.commit().await.map_err(|error| match error {
-            TransactionError::Aborted(Aborted(cause @ Error::Call { .. }))
-            | TransactionError::Fatal(Fatal(cause @ Error::Call { .. }))
-                if has_both && !cause.is_retriable() =>
-            {
-                Stopped::WithoutLegacy
-            }
-            error => stopped(error),
-        })
-    }
-
-    /// Sends the letters and the progress. Returns whether that goes to both groups.
-    async fn fill(&mut self, transaction: &mut Transaction<'_>, letters: &[Found]) -> Result<bool, Stopped> {
-        let mut receipts = Vec::new();
-        for found in letters {
-            receipts.push(self.send(transaction, found).await?);
         }
-        for receipt in receipts {
-            if receipt.await.is_err() {
-                // The commit fails, and reports the first cause.
-                return Ok(false);
-            }
+        for group in self.groups {
+            transaction.send_offsets(group.as_str(), [position.clone()]);
         }
-        let has_both = self.exclude_other(letters).await? && self.names.has_both;
-        let position =
-            self.progress.commit(&self.replay.topic, self.span.partition).map_err(ReplayError::from)?;
-        if has_both {
-            transaction.send_offsets(self.names.other.group.as_str(), [position.clone()]);
-        }
-        transaction.send_offsets(self.names.used.group.as_str(), [position]);
-        Ok(has_both)
-    }
-
-    /// Fails if a replay under the other names may have these letters too. Returns whether its id is idle.
-    ///
-    /// Two ids do not fence each other. But each replay writes its records, then looks for the other's open transaction, and then at
-    /// its committed progress, so at least one of two notices.
-    async fn exclude_other(&mut self, letters: &[Found]) -> Result<bool, Stopped> {
-        let other = &self.names.other;
-        let open = other.open_topics(self.cluster).await?;
-        if let Some(topics) = &open {
-            // One of the two gives way for good, so that the other gets on.
-            if self.names.used.group == GROUP {
-                return Err(ReplayError::Fenced.into());
-            }
-            // Another tenant may hold the legacy id through a prefix, but cannot write to these topics.
-            if letters.iter().any(|found| topics.iter().any(|topic| topic == self.target(found))) {
-                return Err(Stopped::Again(ReplayError::Fenced));
-            }
-        }
-        let known =
-            Progress::load_group(self.cluster, &other.group, &self.replay.topic, &[self.span]).await?;
-        for progress in known.values() {
-            if letters.iter().any(|found| progress.has(found.place.offset)) {
-                return Err(Stopped::Again(ReplayError::Fenced));
-            }
-            self.progress.merge(progress);
-        }
-        Ok(open.is_none())
+        transaction.commit().await.map_err(stopped)
     }
 
     fn target<'a>(&'a self, found: &'a Found) -> &'a str {
         self.replay.to.as_deref().unwrap_or(&found.letter.topic)
     }
 
-    async fn send(&self, transaction: &Transaction<'_>, found: &Found) -> Result<Receipt, Stopped> {
+    async fn send(&self, transaction: &Transaction<'_>, found: &Found) -> Result<(), Stopped> {
         let topic = self.target(found);
         let count = self.cluster.topic(topic).await?.partitions.len();
         // Where it was, as its key may not decide that; but not in a topic that has no such partition.
@@ -355,7 +306,7 @@ impl Pass<'_> {
         // A consumer's letter was in a log, where its key still stands. A producer's needs its key to be stored once.
         let was_stored = found.letter.offset.is_some();
         let record = if was_stored { self.forwarder.prepare(record).await? } else { record };
-        transaction.send_with_receipt(record).await.map_err(stopped)
+        transaction.send(record).await.map_err(stopped)
     }
 }
 

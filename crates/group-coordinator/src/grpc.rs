@@ -233,8 +233,11 @@ impl<S: Shards> GroupService for Groups<S> {
         let (rights, request) = (self.rights(&request), request.into_inner());
         if let Some(transaction) = &request.transaction {
             rights.require(Operation::Write, Resource::transactional_id(&transaction.transactional_id))?;
+            let topics = request.offsets.iter().map(|offset| &*offset.topic);
+            rights.require_group_in_transaction(&request.group_id, &transaction.transactional_id, topics)?;
+        } else {
+            rights.require(Operation::Read, Resource::group(&request.group_id))?;
         }
-        rights.require(Operation::Read, Resource::group(&request.group_id))?;
         let image = self.front.shards().image();
         let (mut known, mut failed) = (Vec::new(), Vec::new());
         for offset in request.offsets {

@@ -1,6 +1,7 @@
 //! A client's rights at one moment: [`semel_acl`] decides, and denials are counted and go to the audit log.
 
 mod denied;
+mod replay;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -139,20 +140,6 @@ impl Rights {
         self.permits(Operation::Describe, Resource::topic(topic))
     }
 
-    /// Whether `resource` is a group or transactional id of `semel dlq replay`, and the client may read its dead-letter topic and all
-    /// `topics` that it asks about. It may then see the progress without DESCRIBE, or it would repeat what other users replayed.
-    #[doc(hidden)]
-    pub fn sees_replay<'a>(&self, resource: Resource<'a>, topics: impl IntoIterator<Item = &'a str>) -> bool {
-        let is_group = resource.kind == semel_acl::ResourceType::Group;
-        let legacy = resource.name.strip_prefix("semel-dlq-").filter(|_| !is_group);
-        let topic = resource.name.strip_suffix(":semel-dlq").or(legacy);
-        (topic.is_some() || (is_group && resource.name == "semel-dlq"))
-            && topic
-                .into_iter()
-                .chain(topics)
-                .all(|topic| self.permits(Operation::Read, Resource::topic(topic)))
-    }
-
     /// For something that the client has asked for.
     pub fn require(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.0.as_ref().map_or(Ok(()), |own| own.require(operation, resource, own.access.is_enforced))
@@ -211,7 +198,10 @@ impl Checked {
         let is_granted = resource.kind == ResourceType::TransactionalId
             && operation == Operation::Write
             && self.transactional_id.as_deref() == Some(resource.name);
-        is_granted || permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
+        is_granted
+            || self.allows_replay_id(operation, resource).unwrap_or_else(|| {
+                permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
+            })
     }
 
     fn require(&self, operation: Operation, resource: Resource<'_>, is_enforced: bool) -> Result<(), Denied> {

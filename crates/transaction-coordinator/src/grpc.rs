@@ -209,7 +209,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
         request: Request<v1::AddGroupRequest>,
     ) -> Result<Response<v1::AddGroupResponse>, Status> {
         let (request, rights) = self.admit(request, Operation::Write, |asked| &asked.transactional_id)?;
-        rights.require(Operation::Read, Resource::group(&request.group_id))?;
+        rights.require_group_in_transaction(&request.group_id, &request.transactional_id, [])?;
         let id = TransactionalId::from(&*request.transactional_id);
         let add = AddOffsets {
             id: id.clone(),
@@ -283,12 +283,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::DescribeTransactionRequest>,
     ) -> Result<Response<v1::DescribeTransactionResponse>, Status> {
-        let (rights, request) = (self.rights(&request), request.into_inner());
-        let resource = Resource::transactional_id(&request.transactional_id);
-        if !rights.sees_replay(resource, []) {
-            rights.require(Operation::Describe, resource)?;
-        }
-
+        let (request, rights) = self.admit(request, Operation::Describe, |asked| &asked.transactional_id)?;
         let id = TransactionalId::from(&*request.transactional_id);
         match self.ask(id.as_str(), Ask::Describe(Describe { id: id.clone() })).await? {
             Reply::Described(known) => Ok(Response::new(description_to_wire(&known, &rights))),

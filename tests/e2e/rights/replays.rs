@@ -103,6 +103,13 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
     assert_eq!(tenants.replay(OPERATOR, "--letter 0/1,0/3,0/5")?, (0, 1));
     assert_eq!(tenants.replay("old", "--letter 0/1,0/3,0/5")?, (0, 0));
     tenants.run("a", "dlq list a-dead")?.ok()?;
+    // Earlier releases know only the shared group, and the id that a tenant has no ACL for.
+    assert_eq!(tenants.replay("a", "--letter 0/7")?, (0, 1));
+    ensure!(!tenants.run(OPERATOR, "txn list")?.ok()?.contains(":semel-dlq"));
+    semel_tests::wait::until("the marker", LIMIT, || {
+        Ok(tenants.run(OPERATOR, "group delete a-dead:semel-dlq")?.ok().ok())
+    })?;
+    assert_eq!(tenants.replay("old", "--letter 0/7")?, (0, 0));
 
     // Either may give way.
     thread::scope(|scope| {
@@ -116,11 +123,11 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
 }
 
 #[test]
-fn semel_replays_while_the_legacy_group_is_unusable_and_shows_it_to_readers_only() -> Result<()> {
+fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
     let (mut secured, tenants) = Tenants::start()?;
     secured.admin.find_group("semel-dlq")?;
     let join = || ShareGroupHeartbeatRequest { group_id: "semel-dlq".into(), ..Worker::joining("m") };
-    ensure!(patiently(|| Ok((secured.admin.ask(1, join())?.error_code, ())))?.0 == ErrorCode::None);
+    ensure!(patiently(|| Ok((secured.admin.ask(1, join())?.error_code, ())))?.0 == ErrorCode::InvalidRequest);
     for user in ["a", OPERATOR] {
         tenants.produce("a-dead", [letter("a-in", 0, 0, "v")])?;
         assert_eq!(tenants.replay(user, "")?, (0, 1));
@@ -138,6 +145,18 @@ fn semel_replays_while_the_legacy_group_is_unusable_and_shows_it_to_readers_only
     ensure!(is_shown("semel-dlq", &["b-in"]));
     ensure!(!is_shown("semel-dlq", &[]) && !is_shown("semel-dlq", &["b-in", "a-dead"]));
     ensure!(!is_shown("a-dead:semel-dlq", &["b-in"]) && !is_shown("semel-dlq-b-in", &["b-in"]));
+
+    tenants.run(OPERATOR, "acl add c write --transactional-id semel-dlq- --prefixed")?.ok()?;
+    let coordinator = secured.coordinator("TRANSACTION")?;
+    let fence = |topic: &str| {
+        let request = json!({"transactional_id": format!("semel-dlq-{topic}")});
+        coordinator.ask(&user, "TransactionService/Init", &request)
+    };
+    semel_tests::wait::until("the new ACL", LIMIT, || Ok(fence("b-in").ok()))?;
+    ensure!(fence("a-in").is_err());
+
+    tenants.run(OPERATOR, "acl add a write --transactional-id semel-dlq-a-dead --deny")?.ok()?;
+    ensure!(tenants.run("a", "dlq replay a-dead")?.stderr.contains("semel-dlq-a-dead"));
     Ok(())
 }
 

@@ -29,9 +29,9 @@ pub(super) async fn run(
         dry_run: args.dry_run,
         timeout: global.timeout(),
     };
-    let cause = match replay.run(cluster, &spans, &|| false, &mut tally).await {
-        Ok(()) => return tell(&tally, args, global, io),
-        Err(ReplayError::Unverified(letters)) => {
+    let cause = match replay.run_verified(cluster, &spans, &|| false, &mut tally).await {
+        Ok(None) => return tell(&tally, args, global, io),
+        Ok(Some(letters)) => {
             if tally.count() > 0 || global.output == Output::Json {
                 tell(&tally, args, global, io)?;
             }

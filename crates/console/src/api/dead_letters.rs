@@ -155,9 +155,12 @@ pub(crate) async fn replay(
     };
     let run = Box::pin(async move {
         let (_permit, mut tally) = (permit, Tally::default());
-        match replay.run(&session.cluster, &spans, &|| session.ended.is_cancelled(), &mut tally).await {
-            Ok(()) => Ok((tally, None)),
-            Err(ReplayError::Unverified(letters)) => {
+        match replay
+            .run_verified(&session.cluster, &spans, &|| session.ended.is_cancelled(), &mut tally)
+            .await
+        {
+            Ok(None) => Ok((tally, None)),
+            Ok(Some(letters)) => {
                 let next = "if you trust them, select them and enter their target under \"To topic\"";
                 Ok((tally, Some(format!("{letters}; {next}"))))
             }

@@ -94,7 +94,7 @@ impl Group {
 
 /// What `semel dlq` has replayed stays as long as its topic: without it the next replay would repeat everything.
 fn is_replay_progress(group_id: &str, topic: &str) -> bool {
-    group_id == "semel-dlq" || group_id.strip_suffix(":semel-dlq") == Some(topic)
+    group_id == crate::bounds::REPLAY_GROUP || group_id.strip_suffix(":semel-dlq") == Some(topic)
 }
 
 fn since(group: Option<&GroupState>) -> Since {

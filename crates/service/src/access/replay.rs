@@ -1,0 +1,82 @@
+//! Rights on the names that `semel dlq replay` uses.
+//!
+//! All replays of a topic, by any user and any release, must share one transactional id, or they would not fence each other, and must
+//! find their progress in one group. These are `semel-dlq-TOPIC` and `semel-dlq`, which a tenant's prefix does not cover. So rights on
+//! `TOPIC:semel-dlq` count for them.
+
+use semel_acl::{Decision, Operation, Resource, ResourceType};
+
+use super::{Checked, Denied, Rights};
+
+const GROUP: &str = "semel-dlq";
+const ID_PREFIX: &str = "semel-dlq-";
+const ALIAS_SUFFIX: &str = ":semel-dlq";
+
+impl Rights {
+    /// Whether `resource` is a group of replays, and the client may read its dead-letter topic and all `topics` that it asks about.
+    /// It may then see the progress without DESCRIBE, or it would repeat what other users replayed.
+    #[doc(hidden)]
+    pub fn sees_replay<'a>(&self, resource: Resource<'a>, topics: impl IntoIterator<Item = &'a str>) -> bool {
+        let topic = resource.name.strip_suffix(ALIAS_SUFFIX);
+        resource.kind == ResourceType::Group
+            && (topic.is_some() || resource.name == GROUP)
+            && topic
+                .into_iter()
+                .chain(topics)
+                .all(|topic| self.permits(Operation::Read, Resource::topic(topic)))
+    }
+
+    /// READ on a group, to commit offsets of `topics` in a transaction. A replay needs it only on the alias of its own topic.
+    #[doc(hidden)]
+    pub fn require_group_in_transaction<'a>(
+        &self,
+        group: &str,
+        transactional_id: &str,
+        topics: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Denied> {
+        let resource = Resource::group(group);
+        match (&self.0, transactional_id.strip_prefix(ID_PREFIX)) {
+            (Some(own), Some(topic))
+                if group == GROUP
+                    && topics.into_iter().all(|named| named == topic)
+                    && own.allows_by_alias(Operation::Read, resource, topic) =>
+            {
+                Ok(())
+            }
+            _ => self.require(Operation::Read, resource),
+        }
+    }
+}
+
+impl Checked {
+    /// `None` unless `resource` is the transactional id of a replay.
+    pub(super) fn allows_replay_id(&self, operation: Operation, resource: Resource<'_>) -> Option<bool> {
+        let topic = (resource.kind == ResourceType::TransactionalId)
+            .then(|| resource.name.strip_prefix(ID_PREFIX))??;
+        // A right on the prefix `semel-dlq-` must not fence the replays of other tenants.
+        let is_foreign =
+            operation == Operation::Write && !self.allows(Operation::Describe, Resource::topic(topic));
+        Some(!is_foreign && self.allows_by_alias(operation, resource, topic))
+    }
+
+    /// A rule about the name itself decides first.
+    fn allows_by_alias(&self, operation: Operation, resource: Resource<'_>, topic: &str) -> bool {
+        let alias = format!("{topic}{ALIAS_SUFFIX}");
+        let decide = |name| {
+            self.acls.decide(
+                &self.access.policy,
+                self.subject(),
+                operation,
+                Resource { kind: resource.kind, name },
+            )
+        };
+        match decide(resource.name) {
+            Decision::NoRule => {
+                let alias = decide(&alias);
+                // That no ACL mentions the alias must not open a name that ACLs protect.
+                alias.allows() && alias != Decision::Unnamed
+            }
+            decision => decision.allows(),
+        }
+    }
+}
