@@ -33,7 +33,9 @@ def run(cluster: Cluster, options: Namespace) -> None:
     kinds = (Noise.half_sent_requests, Noise.unread_responses, Noise.all_connections, Noise.many_calls, Noise.foreign_ids,
              Noise.repeated_entries)
     # The quota comes last, as the tenant stays throttled.
-    phases = [("noisy", kind) for kind in (*kinds, Noise.unread_subscriptions, Noise.over_quota)] + [(None, kind) for kind in kinds]
+    phases: list[tuple[str | None, Callable[[Noise], None]]]
+    phases = [("noisy", kind) for kind in (*kinds, Noise.unread_subscriptions, Noise.over_quota, Noise.wide_publishes)]
+    phases += [(None, kind) for kind in kinds]
     with closing(Quiet(cluster)) as quiet:
         quiet.await_rounds(1)
         for user, kind in phases:
@@ -140,6 +142,14 @@ class Noise:
             for _ in range(150):
                 self.held.callback(client.start(api, request, None).cancel)
         # grpcio sends in the background.
+        self.quiet.await_rounds(5)
+
+    def wide_publishes(self) -> None:
+        """Small requests that each need many calls to leaders, which throttle them."""
+        self.cluster.operator("topic create noisy-wide --partitions 64")
+        self.cluster.operator("quota set --user noisy --produce 1KB")
+        request = PUBLISH.encode({"records": [{"topic": "noisy-wide", "partition": number} for number in range(64)]})
+        self.stalled_calls(PUBLISH, [framed(request)] * 1500, end=True)
         self.quiet.await_rounds(5)
 
     def hold(self, connection: Any) -> Any:

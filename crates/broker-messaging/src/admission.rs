@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use semel_broker_ops::RequestContext;
+use semel_broker_ops::{QuotaKind, Quotas, RequestContext};
 use semel_proto::v1::Error;
 use semel_service::{
     budget::{Budget, Permit, Share},
@@ -39,6 +39,8 @@ pub(crate) struct Admission {
 pub(crate) struct Admitted {
     grants: Arc<Grants<Permit>>,
     decoded: Share,
+    /// Whose request time decoding is. Leaders would charge nothing for a request that never reaches them.
+    payer: Option<Arc<(Arc<Quotas>, RequestContext)>>,
 }
 
 /// The room that one request takes.
@@ -62,15 +64,27 @@ impl Admission {
         &self,
         mut request: http::Request<Body>,
         context: &RequestContext,
+        quotas: Option<Arc<Quotas>>,
         is_stream: bool,
     ) -> (http::Request<Body>, Admitted) {
         let [large, small, decoded] =
             [&self.large, &self.small, &self.decoded].map(|budget| budget.of(principal(context)));
+        let payer = quotas.map(|quotas| Arc::new((quotas, context.clone())));
+        let throttled = payer.clone();
         let grants = admit_messages(request.body_mut(), self.message_bytes_max, move |length| {
-            let share = if is_stream && length <= SMALL_BYTES_MAX { &small } else { &large };
-            share.acquire(length).boxed()
+            if is_stream && length <= SMALL_BYTES_MAX {
+                return small.acquire(length).boxed();
+            }
+            let (payer, share) = (throttled.clone(), large.clone());
+            async move {
+                if let Some((quotas, context)) = payer.as_deref() {
+                    quotas.throttle(context, QuotaKind::RequestTime).await;
+                }
+                share.acquire(length).await
+            }
+            .boxed()
         });
-        (request, Admitted { grants, decoded })
+        (request, Admitted { grants, decoded, payer })
     }
 }
 
@@ -78,12 +92,17 @@ impl Admitted {
     /// Decodes the call's next message.
     pub(crate) async fn decode<M: Measured>(&self, message: Bytes) -> Result<(M, Memory), Status> {
         let _bytes = self.grants.take();
-        let _decoded = match measure::<M>(&message).map_err(Error::into_status)? {
+        let _decoded = match self.timed(|| measure::<M>(&message)).map_err(Error::into_status)? {
             0 => None,
             bytes => Some(self.decoded.acquire(bytes as usize).await),
         };
-        let request = M::decode(message).map_err(|error| malformed(error).into_status())?;
+        let request = self.timed(|| M::decode(message)).map_err(|error| malformed(error).into_status())?;
         Ok((request, Memory { _bytes, _decoded }))
+    }
+
+    fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _timed = self.payer.as_deref().map(|(quotas, context)| quotas.time(context));
+        work()
     }
 }
 
@@ -103,7 +122,7 @@ mod tests {
         let call = |user, length: u16, is_stream| {
             let prefix = [&[0, 0, 0][..], &length.to_be_bytes()].concat();
             let request = http::Request::new(Body::new(String::from_utf8(prefix).unwrap()));
-            let (request, admitted) = admission.admit(request, &caller(user, ""), is_stream);
+            let (request, admitted) = admission.admit(request, &caller(user, ""), None, is_stream);
             let mut body = Box::pin(request.into_body());
             let is_in = body.as_mut().poll_frame(&mut Context::from_waker(Waker::noop())).is_ready();
             ((body, admitted), is_in)

@@ -137,7 +137,8 @@ impl Handler {
         is_stream: bool,
     ) -> (http::Request<Body>, Self) {
         let (context, deadline) = (context_of_head(&mut request), deadline::of(request.headers()));
-        let (request, admitted) = api.admission.admit(request, &context, is_stream);
+        let quotas = api.gate.get().ok().map(|node| node.ops.quotas.clone());
+        let (request, admitted) = api.admission.admit(request, &context, quotas, is_stream);
         (request, Self { api: api.clone(), context, deadline, admitted })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use semel_model::{ProducerEpoch, ProducerId, Sequence};
 use semel_proto::v1::{
     self, Error, ErrorCode, log_service_client::LogServiceClient, produce_request::Payload,
@@ -16,6 +16,7 @@ use crate::{
     error::{had_no_effect, is_key_pending, is_transient},
     node::Traffic,
     placement::{BATCH_BYTES, NewRecord, PartitionRecords},
+    shares::principal,
 };
 
 /// Partitions that one call writes at a time.
@@ -60,13 +61,22 @@ impl Appender<'_> {
         partitions: &[PartitionRecords],
         sequences: Vec<Sequence>,
     ) -> Result<Vec<v1::PublishResult>, Error> {
-        let appends: Vec<_> = partitions
-            .iter()
-            .zip(sequences)
-            .map(|(to, sequence)| self.append_partition(to, sequence))
-            .collect();
-        let appends = futures::stream::iter(appends).buffer_unordered(PARTITIONS_AT_ONCE);
-        let mut results: Vec<_> = appends.try_concat().await?;
+        let mut waiting = partitions.iter().zip(sequences);
+        let (mut running, mut results) = (FuturesUnordered::new(), Vec::new());
+        // One append needs no permit, so no call waits for another, which may be waiting for a key of this one's transaction.
+        let mut further = self.call.node.appends.of(principal(&self.call.context)).charge(0);
+        loop {
+            while waiting.len() > 0
+                && running.len() < PARTITIONS_AT_ONCE
+                && (running.is_empty() || further.try_grow(1))
+                && let Some((to, sequence)) = waiting.next()
+            {
+                running.push(self.append_partition(to, sequence));
+            }
+            let Some(stored) = running.next().await else { break };
+            results.extend(stored?);
+            further.resize(running.len().saturating_sub(1));
+        }
         results.sort_unstable_by_key(|(index, _)| *index);
         Ok(results.into_iter().map(|(_, result)| result).collect())
     }
