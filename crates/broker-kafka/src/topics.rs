@@ -140,12 +140,15 @@ async fn paced(admin: &Admin, call: &Call, refusable_from: i16) -> RequestContex
     if let Origin::Kafka { has_waited, .. } = &mut context.origin
         && call.version < refusable_from
     {
-        let owed = admin.mutation_throttle(&call.context);
-        if !owed.is_zero() {
-            tokio::time::sleep(owed.min(WAIT_MAX)).await;
+        // Asks again after each wait, or all that have waited together would pass together.
+        let (mut owed, mut left) = (admin.mutation_throttle(&call.context), WAIT_MAX);
+        while !owed.is_zero() && !left.is_zero() {
+            let wait = owed.max(Duration::from_millis(1)).min(left);
+            tokio::time::sleep(wait).await;
+            (owed, left) = (admin.mutation_throttle(&call.context), left - wait);
         }
         // One that still owes is refused all the same: else it could go on at a request every 20 s.
-        *has_waited = owed <= WAIT_MAX;
+        *has_waited = owed.is_zero();
     }
     context
 }
