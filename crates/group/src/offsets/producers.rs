@@ -1,7 +1,7 @@
 //! What is remembered of transactional producers that have committed offsets here.
 
 use imbl::OrdMap;
-use semel_model::{CoordinatorEpoch, ProducerEpoch, ProducerId, Timestamp};
+use semel_model::{CoordinatorEpoch, Millis, ProducerEpoch, ProducerId, Timestamp};
 
 use crate::{
     machine::Record,
@@ -50,6 +50,9 @@ pub(super) struct Producers {
 
 /// How many are young, at the most.
 const YOUNG_MAX: usize = if cfg!(test) { 100 } else { 50_000 };
+/// How long after a transaction's start a copy of its marker may arrive: the longest transaction by default, and then as long as TCP
+/// retransmits. The budget of transactional ids bounds the producers that are kept for this.
+const LATE_MARKER_WINDOW: Millis = Millis(35 * 60_000);
 /// Of the marker by which a snapshot names the highest forgotten id. To earlier versions it is one more that ends nothing.
 pub(super) const FORGOTTEN: CoordinatorEpoch = CoordinatorEpoch(i32::MIN);
 
@@ -86,7 +89,7 @@ impl Producers {
     }
 
     /// Changes what is known of a producer, from nothing if need be. Those with an `open` transaction are never forgotten: a late
-    /// marker could end it.
+    /// marker could end it. Nor are those whose last marker may still have a copy on its way.
     pub(super) fn update(
         &mut self,
         id: ProducerId,
@@ -103,8 +106,11 @@ impl Producers {
         change(&mut producer);
         self.young.insert(id, producer);
         if self.young.len() > YOUNG_MAX {
+            let newest = self.young.values().map(|young| young.last_ended).max().unwrap_or(Timestamp::NONE);
+            let is_recent =
+                |start: Timestamp| start > Timestamp(0) && newest.since(start) < LATE_MARKER_WINDOW;
             for (id, producer) in std::mem::replace(&mut self.old, std::mem::take(&mut self.young)) {
-                if open.contains_key(&id) {
+                if open.contains_key(&id) || is_recent(producer.last_ended) {
                     self.old.entry(id).or_insert(producer);
                 } else if !self.old.contains_key(&id) {
                     self.note_forgotten(id);

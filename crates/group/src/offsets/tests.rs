@@ -561,3 +561,17 @@ fn other_producers_cannot_evict_the_guards_against_late_requests() {
         assert!(world.out.contains(expected), "{line}: {}", world.out);
     }
 }
+
+#[test]
+fn other_producers_cannot_make_a_late_marker_end_the_next_transaction() {
+    let mut world = World::new(Config::default());
+    world.run("topics t\ntxn 7 e=0 - t-0=1\ncommit-txn 7 e=0 began=100");
+    (1000..1250).for_each(|other| world.line(&format!("abort-txn {other} e=0 began=200")));
+    world.run("txn 7 e=0 - t-0=2\ncommit-txn 7 e=0 began=100\nabort-txn 7 e=0 began=300");
+    world.out.clear();
+    world.line("fetch");
+    assert!(world.out.contains("[t-0=1]"), "{}", world.out);
+
+    (2000..2250).for_each(|other| world.line(&format!("abort-txn {other} e=0 began=9000000")));
+    assert!(world.driver.committed_state().offsets.producers.get(semel_model::ProducerId(7)).is_none());
+}
