@@ -1,12 +1,13 @@
 //! Users' shares of the loop. Their requests wait before the inbox, so that a node's finds only few of them ahead of it.
 
-use semel_service::budget::{Budget, Permit, Principal};
+use semel_service::{
+    budget::{Budget, Permit, Principal},
+    grpc::forwarded,
+};
 use tonic::metadata::MetadataMap;
 
 /// A user's requests that the loop has yet to answer, from all brokers together.
 const REQUESTS_MAX: usize = 64;
-/// As [`semel_service::grpc::forwarded`] sets it.
-const CONTEXT_HEADER: &str = "semel-request-context-bin";
 
 #[derive(Clone)]
 pub(crate) struct ClientShares(Budget);
@@ -18,20 +19,10 @@ impl ClientShares {
 
     /// Waits for the share of the user that a call is forwarded for. A node's own call needs none.
     pub(crate) async fn admit(&self, headers: &MetadataMap) -> Option<Permit> {
-        Some(self.0.of(user(headers)?).acquire(1).await)
+        let user =
+            forwarded::decode(headers).map(|context| context.principal).filter(|user| !user.is_empty())?;
+        Some(self.0.of(Principal::User(user.into())).acquire(1).await)
     }
-}
-
-/// The context's first field, which has at most 1 KiB and is left out for a node.
-fn user(headers: &MetadataMap) -> Option<Principal> {
-    const TAG: u8 = 1 << 3 | 2;
-    let context = headers.get_bin(CONTEXT_HEADER)?.to_bytes().ok()?;
-    let name = match &*context {
-        [TAG, len @ ..0x80, rest @ ..] => rest.get(..usize::from(*len)),
-        [TAG, low, high, rest @ ..] => rest.get(..usize::from(low & 0x7f) | usize::from(*high) << 7),
-        _ => None,
-    };
-    Some(Principal::User(String::from_utf8_lossy(name?).into()))
 }
 
 #[cfg(test)]
@@ -45,7 +36,6 @@ mod tests {
     use semel_proto::internal::v1::{
         CreateTopicsRequest, RequestContext, controller_service_server::ControllerService as _,
     };
-    use semel_service::grpc::forwarded;
 
     use super::*;
     use crate::{ControllerRpc, inbox::Inbox};
@@ -53,14 +43,6 @@ mod tests {
     fn request(user: &str) -> tonic::Request<CreateTopicsRequest> {
         let context = RequestContext { principal: user.into(), client_id: "id".into(), ..Default::default() };
         forwarded::request(CreateTopicsRequest::default(), &context)
-    }
-
-    #[test]
-    fn the_user_is_read_as_brokers_write_it() {
-        for name in [0, 1, 127, 128, 1024].map(|len| "u".repeat(len)) {
-            let read = user(request(&name).metadata());
-            assert_eq!(read, (!name.is_empty()).then(|| Principal::User(name.into())));
-        }
     }
 
     #[test]

@@ -50,12 +50,7 @@ fn hand_over(call: &mut dyn FnMut()) {
 /// Makes a call. If it `is_long`, other tasks go on meanwhile.
 #[doc(hidden)]
 pub fn off_worker_if<T>(is_long: bool, call: impl FnOnce() -> T) -> T {
-    if !is_long {
-        return call();
-    }
-    let (mut call, mut result) = (Some(call), None);
-    hand_over(&mut || result = call.take().map(|call| call()));
-    result.expect("the call was made")
+    if is_long { semel_env::blocking(call) } else { call() }
 }
 
 /// Raises how many files and sockets this process may have open to the most that it may ask for, and answers how many

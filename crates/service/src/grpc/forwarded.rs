@@ -32,7 +32,14 @@ pub(super) fn context(method: &str, headers: &HeaderMap) -> Option<RequestContex
     if !method.starts_with("semel.internal.") || !headers.contains_key(HEADER) {
         return None;
     }
-    RequestContext::decode(MetadataMap::from_headers(headers.clone()).get_bin(HEADER)?.to_bytes().ok()?).ok()
+    decode(&MetadataMap::from_headers(headers.clone()))
+}
+
+/// The same, for a service that takes only nodes.
+#[doc(hidden)]
+#[must_use]
+pub fn decode(headers: &MetadataMap) -> Option<RequestContext> {
+    RequestContext::decode(headers.get_bin(HEADER)?.to_bytes().ok()?).ok()
 }
 
 #[cfg(test)]
