@@ -59,6 +59,8 @@ struct Inner<R: Role> {
     clock: Arc<dyn Clock>,
     controllers: ControllerClient,
     image: watch::Sender<ClusterImage>,
+    /// Set once the image has had this coordinator.
+    joined: std::sync::OnceLock<()>,
     shards: Arc<Shards<R>>,
     scans: Budget,
     wish: watch::Sender<Wish>,
@@ -133,6 +135,7 @@ impl<R: Role> Host<R> {
             clock: surroundings.clock.clone(),
             controllers: controllers.clone(),
             image,
+            joined: std::sync::OnceLock::new(),
             shards: Arc::default(),
             scans: Budget::new("coordinator_scans", SCANS_MAX),
             wish,
@@ -311,6 +314,17 @@ impl<R: Role> Host<R> {
     #[must_use]
     pub fn image(&self) -> ClusterImage {
         self.inner.image.borrow().clone()
+    }
+
+    /// The same, to decide rights by. Errors: until it has caught up with this coordinator's start, as it may lack ACLs before.
+    #[doc(hidden)]
+    pub fn caught_up_image(&self) -> Result<ClusterImage, Unavailable> {
+        let image = self.image();
+        if self.inner.joined.get().is_none() {
+            image.coordinator(self.inner.id).ok_or(Unavailable::NotCoordinator)?;
+            let _ = self.inner.joined.set(());
+        }
+        Ok(image)
     }
 
     /// The cluster as it changes.

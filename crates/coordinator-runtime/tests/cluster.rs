@@ -261,3 +261,12 @@ async fn a_shard_with_many_keys_is_loaded_fast() {
     }
     node.stop().await;
 }
+
+#[tokio::test]
+async fn no_rights_are_decided_before_the_metadata_has_arrived() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = Config::new(vec![silent.local_addr().unwrap().to_string()], "127.0.0.1:1".to_owned());
+    let surroundings = Surroundings::real(Registry::new(), Health::new());
+    let host = Host::start(Counting, Settling, config, &surroundings).unwrap();
+    assert!(host.caught_up_image().is_err());
+}

@@ -44,6 +44,11 @@ pub(crate) trait Shards: Send + Sync + 'static {
 
     /// The cluster as known here.
     fn image(&self) -> ClusterImage;
+
+    /// The same, once it is recent enough to decide rights by.
+    fn caught_up_image(&self) -> Result<ClusterImage, Unavailable> {
+        Ok(self.image())
+    }
 }
 
 /// Why a question has no answer.

@@ -57,8 +57,8 @@ impl<S: Shards> Groups<S> {
         Self { front, authorizer }
     }
 
-    fn rights<T>(&self, request: &Request<T>) -> Rights {
-        self.authorizer.rights_of(&self.front.shards().image(), request)
+    fn rights<T>(&self, request: &Request<T>) -> Result<Rights, Status> {
+        Ok(self.authorizer.rights_of(&self.front.shards().caught_up_image().map_err(status_of)?, request))
     }
 
     /// The message of a call whose sender may do `operation` to its group, and the sender's rights.
@@ -68,7 +68,7 @@ impl<S: Shards> Groups<S> {
         operation: Operation,
         id: fn(&T) -> &str,
     ) -> Result<(T, Rights), Status> {
-        let rights = self.rights(&request);
+        let rights = self.rights(&request)?;
         rights.require(operation, Resource::group(id(request.get_ref())))?;
         Ok((request.into_inner(), rights))
     }
@@ -230,7 +230,7 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Result<Response<v1::CommitOffsetsResponse>, Status> {
-        let (rights, request) = (self.rights(&request), request.into_inner());
+        let (rights, request) = (self.rights(&request)?, request.into_inner());
         if let Some(transaction) = &request.transaction {
             rights.require(Operation::Write, Resource::transactional_id(&transaction.transactional_id))?;
             let topics = request.offsets.iter().map(|offset| &*offset.topic);
@@ -311,7 +311,7 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Result<Response<v1::FetchOffsetsResponse>, Status> {
-        let (rights, request) = (self.rights(&request), request.into_inner());
+        let (rights, request) = (self.rights(&request)?, request.into_inner());
         let group = Resource::group(&request.group_id);
         let named = request.partitions.iter().map(|one| &*one.topic);
         if request.partitions.is_empty() || !rights.sees_replay(group, named) {
@@ -402,7 +402,7 @@ impl<S: Shards> GroupService for Groups<S> {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
-        let rights = self.rights(&request);
+        let rights = self.rights(&request)?;
         let list = ListGroups { states: request.into_inner().states, types: Vec::new() };
         let mut groups = Vec::new();
         for reply in self.front.ask_each(Ask::List(list)).await? {

@@ -32,7 +32,7 @@ impl GroupInspectionService for Inspection {
         &self,
         request: Request<v1::InspectGroupsRequest>,
     ) -> Result<Response<v1::InspectGroupsResponse>, Status> {
-        let image = self.host.image();
+        let image = self.host.caught_up_image().map_err(status_of)?;
         let (rights, filter) = (self.authorizer.rights_of(&image, &request), request.into_inner());
         let shard = match filter.group_id.as_deref() {
             None => None,
@@ -66,7 +66,7 @@ impl GroupInspectionService for Inspection {
         &self,
         request: Request<v1::ListGroupDenialsRequest>,
     ) -> Result<Response<v1::ListGroupDenialsResponse>, Status> {
-        let image = self.host.image();
+        let image = self.host.caught_up_image().map_err(status_of)?;
         let denials = self.authorizer.recent_denials(&image, &self.authorizer.rights_of(&image, &request));
         Ok(Response::new(v1::ListGroupDenialsResponse { denials }))
     }

@@ -34,8 +34,8 @@ impl<S: Shards> Transactions<S> {
         Self { front, authorizer }
     }
 
-    fn rights<T>(&self, request: &Request<T>) -> Rights {
-        self.authorizer.rights_of(&self.front.shards().image(), request)
+    fn rights<T>(&self, request: &Request<T>) -> Result<Rights, Status> {
+        Ok(self.authorizer.rights_of(&self.front.shards().caught_up_image().map_err(status_of)?, request))
     }
 
     /// The message of a call whose sender may do `operation` to its transactional id, and the sender's rights.
@@ -45,7 +45,7 @@ impl<S: Shards> Transactions<S> {
         operation: Operation,
         id: fn(&T) -> &str,
     ) -> Result<(T, Rights), Status> {
-        let rights = self.rights(&request);
+        let rights = self.rights(&request)?;
         rights.require(operation, Resource::transactional_id(id(request.get_ref())))?;
         Ok((request.into_inner(), rights))
     }
@@ -250,7 +250,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
         &self,
         request: Request<v1::ListTransactionsRequest>,
     ) -> Result<Response<v1::ListTransactionsResponse>, Status> {
-        let (rights, request) = (self.rights(&request), request.into_inner());
+        let (rights, request) = (self.rights(&request)?, request.into_inner());
         let list = List {
             states: request.states.into_iter().map(state_of).collect::<Result<_, _>>()?,
             producer_ids: BTreeSet::new(),

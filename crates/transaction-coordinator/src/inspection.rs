@@ -30,7 +30,7 @@ impl TransactionInspectionService for Inspection {
         &self,
         request: Request<v1::InspectTransactionsRequest>,
     ) -> Result<Response<v1::InspectTransactionsResponse>, Status> {
-        let image = self.host.image();
+        let image = self.host.caught_up_image().map_err(status_of)?;
         let rights = self.authorizer.rights_of(&image, &request);
         let named = request.into_inner().transactional_id.as_deref().map(TransactionalId::from);
         let mut shard = None;
@@ -62,7 +62,7 @@ impl TransactionInspectionService for Inspection {
         &self,
         request: Request<v1::ListTransactionDenialsRequest>,
     ) -> Result<Response<v1::ListTransactionDenialsResponse>, Status> {
-        let image = self.host.image();
+        let image = self.host.caught_up_image().map_err(status_of)?;
         let denials = self.authorizer.recent_denials(&image, &self.authorizer.rights_of(&image, &request));
         Ok(Response::new(v1::ListTransactionDenialsResponse { denials }))
     }

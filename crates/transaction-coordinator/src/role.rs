@@ -41,4 +41,8 @@ impl Shards for Hosted {
     fn image(&self) -> ClusterImage {
         self.host.image()
     }
+
+    fn caught_up_image(&self) -> Result<ClusterImage, semel_coordinator_runtime::Unavailable> {
+        self.host.caught_up_image()
+    }
 }
