@@ -34,7 +34,7 @@ def run(cluster: Cluster, options: Namespace) -> None:
              Noise.repeated_entries)
     # The quota comes last, as the tenant stays throttled.
     phases: list[tuple[str | None, Callable[[Noise], None]]]
-    phases = [("noisy", kind) for kind in (*kinds, Noise.unread_subscriptions, Noise.over_quota, Noise.wide_publishes)]
+    phases = [("noisy", kind) for kind in (*kinds, Noise.unread_subscriptions, Noise.over_quota, Noise.wide_requests)]
     phases += [(None, kind) for kind in kinds]
     with closing(Quiet(cluster)) as quiet:
         quiet.await_rounds(1)
@@ -144,12 +144,14 @@ class Noise:
         # grpcio sends in the background.
         self.quiet.await_rounds(5)
 
-    def wide_publishes(self) -> None:
+    def wide_requests(self) -> None:
         """Small requests that each need many calls to leaders, which throttle them."""
         self.cluster.operator("topic create noisy-wide --partitions 64")
         self.cluster.operator("quota set --user noisy --produce 1KB")
         request = PUBLISH.encode({"records": [{"topic": "noisy-wide", "partition": number} for number in range(64)]})
         self.stalled_calls(PUBLISH, [framed(request)] * 1500, end=True)
+        streams = [SUBSCRIBE.encode({"subscription": {"group_id": f"noisy-w{number}", "topics": ["noisy-wide"]}}) for number in range(300)]
+        self.stalled_calls(SUBSCRIBE, list(map(framed, streams)), end=False)
         self.quiet.await_rounds(5)
 
     def hold(self, connection: Any) -> Any:

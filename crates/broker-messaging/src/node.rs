@@ -24,6 +24,8 @@ use crate::{incarnation::Incarnation, pool::Pool, weak_map::WeakMap};
 const READ_AHEAD_BYTES: usize = 128 << 20;
 /// Calls to leaders beyond the first of each Publish. Each costs both nodes far more than the few bytes that ask for it.
 const APPENDS_MAX: usize = 1024;
+/// Partitions of Subscribe streams whose first offsets are being looked up. Each takes calls to a coordinator and a leader.
+const LOOKUPS_MAX: usize = 128;
 /// With more channels than this, many are to nodes that have gone, and all are made anew.
 const CHANNELS_MAX: usize = 1024;
 
@@ -61,6 +63,7 @@ pub(crate) struct Node {
     pub(crate) transactional_ids_made: AtomicU64,
     pub(crate) read_ahead: Budget,
     pub(crate) appends: Budget,
+    pub(crate) lookups: Budget,
     /// Changes when a broker is fenced or replaced.
     pub(crate) departures: watch::Sender<()>,
     /// By group: the task that removes the members of such brokers.
@@ -78,6 +81,7 @@ impl Node {
             transactional_ids_made: AtomicU64::new(0),
             read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
             appends: Budget::new("publish_appends", APPENDS_MAX),
+            lookups: Budget::new("subscription_lookups", LOOKUPS_MAX),
             departures: watch::Sender::new(()),
             evictions: WeakMap::default(),
             channels: Mutex::default(),

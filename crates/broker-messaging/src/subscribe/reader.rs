@@ -26,6 +26,7 @@ use crate::{
     call::{response, retry},
     error::is_transient,
     node::Traffic,
+    shares::principal,
 };
 
 /// The most that a leader decodes for one response, unless a single record has more.
@@ -34,7 +35,7 @@ const PAGE_BYTES: u32 = 2 << 20;
 const SMALL_FETCH_BYTES: i32 = 32 << 10;
 /// Bytes of records that one stream holds for its caller.
 const STREAM_READ_AHEAD_BYTES: usize = 8 << 20;
-/// How long a reservation is kept for a fetch that a quota or an outage holds up.
+/// How long a reservation is kept for a request that a quota or an outage holds up.
 const RESERVATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a leader holds a fetch that has no records.
 const FETCH_WAIT_MS: i32 = 5000;
@@ -119,12 +120,12 @@ impl Reader {
     pub(super) async fn next_page(mut self) -> Result<Page, Error> {
         let mut offset = match self.offset {
             Some(offset) => offset,
-            None => self.first_offset().await?,
+            None => self.in_turn(self.first_offset()).await?,
         };
         loop {
             let (response, reserved) = match self.fetch_reserved(offset).await {
                 Err(error) if error.error_code() == ErrorCode::OffsetOutOfRange => {
-                    offset = self.reset(offset).await?;
+                    offset = self.in_turn(self.reset(offset)).await?;
                     continue;
                 }
                 result => result?,
@@ -152,6 +153,18 @@ impl Reader {
                 None => self.is_behind = true,
             }
         }
+    }
+
+    /// Paces a user's lookups. One that is held up makes way for those of other partitions.
+    async fn in_turn<T>(&self, lookup: impl Future<Output = T>) -> T {
+        let call = &self.source.member.call;
+        let permit = call.node.lookups.of(principal(&call.context)).acquire(1).await;
+        let mut lookup = Box::pin(lookup);
+        if let Ok(found) = timeout(RESERVATION_TIMEOUT, &mut lookup).await {
+            return found;
+        }
+        drop(permit);
+        lookup.await
     }
 
     async fn fetch_reserved(&self, offset: Offset) -> Result<(v1::FetchResponse, Option<Memory>), Error> {
