@@ -1,7 +1,7 @@
 //! A client's rights at one moment: [`semel_acl`] decides, and denials are counted and go to the audit log.
 
 mod denied;
-mod replay;
+mod reserved;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -199,7 +199,7 @@ impl Checked {
             && operation == Operation::Write
             && self.transactional_id.as_deref() == Some(resource.name);
         is_granted
-            || self.allows_replay_id(operation, resource).unwrap_or_else(|| {
+            || self.allows_reserved(operation, resource).unwrap_or_else(|| {
                 permissions::allows(&self.access, &self.acls, self.subject(), operation, resource)
             })
     }

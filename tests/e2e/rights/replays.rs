@@ -154,6 +154,11 @@ fn no_tenant_can_block_or_see_the_replays_of_another() -> Result<()> {
     };
     semel_tests::wait::until("the new ACL", LIMIT, || Ok(fence("b-in").ok()))?;
     ensure!(fence("a-in").is_err());
+    tenants.run(OPERATOR, "acl add a all --group se --prefixed")?.ok()?;
+    tenants.run(OPERATOR, "acl add a all --transactional-id se --prefixed")?.ok()?;
+    for words in ["group delete semel-dlq", "txn describe semel-messaging.1.1.0"] {
+        ensure!(tenants.run("a", words)?.stderr.contains("AUTHORIZATION_FAILED"), "{words}");
+    }
 
     tenants.run(OPERATOR, "acl add a write --transactional-id semel-dlq-a-dead --deny")?.ok()?;
     ensure!(tenants.run("a", "dlq replay a-dead")?.stderr.contains("semel-dlq-a-dead"));

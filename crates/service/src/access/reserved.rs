@@ -1,13 +1,15 @@
-//! Rights on the names that `semel dlq replay` uses.
+//! Rights on the names that Semel itself uses for all tenants: those of `semel dlq replay`, and of Publish and Subscribe.
 //!
 //! All replays of a topic, by any user and any release, must share one transactional id, or they would not fence each other, and must
 //! find their progress in one group. These are `semel-dlq-TOPIC` and `semel-dlq`, which a tenant's prefix does not cover. So rights on
 //! `TOPIC:semel-dlq` count for them.
 
-use semel_acl::{Decision, Operation, Resource, ResourceType};
+use semel_acl::{Decision, Operation, PatternType, Resource, ResourceType};
 
 use super::{Checked, Denied, Rights};
 
+const RESERVED_PREFIX: &str = "semel-";
+const MESSAGING_PREFIX: &str = "semel-messaging.";
 const GROUP: &str = "semel-dlq";
 const ID_PREFIX: &str = "semel-dlq-";
 const ALIAS_SUFFIX: &str = ":semel-dlq";
@@ -49,14 +51,24 @@ impl Rights {
 }
 
 impl Checked {
-    /// `None` unless `resource` is the transactional id of a replay.
-    pub(super) fn allows_replay_id(&self, operation: Operation, resource: Resource<'_>) -> Option<bool> {
-        let topic = (resource.kind == ResourceType::TransactionalId)
-            .then(|| resource.name.strip_prefix(ID_PREFIX))??;
-        // A right on the prefix `semel-dlq-` must not fence the replays of other tenants.
-        let is_foreign =
-            operation == Operation::Write && !self.allows(Operation::Describe, Resource::topic(topic));
-        Some(!is_foreign && self.allows_by_alias(operation, resource, topic))
+    /// `None` unless `resource` has one of these names.
+    pub(super) fn allows_reserved(&self, operation: Operation, resource: Resource<'_>) -> Option<bool> {
+        match resource.kind {
+            ResourceType::Group if resource.name == GROUP => {}
+            ResourceType::TransactionalId if resource.name.starts_with(MESSAGING_PREFIX) => {}
+            ResourceType::TransactionalId => {
+                let topic = resource.name.strip_prefix(ID_PREFIX)?;
+                // A right on the prefix `semel-dlq-` must not fence the replays of other tenants.
+                let is_foreign = operation == Operation::Write
+                    && !self.allows(Operation::Describe, Resource::topic(topic));
+                return Some(!is_foreign && self.allows_by_alias(operation, resource, topic));
+            }
+            _ => return None,
+        }
+        let decision = self.acls.decide(&self.access.policy, self.subject(), operation, resource);
+        // A tenant's prefix, such as `se`, covers them by accident.
+        let is_accident = matches!(decision, Decision::Rule(PatternType::Prefixed, prefix, _) if prefix.len() < RESERVED_PREFIX.len());
+        Some(decision.allows() && !is_accident)
     }
 
     /// A rule about the name itself decides first.
