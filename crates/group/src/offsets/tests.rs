@@ -567,7 +567,10 @@ fn other_producers_cannot_make_a_late_marker_end_the_next_transaction() {
     let mut world = World::new(Config::default());
     world.run("topics t\ntxn 7 e=0 - t-0=1\ncommit-txn 7 e=0 began=100");
     (1000..1250).for_each(|other| world.line(&format!("abort-txn {other} e=0 began=200")));
-    world.run("txn 7 e=0 - t-0=2\ncommit-txn 7 e=0 began=100\nabort-txn 7 e=0 began=300");
+    // Not by `run`, which compares with the log: that does not have when transactions began.
+    for line in ["txn 7 e=0 - t-0=2", "commit-txn 7 e=0 began=100", "abort-txn 7 e=0 began=300"] {
+        world.line(line);
+    }
     world.out.clear();
     world.line("fetch");
     assert!(world.out.contains("[t-0=1]"), "{}", world.out);
