@@ -9,7 +9,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions refuse acks=all: too few replicas are in sync'
           description: 'Brokers are down or can not keep up. See which: semel cluster brokers; semel topic describe.'
-          runbook: docs/runbooks.md#semelpartitionsrefusewrites
+          runbook: docs/how-to/runbooks.md#semelpartitionsrefusewrites
       - alert: SemelPartitionsWithoutLeader
         expr: sum by (namespace) (semel_controller_partitions_without_leader) > 0
         for: 1m
@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions can be neither written nor read: nobody leads them'
           description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
-          runbook: docs/runbooks.md#semelpartitionswithoutleader
+          runbook: docs/how-to/runbooks.md#semelpartitionswithoutleader
       - alert: SemelBrokerMissing
         expr: sum by (namespace) (semel_controller_brokers_absent) > 0
         for: 5m
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: '{{ $value }} brokers have been missing for 5 minutes'
           description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
-          runbook: docs/runbooks.md#semelbrokermissing
+          runbook: docs/how-to/runbooks.md#semelbrokermissing
       - alert: SemelPartitionsUnderReplicated
         expr: sum by (namespace) (semel_partitions_under_replicated) > 0
         for: 15m
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: '{{ $value }} partitions have replicas that are out of sync for 15 minutes'
           description: 'One more failure may stop writes. See which brokers lag: semel cluster brokers.'
-          runbook: docs/runbooks.md#semelpartitionsunderreplicated
+          runbook: docs/how-to/runbooks.md#semelpartitionsunderreplicated
       - alert: SemelNoController
         expr: sum by (namespace) (semel_controller_is_leader) < 1 or absent(semel_controller_is_leader)
         for: 1m
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: No controller leads
           description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
-          runbook: docs/runbooks.md#semelnocontroller
+          runbook: docs/how-to/runbooks.md#semelnocontroller
       - alert: SemelProcessDown
         expr: up{job=~".*semel.*"} == 0
         for: 5m
@@ -49,21 +49,21 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has not answered Prometheus for 5 minutes'
           description: 'It is down, or cut off. See its log.'
-          runbook: docs/runbooks.md#semelprocessdown
+          runbook: docs/how-to/runbooks.md#semelprocessdown
       - alert: SemelLogDirectoryFailed
         expr: semel_log_directories_failed > 0
         labels: {severity: page}
         annotations:
           summary: 'A log directory of {{ $labels.instance }} has failed'
           description: 'Its replicas are offline until the disk is replaced and the broker restarted. See: semel cluster log-dirs.'
-          runbook: docs/runbooks.md#semellogdirectoryfailed
+          runbook: docs/how-to/runbooks.md#semellogdirectoryfailed
       - alert: SemelLogsSetAside
         expr: semel_logs_set_aside > 0
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.instance }} has logs that the metadata does not know'
           description: 'The controllers may have lost topics. The logs are kept as *-stray in its log directories; its log names them.'
-          runbook: docs/runbooks.md#semellogssetaside
+          runbook: docs/how-to/runbooks.md#semellogssetaside
       - alert: SemelLogsDamaged
         expr: semel_logs_damaged > 0
         for: 10m
@@ -71,21 +71,21 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has damaged logs that were not refilled'
           description: 'Too few other replicas are in sync to copy them from. Its log names the partitions and offsets. Check its disk.'
-          runbook: docs/runbooks.md#semellogsdamaged
+          runbook: docs/how-to/runbooks.md#semellogsdamaged
       - alert: SemelProducerStateFillsUp
         expr: semel_producer_state_entries / semel_producer_state_max_entries > 0.8
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} will soon refuse new producers'
           description: 'Find the clients that make a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
-          runbook: docs/runbooks.md#semelproducerstatefillsup
+          runbook: docs/how-to/runbooks.md#semelproducerstatefillsup
       - alert: SemelIdempotencyKeysFillUp
         expr: semel_idempotency_disk_bytes / semel_idempotency_disk_max_bytes > 0.8
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} will soon refuse new idempotency keys'
           description: 'Raise semel.idempotency.disk.bytes, or shorten semel.idempotency.window.ms of the topics with the most keys.'
-          runbook: docs/runbooks.md#semelidempotencykeysfillup
+          runbook: docs/how-to/runbooks.md#semelidempotencykeysfillup
       - alert: SemelDiskFillsUp
         expr: semel_log_directory_usable_bytes / semel_log_directory_total_bytes < 0.15
         for: 10m
@@ -93,7 +93,7 @@ groups:
         annotations:
           summary: '{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left'
           description: 'A full disk refuses writes and nothing else. Grow the volume, add brokers, or shorten retention.'
-          runbook: docs/runbooks.md#semeldiskfillsup
+          runbook: docs/how-to/runbooks.md#semeldiskfillsup
       - alert: SemelTransactionHangs
         expr: |
           max by (namespace, topic, partition) (semel_partition_high_watermark - semel_partition_last_stable_offset) > 0
@@ -103,7 +103,7 @@ groups:
         annotations:
           summary: 'Consumers with read_committed stand still at {{ $labels.topic }}-{{ $labels.partition }}'
           description: 'A transaction has been open for 20 minutes. See whose: semel txn list --open-for 1200; end it: semel txn abort.'
-          runbook: docs/runbooks.md#semeltransactionhangs
+          runbook: docs/how-to/runbooks.md#semeltransactionhangs
       - alert: SemelShardsNotServed
         expr: |
           sum by (namespace, coordinator) (semel_coordinator_shards{phase="loading"}) > 0
@@ -113,7 +113,7 @@ groups:
         annotations:
           summary: Shards of a coordinator have not been served for 2 minutes
           description: 'Their groups or transactions wait. See why: semel cluster health.'
-          runbook: docs/runbooks.md#semelshardsnotserved
+          runbook: docs/how-to/runbooks.md#semelshardsnotserved
       - alert: SemelClientsAreRefused
         expr: |
           sum by (namespace) (rate(semel_kafka_connections_refused_total[5m])) > 1
@@ -123,8 +123,8 @@ groups:
         annotations:
           summary: Brokers turn new clients away
           description: 'A limit of connections or producers is reached. The brokers'' logs name it.'
-          runbook: docs/runbooks.md#semelclientsarerefused
-      # Causes that only the brokers' health check sees; docs/health.md has the alert of each cause.
+          runbook: docs/how-to/runbooks.md#semelclientsarerefused
+      # Causes that only the brokers' health check sees; docs/reference/health.md has the alert of each cause.
       - alert: SemelControllerImpaired
         expr: max by (namespace, cause) (semel_health_causes{cause=~"controller_unreachable|controller_refilling|controller_out_of_sync"}) > 0
         for: 5m
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: '{{ $value }} controllers do not take part in the quorum: {{ $labels.cause }}'
           description: 'One more failure may cost the quorum. See which: semel cluster health.'
-          runbook: docs/runbooks.md#semelcontrollerimpaired
+          runbook: docs/how-to/runbooks.md#semelcontrollerimpaired
       - alert: SemelMetadataStalled
         expr: max by (namespace, cause) (semel_health_causes{cause=~"quorum_stalled|metadata_stale"}) > 0
         for: 1m
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: 'Changes of the metadata are not committed, or not applied: {{ $labels.cause }}'
           description: 'Failures are not handled. See which node: semel cluster health.'
-          runbook: docs/runbooks.md#semelmetadatastalled
+          runbook: docs/how-to/runbooks.md#semelmetadatastalled
       - alert: SemelPartitionsNotServed
         expr: semel_health_causes{cause=~"partitions_not_served|partitions_stalled"} > 0
         for: 1m
@@ -148,7 +148,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} leads partitions that cannot be written or read: {{ $labels.cause }}'
           description: 'See which, and why: semel cluster health.'
-          runbook: docs/runbooks.md#semelpartitionsnotserved
+          runbook: docs/how-to/runbooks.md#semelpartitionsnotserved
       - alert: SemelElectionNeeded
         expr: max by (namespace) (semel_health_causes{cause="election_needed"}) > 0
         for: 1m
@@ -156,14 +156,14 @@ groups:
         annotations:
           summary: 'Partitions of {{ $value }} topics get no leader, as acknowledged records may be lost'
           description: 'See what each replica has: semel topic elect-leaders --unclean --dry-run.'
-          runbook: docs/runbooks.md#semelelectionneeded
+          runbook: docs/how-to/runbooks.md#semelelectionneeded
       - alert: SemelTruncationRefused
         expr: max by (namespace) (semel_health_causes{cause="truncation_refused"}) > 0
         labels: {severity: page}
         annotations:
           summary: 'Leaders of {{ $value }} topics lack committed records that their followers have'
           description: 'The followers keep them, and stay out of sync. See how many: semel topic elect-leaders --unclean --dry-run.'
-          runbook: docs/runbooks.md#semeltruncationrefused
+          runbook: docs/how-to/runbooks.md#semeltruncationrefused
       - alert: SemelReplicationFails
         expr: max by (namespace, cause) (semel_health_causes{cause=~"replicas_offline|replication_failing|reassignment_stalled"}) > 0
         for: 5m
@@ -171,7 +171,7 @@ groups:
         annotations:
           summary: 'Replicas on running brokers do not copy their partitions: {{ $labels.cause }}'
           description: 'See which, and why: semel cluster health.'
-          runbook: docs/runbooks.md#semelreplicationfails
+          runbook: docs/how-to/runbooks.md#semelreplicationfails
       - alert: SemelMetadataRefused
         expr: semel_health_causes{cause="metadata_refused"} > 0
         for: 1m
@@ -179,14 +179,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} does not follow the controllers'
           description: 'Their metadata is older than its own, or unreadable for it. See why: semel cluster health.'
-          runbook: docs/runbooks.md#semelmetadatarefused
+          runbook: docs/how-to/runbooks.md#semelmetadatarefused
       - alert: SemelDiskFull
         expr: semel_health_causes{cause="disk_full"} > 0 or semel_controller_disk_full > 0
         labels: {severity: page}
         annotations:
           summary: 'A disk of {{ $labels.instance }} is full and refuses appends'
           description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
-          runbook: docs/runbooks.md#semeldiskfull
+          runbook: docs/how-to/runbooks.md#semeldiskfull
       - alert: SemelDiskStalled
         expr: semel_health_causes{cause="disk_stalled"} > 0
         for: 1m
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: 'A write or sync of {{ $labels.instance }} does not return'
           description: 'Producers wait. Check the device; stop the broker to move its leaderships. See: semel cluster health.'
-          runbook: docs/runbooks.md#semeldiskstalled
+          runbook: docs/how-to/runbooks.md#semeldiskstalled
       - alert: SemelDiskSlow
         expr: avg_over_time(semel_health_causes{cause="disk_slow"}[10m]) > 0.25
         for: 5m
@@ -202,7 +202,7 @@ groups:
         annotations:
           summary: 'Writes or syncs of {{ $labels.instance }} often take seconds'
           description: 'Check the device, its I/O limits, and what else uses it.'
-          runbook: docs/runbooks.md#semeldiskslow
+          runbook: docs/how-to/runbooks.md#semeldiskslow
       - alert: SemelShardsWithoutOwner
         expr: max by (namespace) (semel_health_causes{cause=~"shards_without_owner|coordinator_unreachable"}) > 0
         for: 1m
@@ -210,14 +210,14 @@ groups:
         annotations:
           summary: Groups or transactions have no coordinator that responds
           description: 'Start a coordinator of that kind. See which: semel cluster health.'
-          runbook: docs/runbooks.md#semelshardswithoutowner
+          runbook: docs/how-to/runbooks.md#semelshardswithoutowner
       - alert: SemelTransactionOpenTooLong
         expr: sum by (namespace) (semel_health_causes{cause="transaction_open_too_long"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
           description: 'See which: semel cluster health. End one: semel txn abort.'
-          runbook: docs/runbooks.md#semeltransactionopentoolong
+          runbook: docs/how-to/runbooks.md#semeltransactionopentoolong
       - alert: SemelDeadLettersWait
         expr: |
           sum by (namespace, group) (semel_share_dead_letters_waiting) > 0
@@ -227,7 +227,7 @@ groups:
         annotations:
           summary: 'The dead letters of the share group {{ $labels.group }} cannot be written'
           description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
-          runbook: docs/runbooks.md#semeldeadletterswait
+          runbook: docs/how-to/runbooks.md#semeldeadletterswait
       - alert: SemelCertificateNeedsRenewal
         expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
         for: 10m
@@ -235,14 +235,14 @@ groups:
         annotations:
           summary: 'Certificates expire within 7 days, or their files cannot be loaded: {{ $labels.cause }}'
           description: 'Replace the files; no restart is needed. See which: semel cluster health.'
-          runbook: docs/runbooks.md#semelcertificateneedsrenewal
+          runbook: docs/how-to/runbooks.md#semelcertificateneedsrenewal
       - alert: SemelCertificateExpired
         expr: semel_health_causes{cause="certificate_expired"} > 0
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
           description: 'Replace the files; no restart is needed. Its log names them.'
-          runbook: docs/runbooks.md#semelcertificateexpired
+          runbook: docs/how-to/runbooks.md#semelcertificateexpired
       - alert: SemelListenerOpen
         expr: max by (namespace) (semel_health_causes{cause="listener_open"}) > 0
         for: 30m
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: Clients can bypass logins through an open listener
           description: 'Secure it, or name it in semel.open.listeners. See which: semel cluster health.'
-          runbook: docs/runbooks.md#semellisteneropen
+          runbook: docs/how-to/runbooks.md#semellisteneropen
       - alert: SemelLoginsFail
         expr: sum by (namespace, listener) (rate(semel_kafka_logins_total{result!="accepted"}[5m])) > 1
         for: 5m
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: 'More than one login a second fails at the listener {{ $labels.listener }}'
           description: 'The brokers'' logs have login_failed, with the address and the reason.'
-          runbook: docs/runbooks.md#semelloginsfail
+          runbook: docs/how-to/runbooks.md#semelloginsfail
       - alert: SemelRequestsAreDenied
         expr: sum by (namespace) (rate(semel_acl_denials_total{enforced="true"}[5m])) > 1
         for: 5m
@@ -266,7 +266,7 @@ groups:
         annotations:
           summary: ACLs deny more than one request a second
           description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
-          runbook: docs/runbooks.md#semelrequestsaredenied
+          runbook: docs/how-to/runbooks.md#semelrequestsaredenied
       - alert: SemelIssuerKeysMissing
         expr: semel_oauthbearer_jwks_keys == 0
         for: 5m
@@ -274,4 +274,4 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has no keys to verify tokens: nobody can log in by OAUTHBEARER'
           description: 'Its log says why it cannot fetch the issuer''s keys.'
-          runbook: docs/runbooks.md#semelissuerkeysmissing
+          runbook: docs/how-to/runbooks.md#semelissuerkeysmissing

@@ -1,4 +1,4 @@
-"""A cluster without any security comes to TLS, logins and ACLs, by the steps of docs/kubernetes.md, while a bank is at work."""
+"""A cluster without any security comes to TLS, logins and ACLs, by the steps of docs/how-to/kubernetes.md, while a bank is at work."""
 import functools
 
 from . import access, chart, runs, secrets

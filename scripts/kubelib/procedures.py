@@ -1,4 +1,4 @@
-"""The procedures of docs/kubernetes.md on a real control plane: by Helm 3, by Helm 4, and by a tool that only renders."""
+"""The procedures of docs/how-to/kubernetes.md on a real control plane: by Helm 3, by Helm 4, and by a tool that only renders."""
 import contextlib
 import copy
 import json

@@ -1,4 +1,4 @@
-"""The differences that docs/kafka.md lists. Each rule names the requests, the field or the two errors, and what must be in the request."""
+"""The differences that docs/reference/kafka.md lists. Each rule names the requests, the field or the two errors, and what must be in the request."""
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -61,7 +61,7 @@ from .conditions import (
 from .draw import TOPICS
 from .steps import OWN, Ref, Step, values
 
-MANUAL = Path(__file__).resolve().parents[2] / "docs/kafka.md"
+MANUAL = Path(__file__).resolve().parents[2] / "docs/reference/kafka.md"
 HEADING = "## Differences in single requests"
 
 

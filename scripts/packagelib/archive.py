@@ -25,7 +25,9 @@ def place(path: Path) -> Path:
 
 def linked_pages() -> set[str]:
     """The pages outside docs/ that the manual links to."""
-    return {name for page in (ROOT / "docs").glob("*.md") for name in re.findall(r"\]\(\.\./([^)#]+\.md)", page.read_text())}
+    pages = (ROOT / "docs").rglob("*.md")
+    linked = {(page.parent / name).resolve() for page in pages for name in re.findall(r"\]\((\.\./[^)#]+\.md)", page.read_text())}
+    return {str(path.relative_to(ROOT)) for path in linked if not path.is_relative_to(ROOT / "docs")}
 
 
 def stage(programs: Path, prefix: Path) -> None:

@@ -13,13 +13,15 @@ use semel_tests::tools;
 use pages::{Page, anchor};
 
 #[test]
-fn links_lead_somewhere_and_the_readme_has_every_page() -> Result<()> {
-    let index = Page::read("README.md")?.text;
+fn links_lead_somewhere_and_the_index_has_every_page() -> Result<()> {
+    let index = Page::read("docs/README.md")?.text;
     for page in pages::all()? {
         let path = &page.path;
+        // The pages beside the index only forward the links of released programs.
+        let listed = path.strip_prefix("docs/").filter(|name| name.contains('/'));
         ensure!(
-            !path.starts_with("docs/") || index.contains(&format!("]({path})")),
-            "the README does not link to {path}"
+            listed.is_none_or(|name| index.contains(&format!("]({name})"))),
+            "docs/README.md does not link to {path}"
         );
         let file = tools::root().join(path);
         let prose = page.prose();
@@ -39,17 +41,18 @@ fn links_lead_somewhere_and_the_readme_has_every_page() -> Result<()> {
 #[test]
 fn every_alert_has_a_runbook_and_every_runbook_an_alert() -> Result<()> {
     let rules = fs::read_to_string(tools::root().join("helm/semel/alerts.yaml"))?;
-    let page = Page::read("docs/runbooks.md")?;
+    let page = Page::read("docs/how-to/runbooks.md")?;
     let mut runbooks: Vec<_> = page.text.split("\n### ").skip(1).collect();
     for rule in rules.split("- alert: ").skip(1) {
         let alert = rule.lines().next().unwrap_or_default();
         let at = runbooks.iter().position(|runbook| runbook.lines().next() == Some(alert));
-        let runbook = runbooks.remove(at.with_context(|| format!("docs/runbooks.md lacks ### {alert}"))?);
+        let runbook =
+            runbooks.remove(at.with_context(|| format!("docs/how-to/runbooks.md lacks ### {alert}"))?);
         let severity = if rule.contains("severity: page") { "Page" } else { "Ticket" };
         for part in [&format!("\n\n{severity}"), "\n- **Look:** ", "\n- **Do:** "] {
             ensure!(runbook.contains(part), "the runbook of {alert} lacks {part:?}");
         }
-        let link = format!("runbook: docs/runbooks.md#{}\n", anchor(alert));
+        let link = format!("runbook: docs/how-to/runbooks.md#{}\n", anchor(alert));
         ensure!(rule.contains(&link), "{alert} lacks the annotation {link}");
     }
     ensure!(runbooks.is_empty(), "runbooks without an alert: {runbooks:#?}");

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Reading docs/install.md, and checking what its commands did.
+# Reading docs/getting-started/install.md, and checking what its commands did.
 
 die() { echo "install: $*" >&2; exit 1; }
 
@@ -9,7 +9,7 @@ block() {
     /^```/ { fenced = !fenced; printing = fenced && here && $0 == opening && ++seen == wanted; found += printing; next }
     !fenced && /^#/ { sub(/^#+ /, ""); here = $0 == heading }
     printing
-    END { exit !found }' "$ROOT/docs/install.md" || die "docs/install.md has no block of $2 under \"$1\""
+    END { exit !found }' "$ROOT/docs/getting-started/install.md" || die "docs/getting-started/install.md has no block of $2 under \"$1\""
 }
 
 # manual HEADING [N]: runs that block in this shell.

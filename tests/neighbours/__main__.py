@@ -1,4 +1,4 @@
-"""Checks that no tenant can hurt another, on a cluster that it starts on loopback. See docs/testing.md."""
+"""Checks that no tenant can hurt another, on a cluster that it starts on loopback. See docs/contributing/testing.md."""
 import argparse
 import resource
 import signal

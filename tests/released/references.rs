@@ -18,11 +18,32 @@ fn defaults_client_metrics_and_health_causes_are_as_released() -> Result<()> {
         show.args(["show", &format!("{}:{page}", RELEASES[1])]).current_dir(tools::root());
         let then =
             tools::run(show, None, LIMIT)?.ok().context("this needs the history: git fetch --unshallow")?;
-        let today = fs::read_to_string(tools::root().join(page))?;
+        let today =
+            fs::read_to_string(tools::root().join(page.replace("docs/health", "docs/reference/health")))?;
         let (then, today) = (rows(&then, columns), rows(&today, columns));
         ensure!(!then.is_empty(), "the released {page} has no table");
         let gone: Vec<_> = then.difference(&today).collect();
         ensure!(gone.is_empty(), "released in {page}, and gone or changed: {gone:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn pages_that_programs_and_the_chart_name_exist() -> Result<()> {
+    // The last release, and the work tree.
+    for commit in [Some(RELEASES[1]), None] {
+        let mut grep = Command::new("git");
+        grep.args(["grep", "-ohE", r"docs/[a-z/-]+\.md(#[a-z0-9-]+)?"]).args(commit);
+        grep.args(["--", "crates", "deploy", "helm", "proto"]).current_dir(tools::root());
+        for link in tools::run(grep, None, LIMIT)?.ok()?.lines() {
+            let (path, section) = link.split_once('#').unwrap_or((link, ""));
+            let page = fs::read_to_string(tools::root().join(path)).with_context(|| link.to_owned())?;
+            let anchors = page.to_lowercase().replace(['`', '\'', ','], "").replace(' ', "-");
+            ensure!(
+                section.is_empty() || anchors.contains(&format!("#-{section}\n")),
+                "{link} has no heading"
+            );
+        }
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ macro_rules! kinds {
 
 kinds! {
     NO_QUORUM = "no_quorum", Critical,
-        "start a majority of the voters and let them reach each other; if their disks are lost, see docs/recovery.md";
+        "start a majority of the voters and let them reach each other; if their disks are lost, see docs/how-to/recovery.md";
     QUORUM_STALLED = "quorum_stalled", Critical,
         "check the controllers' disks and the network between them: semel cluster quorum";
     CONTROLLER_UNREACHABLE = "controller_unreachable", Warning,
@@ -35,7 +35,7 @@ kinds! {
     BROKER_UNCHECKED = "broker_unchecked", Warning,
         "finish the upgrade; until then see semel cluster log-dirs";
     METADATA_REFUSED = "metadata_refused", Critical,
-        "see docs/recovery.md";
+        "see docs/how-to/recovery.md";
     METADATA_STALE = "metadata_stale", Critical,
         "wait while it opens many logs; otherwise check its disks and its network to the controllers, or restart it";
     PARTITIONS_NOT_SERVED = "partitions_not_served", Critical,
@@ -73,21 +73,21 @@ kinds! {
     DISK_SLOW = "disk_slow", Warning,
         "check the device, its I/O limits, and what else uses it";
     LOGS_DAMAGED = "logs_damaged", Critical,
-        "the broker's log names the offsets; check the disk, and see \"A log is damaged\" in docs/recovery.md";
+        "the broker's log names the offsets; check the disk, and see \"A log is damaged\" in docs/how-to/recovery.md";
     LOGS_SET_ASIDE = "logs_set_aside", Critical,
-        "restore the metadata, or delete the *-stray directories if nobody needs them; see docs/recovery.md";
+        "restore the metadata, or delete the *-stray directories if nobody needs them; see docs/how-to/recovery.md";
     SHARDS_WITHOUT_OWNER = "shards_without_owner", Critical,
         "start a coordinator of that kind, and check that it reaches the controllers";
     COORDINATOR_UNREACHABLE = "coordinator_unreachable", Critical,
         "check its process and network; its shards move when the controllers no longer hear of it";
     SHARDS_NOT_SERVED = "shards_not_served", Critical,
-        "it tries again by itself; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/runbooks.md";
+        "it tries again by itself; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/how-to/runbooks.md";
     TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
-        "create the dead-letter topic, mend its settings, grant the missing right, or bring back its leader; see docs/share-groups.md";
+        "create the dead-letter topic, mend its settings, grant the missing right, or bring back its leader; see docs/how-to/share-groups.md";
     LISTENER_OPEN = "listener_open", Warning,
-        "see \"Open listeners\" in docs/security.md";
+        "see \"Open listeners\" in docs/how-to/security.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,
         "replace the file; no restart is needed";
     CERTIFICATE_EXPIRING = "certificate_expiring", Warning,
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_kind_with_its_severity_and_an_alert_that_exists() {
-        let manual = include_str!("../../../docs/health.md");
+        let manual = include_str!("../../../docs/reference/health.md");
         let rules = include_str!("../../../helm/semel/alerts.yaml");
         for kind in ALL {
             let severity = if kind.severity == HealthSeverity::Critical { "critical" } else { "warning" };

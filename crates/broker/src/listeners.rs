@@ -237,7 +237,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, kafka: &[ListenerPlan], logins: &ListenerLogins) -> Vec<String> {
-        const STEPS: &str = "docs/security.md has the steps";
+        const STEPS: &str = "docs/how-to/security.md has the steps";
         let mut warnings = Vec::new();
         let is_intended = |name: &str| {
             semel_input::list(self.value(SEMEL_OPEN_LISTENERS.name()))

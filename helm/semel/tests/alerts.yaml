@@ -16,7 +16,7 @@ tests:
             exp_annotations:
               summary: No controller leads
               description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
-              runbook: docs/runbooks.md#semelnocontroller
+              runbook: docs/how-to/runbooks.md#semelnocontroller
       - eval_time: 5m
         alertname: SemelProcessDown
         exp_alerts:
@@ -24,7 +24,7 @@ tests:
             exp_annotations:
               summary: a has not answered Prometheus for 5 minutes
               description: 'It is down, or cut off. See its log.'
-              runbook: docs/runbooks.md#semelprocessdown
+              runbook: docs/how-to/runbooks.md#semelprocessdown
   - name: both brokers of a partition are gone; the followers among the controllers don't count
     interval: 1m
     input_series:
@@ -40,7 +40,7 @@ tests:
             exp_annotations:
               summary: '3 partitions can be neither written nor read: nobody leads them'
               description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
-              runbook: docs/runbooks.md#semelpartitionswithoutleader
+              runbook: docs/how-to/runbooks.md#semelpartitionswithoutleader
       - {eval_time: 5m, alertname: SemelBrokerMissing}
       - eval_time: 6m
         alertname: SemelBrokerMissing
@@ -49,7 +49,7 @@ tests:
             exp_annotations:
               summary: 2 brokers have been missing for 5 minutes
               description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
-              runbook: docs/runbooks.md#semelbrokermissing
+              runbook: docs/how-to/runbooks.md#semelbrokermissing
   - name: all brokers see that shards have no owner, which is one alert; a full disk is its broker's
     interval: 1m
     input_series:
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: Groups or transactions have no coordinator that responds
               description: 'Start a coordinator of that kind. See which: semel cluster health.'
-              runbook: docs/runbooks.md#semelshardswithoutowner
+              runbook: docs/how-to/runbooks.md#semelshardswithoutowner
       - eval_time: 1m
         alertname: SemelDiskFull
         exp_alerts:
@@ -74,7 +74,7 @@ tests:
             exp_annotations:
               summary: A disk of b is full and refuses appends
               description: 'Grow the volume, delete records, or shorten retention. See which partitions: semel cluster health.'
-              runbook: docs/runbooks.md#semeldiskfull
+              runbook: docs/how-to/runbooks.md#semeldiskfull
   - name: failed logins and enforced denials count, accepted logins and logged denials do not
     interval: 1m
     input_series:
@@ -90,7 +90,7 @@ tests:
             exp_annotations:
               summary: More than one login a second fails at the listener EXTERNAL
               description: 'The brokers'' logs have login_failed, with the address and the reason.'
-              runbook: docs/runbooks.md#semelloginsfail
+              runbook: docs/how-to/runbooks.md#semelloginsfail
       - eval_time: 15m
         alertname: SemelRequestsAreDenied
         exp_alerts:
@@ -98,7 +98,7 @@ tests:
             exp_annotations:
               summary: ACLs deny more than one request a second
               description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
-              runbook: docs/runbooks.md#semelrequestsaredenied
+              runbook: docs/how-to/runbooks.md#semelrequestsaredenied
   - name: dead letters that fail count, those that are merely on their way do not
     interval: 1m
     input_series:
@@ -114,4 +114,4 @@ tests:
             exp_annotations:
               summary: The dead letters of the share group stuck cannot be written
               description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
-              runbook: docs/runbooks.md#semeldeadletterswait
+              runbook: docs/how-to/runbooks.md#semeldeadletterswait

@@ -13,7 +13,7 @@ pub(super) struct Page {
 
 /// A fenced code block.
 pub(super) struct Block {
-    /// `docs/cli/profiles.sh`: page, the anchor of its heading, language. A section's second block in that language is `profiles-2.sh`.
+    /// `docs/reference/cli-usage/profiles.sh`: page, the anchor of its heading, language. A section's second block in that language is `profiles-2.sh`.
     pub(super) id: String,
     pub(super) code: String,
 }
@@ -23,7 +23,14 @@ pub(super) fn all() -> Result<Vec<Page>> {
     let elsewhere = ["crates/client/GUIDE.md", "deploy/README.md", "helm/semel/README.md"];
     let at_the_top = ["README.md", "CHANGELOG.md", "SECURITY.md"];
     let mut paths: Vec<_> = at_the_top.into_iter().chain(elsewhere).map(String::from).collect();
-    for dir in ["docs", "docs/reference"] {
+    for dir in [
+        "docs",
+        "docs/getting-started",
+        "docs/how-to",
+        "docs/concepts",
+        "docs/reference",
+        "docs/contributing",
+    ] {
         for entry in fs::read_dir(tools::root().join(dir))? {
             paths.push(format!("{dir}/{}", entry?.file_name().display()));
         }
@@ -57,7 +64,8 @@ impl Page {
     }
 
     pub(super) fn is_generated(&self) -> bool {
-        self.path.starts_with("docs/reference/")
+        let name = self.path.strip_prefix("docs/reference/");
+        matches!(name, Some("cli.md" | "grpc.md" | "metrics.md" | "settings.md"))
     }
 
     /// The text without its code blocks.

@@ -1,4 +1,4 @@
-//! The Rust examples of `docs/clients.md`, compiled and run.
+//! The Rust examples of `docs/getting-started/clients.md`, compiled and run.
 
 use std::time::Duration;
 
@@ -49,7 +49,10 @@ async fn count_visits(server: &str, pool: sqlx::SqlitePool) -> Result<()> {
 #[test]
 fn the_examples_are_those_above_and_do_their_work() -> Result<()> {
     let dense = |code: &str| code.split_whitespace().collect::<String>();
-    for id in ["docs/clients/rust.rust", "docs/clients/into-a-database-and-out-of-one.rust"] {
+    for id in [
+        "docs/getting-started/clients/rust.rust",
+        "docs/getting-started/clients/into-a-database-and-out-of-one.rust",
+    ] {
         let example = dense(&pages::code(id)?.replace("\"127.0.0.1:9190\"", "server"));
         ensure!(
             dense(include_str!("rust.rs")).contains(&example),

@@ -49,14 +49,23 @@ scripts! {
 const NOT_RUN: &[(&str, &str)] = &[
     ("README/build-run-and-test.", "builds, and runs these tests"),
     ("deploy/README/", "builds images"),
-    ("docs/configuration/in-a-container.", "needs a container runtime"),
-    ("docs/contributing/references.", "builds, and runs these tests"),
-    ("docs/elections/", "needs a loss; a test in health.rs brings one about, and runs these commands"),
-    ("docs/explain/", "shows output; the tests of explain bring that cause about, and run its command"),
-    ("docs/install/", "`scripts/test long install` runs them"),
-    ("docs/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
-    ("docs/testing/seeds-that-found-faults.", "builds the simulator, whose own tests run each regression"),
-    ("docs/testing/the-fault-sweep.", "builds, and runs the sweep, which is a part of `scripts/test`"),
+    ("docs/reference/configuration/in-a-container.", "needs a container runtime"),
+    ("docs/contributing/README/references.", "builds, and runs these tests"),
+    ("docs/how-to/elections/", "needs a loss; a test in health.rs brings one about, and runs these commands"),
+    (
+        "docs/how-to/explain/",
+        "shows output; the tests of explain bring that cause about, and run its command",
+    ),
+    ("docs/getting-started/install/", "`scripts/test long install` runs them"),
+    ("docs/how-to/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
+    (
+        "docs/contributing/testing/seeds-that-found-faults.",
+        "builds the simulator, whose own tests run each regression",
+    ),
+    (
+        "docs/contributing/testing/the-fault-sweep.",
+        "builds, and runs the sweep, which is a part of `scripts/test`",
+    ),
 ];
 
 fn scripts_dir() -> PathBuf {

@@ -165,7 +165,7 @@ fn no_command_grants_a_right_on_everything_and_findings_are_bounded() {
 
 #[test]
 fn the_manual_lists_every_cause() {
-    let manual = include_str!("../../../../docs/explain.md");
+    let manual = include_str!("../../../../docs/how-to/explain.md");
     let listed = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     assert!(listed.eq(Cause::ALL.iter().map(|cause| cause.name())));
 }

@@ -83,7 +83,7 @@ pub enum IdentityError {
     /// This setting promises what an open gRPC port would break.
     #[error(
         "{0} needs a node identity, or every gRPC caller could get round it: set semel.node.secret.file \
-         (or semel.node.principals) on every node; docs/security.md has the steps"
+         (or semel.node.principals) on every node; docs/how-to/security.md has the steps"
     )]
     Required(&'static str),
     /// The certificates cannot be used.

@@ -10,8 +10,8 @@ use super::{Markdown, escaped, link};
 use crate::manual::pages;
 
 const INTRODUCTION: &str = "\
-Every command and flag of the five programs, as `--help` prints them. [cli.md](../cli.md) explains connecting, values, input and exit
-codes, and [configuration.md](../configuration.md) the files of nodes.";
+Every command and flag of the five programs, as `--help` prints them. [cli.md](cli-usage.md) explains connecting, values, input and exit
+codes, and [configuration.md](configuration.md) the files of nodes.";
 
 const PROGRAMS: [&str; 5] =
     ["semel", "semel-broker", "semel-controller", "semel-transaction-coordinator", "semel-group-coordinator"];

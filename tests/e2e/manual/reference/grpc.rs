@@ -13,7 +13,7 @@ const INTRODUCTION: &str = "\
 The packages `semel.v1`, `semel.keys.v1` for `KeyService`, and `semel.recovery.v1` for `RecoveryService`.
 Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
-[clients.md](../clients.md#grpc) points to examples.";
+[clients.md](../getting-started/clients.md#grpc) points to examples.";
 
 /// Enums whose values are Kafka's and need no comment.
 const SELF_EXPLAINING: [&str; 2] = ["ErrorCode", "Compression"];

@@ -14,7 +14,7 @@ use crate::manual::pages;
 const INTRODUCTION: &str = "\
 Each node serves its metrics in Prometheus's text format at `/metrics` of its HTTP port, and `semel dev` serves those of all roles. A metric
 with labels appears there with its first series, some only after an error; `/metrics/catalog` lists them all from the start. A histogram has
-the series `_bucket`, `_sum` and `_count`. [runbooks.md](../runbooks.md) explains the alerts that are built on them.";
+the series `_bucket`, `_sum` and `_count`. [runbooks.md](../how-to/runbooks.md) explains the alerts that are built on them.";
 
 /// Each section has the metrics that these roles serve and that no earlier section has.
 const SECTIONS: &[(&str, &[&str])] = &[

@@ -16,8 +16,8 @@ use super::{Markdown, code_list, escaped, link};
 use crate::manual::pages::Page;
 
 const INTRODUCTION: &str = "\
-[settings.md](../settings.md) tells how to set these and which value counts. The keys of a node's own file, such as `grpc.listen`, are in
-[configuration.md](../configuration.md#files). A number with a unit may be given in another: `7d`, `1GiB`.";
+[settings.md](../concepts/settings.md) tells how to set these and which value counts. The keys of a node's own file, such as `grpc.listen`, are in
+[configuration.md](configuration.md#files). A number with a unit may be given in another: `7d`, `1GiB`.";
 
 const LIVE: &str = "\
 These go into a node's file. A *live* one can also be changed while nodes run, by `semel config set`; the others need a restart. *Own file*
@@ -176,7 +176,7 @@ fn add_inactive(page: &mut Markdown) -> Result<()> {
 
 #[test]
 fn the_configuration_page_has_every_key_of_a_file() -> Result<()> {
-    let spans = Page::read("docs/configuration.md")?.spans();
+    let spans = Page::read("docs/reference/configuration.md")?.spans();
     for role in ["broker", "controller", "transaction-coordinator", "group-coordinator"] {
         let mut command = Programs::default().command(&format!("semel-{role}"))?;
         command.arg("--config").arg(tools::root().join(format!("deploy/{role}.toml"))).arg("--check-config");
@@ -188,7 +188,7 @@ fn the_configuration_page_has_every_key_of_a_file() -> Result<()> {
         for key in keys {
             ensure!(
                 spans.iter().any(|span| span == key),
-                "docs/configuration.md lacks `{key}` of the {role}"
+                "docs/reference/configuration.md lacks `{key}` of the {role}"
             );
         }
     }

@@ -8,8 +8,8 @@ serve node semel dev --config node.toml
 semel topic create orders --partitions 2
 head -c 64M /dev/zero >/var/lib/semel/filler || true
 await is_ill
-run_failing docs/health/health.console
-printed_as_shown docs/health/health.console
+run_failing docs/reference/health/health.console
+printed_as_shown docs/reference/health/health.console
 stop node
 
 serve node semel dev
@@ -26,5 +26,5 @@ producer.produce("orders", b"open")
 producer.produce("orders", b"still open")
 producer.flush()
 END
-run docs/health/lag-behind-a-transaction.console
-printed_as_shown docs/health/lag-behind-a-transaction.console
+run docs/reference/health/lag-behind-a-transaction.console
+printed_as_shown docs/reference/health/lag-behind-a-transaction.console

@@ -16,7 +16,7 @@ for id in 3 2 1; do
   mv "member-$id/log" "kafka-$id"
 done
 cp member-1/server.properties .
-run docs/import/a-cluster.sh
+run docs/how-to/import/a-cluster.sh
 for id in 1 2 3; do test -d "imported/broker-$id/orders-0"; done
 test -f imported/controller/raft.log
 
@@ -26,6 +26,6 @@ fill 1
 stop kafka
 mv single/log /var/lib/kafka
 cp single/server.properties .
-run_serving docs/import/one-broker.sh
+run_serving docs/how-to/import/one-broker.sh
 printed 'semel dev --data semel-data --broker-id 1' 'semel ready'
 await holds orders alice:10

@@ -1,19 +1,19 @@
 # shellcheck shell=bash
 # There is no Kubernetes here: each `helm install` and `helm upgrade` is rendered, so the chart checks its values.
 ln -s "$SOURCE/helm" helm
-cp "$BLOCKS/docs/kubernetes/for-production.yaml" production.yaml
+cp "$BLOCKS/docs/how-to/kubernetes/for-production.yaml" production.yaml
 helm() {
   local word words=()
   # Helm 3 renders, and lacks that flag.
   for word in "${@:2}"; do [[ $word == --force-conflicts ]] || words+=("$word"); done
   "$SOURCE/.tools/bin/helm" template --kube-version 1.37.0 "${words[@]}"
 }
-grep -hE '^helm (install|upgrade) ' "$BLOCKS"/docs/kubernetes/*.sh >"$BLOCKS/helm"
+grep -hE '^helm (install|upgrade) ' "$BLOCKS"/docs/how-to/kubernetes/*.sh >"$BLOCKS/helm"
 run helm
 for text in 'storage: 500Gi' 'kind: Certificate' 'kind: PrometheusRule' 'name: semel-toolbox' 'name: semel-settle' 'name: data-semel-broker-1'; do
   grep -qF "$text" "$OUTPUT" || fail "the chart does not render $text"
 done
-capture helm install semel helm/semel --values production.yaml --values "$BLOCKS/docs/kubernetes/listeners.yaml"
+capture helm install semel helm/semel --values production.yaml --values "$BLOCKS/docs/how-to/kubernetes/listeners.yaml"
 printed 'EXTERNAL://kafka-{id}.example.com:9094'
-capture helm install semel helm/semel --values "$BLOCKS/docs/kubernetes/openshift-ipv6-and-your-own-additions.yaml"
+capture helm install semel helm/semel --values "$BLOCKS/docs/how-to/kubernetes/openshift-ipv6-and-your-own-additions.yaml"
 printed 'OTEL_EXPORTER_OTLP_CERTIFICATE'

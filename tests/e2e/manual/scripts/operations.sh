@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-run docs/operations/on-your-machine.sh
+run docs/how-to/operations/on-your-machine.sh
 printed 'semel cluster ready kafka=127.0.0.1:11092,127.0.0.1:12092,127.0.0.1:13092' 'topic orders created' 'semel cluster ready'
-run docs/operations/moving-partitions.sh
+run docs/how-to/operations/moving-partitions.sh
 printed $'\nmoved: ' $'\nwould be moved: ' $'\nmoved: '
 test ! -e semel-cluster

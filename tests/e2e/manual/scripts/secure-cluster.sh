@@ -1,10 +1,10 @@
 # shellcheck shell=bash
 # Lines that begin a command: not those that continue one, nor the configuration file.
-commands=$(sed '/<<EOF$/,/^EOF$/{/<<EOF$/!d}; /^ /d; /^done$/d' "$BLOCKS"/docs/secure-cluster/* | wc -l)
+commands=$(sed '/<<EOF$/,/^EOF$/{/<<EOF$/!d}; /^ /d; /^done$/d' "$BLOCKS"/docs/how-to/secure-cluster/* | wc -l)
 ((commands <= 10)) || fail "the page has $commands commands"
-run docs/secure-cluster/start-the-nodes.sh
-run docs/secure-cluster/add-a-tenant.sh
-run docs/secure-cluster/check-the-result.sh
+run docs/how-to/secure-cluster/start-the-nodes.sh
+run docs/how-to/secure-cluster/add-a-tenant.sh
+run docs/how-to/secure-cluster/check-the-result.sh
 printed healthy
 
 # The tenant has only what the page gives it. The copy needs both coordinators.

@@ -8,15 +8,15 @@ printed $'0/0 alice=10\n0/1 bob=20\n' $'10\n20\n'
 run README/a-tour-2.sh
 printed 'topic invoices created' 'dave=40' 'lag             0 records' healthy
 
-run docs/kafka/coming-from-kafka.sh
+run docs/reference/kafka/coming-from-kafka.sh
 printed 'Created topic orders' payments 'key: bob payload: 20'
 
-run docs/once/idempotency-keys.sh
+run docs/concepts/once/idempotency-keys.sh
 printed '1 duplicate not stored again: it is at offset 0'
-run docs/once/conditional-append.sh
+run docs/concepts/once/conditional-append.sh
 printed '--expect-offset 1' '--expect-offset 2'
 
-run docs/settings/settings.sh
+run docs/concepts/settings/settings.sh
 capture semel config get log.retention.ms
 printed 2592000000
 capture semel quota list
