@@ -1,4 +1,4 @@
-"""The differences that docs/reference/kafka.md lists. Each rule names the requests, the field or the two errors, and what must be in the request."""
+"""The differences in docs/reference/kafka.md. A rule gives the APIs, the field or the two errors, and a condition on the request."""
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -105,25 +105,25 @@ RULES: dict[str, list[Rule]] = {
     "DescribeQuorum": [
         Rule("DescribeQuorum", r"Topics\.Partitions\.(LeaderId|LeaderEpoch|HighWatermark|CurrentVoters\.\w+|Observers)|Nodes\..*"),
     ],
-    "changes of the quorum": [
+    "Quorum changes": [
         Rule("RemoveRaftVoter", "UNSUPPORTED_VERSION/VOTER_NOT_FOUND"),
         Rule("UpdateFeatures", "NONE/INVALID_UPDATE_VERSION", updates("kraft.version", 0)),
         Rule("UpdateFeatures", "INVALID_UPDATE_VERSION/NONE", updates("kraft.version", 1)),
     ],
-    "lists of topics": [
+    "Topic listings": [
         Rule("Metadata|DescribeTopicPartitions|ListConfigResources", "Topics|ConfigResources", at("__share_group_state")),
         Rule("DescribeTopicPartitions", r"Topics(\.Partitions)?|NextCursor(\.\w+)?", pages_past_share_state),
     ],
-    "heartbeat intervals": [
+    "Heartbeat interval": [
         Rule(".*GroupHeartbeat", "HeartbeatIntervalMs", lambda found, _: bool(100 <= found.semel < found.kafka)),
     ],
-    "lists of settings": [
+    "Setting listings": [
         Rule(SHOWS, SETTING, both(lambda found, _: found.kafka == ABSENT, at(HIDDEN_SETTINGS))),
         Rule(SHOWS, SETTING + r"\.(ReadOnly|Synonyms)", at(UNSUPPORTED_SETTINGS)),
         Rule(SHOWS, SETTING + r"\.(ConfigSource|Synonyms(\.Value)?)", at(r"min\.insync\.replicas")),
         Rule("DescribeConfigs", SETTING + r"\.Synonyms", lambda found, _: found.kafka == ABSENT and found.semel["Source"] == 5),
     ],
-    "values of settings": [
+    "Setting values": [
         Rule(SETS, "INVALID_CONFIG/NONE", has("Value", "2_000_000", "7d", "1GB", "ZSTD", "Compact", "logappendtime", "delete,", "0:0,"),
              diverges=True),
         Rule(SETS, "NONE/INVALID_CONFIG", has("Value", "NaN", "0.5d"), diverges=True),
@@ -134,30 +134,30 @@ RULES: dict[str, list[Rule]] = {
         Rule("IncrementalAlterConfigs", "INVALID_CONFIG/NONE", both(has("ConfigOperation", APPEND), lambda found, _: any(
             value is not None and (not value or " " in value) for value in values(found.step.body, "Value"))), diverges=True),
     ],
-    "groups' settings": [
+    "Group settings": [
         Rule("DescribeConfigs", SETTING + r"\.Synonyms\.Value", both(sides("1000", "0"), at(r"\w+\.assignment\.interval\.ms"))),
         Rule("DescribeConfigs", SETTING + r"\.ConfigSource", both(sides(4, 5), at(r"\w+\.assignor\.offload\.enable"))),
         Rule("DescribeConfigs", SETTING + r"\.Value", both(sides("sticky", ""), at(r"streams\.assignor\.name"))),
         Rule("DescribeConfigs", SETTING + r"\.Synonyms", both(
             has("ResourceType", GROUPS), lambda found, _: found.semel == ABSENT and found.kafka["Source"] == 5)),
     ],
-    "the name of a dead-letter topic": [
+    "Dead-letter topic name": [
         Rule("AlterConfigs|IncrementalAlterConfigs", "NONE/INVALID_CONFIG", both(
             has("Name", "errors.deadletterqueue.topic.name"), has("Value", f"{OWN}a", "dlq.no name")), diverges=True),
     ],
-    "appending to a subscription to clients' metrics, or subtracting from it": [
+    "Append or subtract on a client metrics subscription": [
         Rule("IncrementalAlterConfigs", "INVALID_CONFIG/NONE",
              both(has("ResourceType", CLIENT_METRICS), has("ConfigOperation", APPEND, SUBTRACT)), diverges=True),
     ],
-    "settings of tiered storage": [
+    "Tiered storage settings": [
         Rule(SETS, "NONE/INVALID_CONFIG", has("Name", "local.retention.ms", "remote.storage.enable"), diverges=True),
     ],
-    "regular expressions": [
+    "Regular expressions": [
         Rule("ConsumerGroupHeartbeat", "INVALID_REGULAR_EXPRESSION/NONE", lambda found, _: bool(re.search(
             r"\\u0061|\(\?x\)|\\p\{Lower\}|\{1001\}|[*+?{}][*+]|\{\?|[*+?}]\{\d", found.step.body.get("SubscribedTopicRegex") or "")),
              diverges=True),
     ],
-    "features in too old a version": [
+    "Feature used with an older request version": [
         Rule("ListOffsets", f"UNSUPPORTED_VERSION/{ANY}", is_too_new),
         Rule("Produce", f"UNSUPPORTED_COMPRESSION_TYPE/{ANY}", has_batch(lambda batch: batch.codec == "zstd", before=7), diverges=True),
         Rule("Produce", "connection closed/NONE", both(has("Acks", 0), has_batch(lambda batch: batch.codec == "zstd", before=7)),
@@ -169,10 +169,10 @@ RULES: dict[str, list[Rule]] = {
         Rule("OffsetCommit", f"UNSUPPORTED_VERSION/{ANY}", lambda found, _: found.step.version < 9 and found.step.actor == "w1",
              diverges=True),
     ],
-    "an empty list of assignments in CreatePartitions": [
+    "CreatePartitions with an empty assignment list": [
         Rule("CreatePartitions", "INVALID_REPLICA_ASSIGNMENT/NONE", has("Assignments", []), diverges=True),
     ],
-    "requests that make Kafka throw": [
+    "Request that causes an exception in Kafka": [
         Rule("(Create|Describe|Delete)Acls", "connection closed/(NONE|INVALID_REQUEST)", lambda found, _: any(
             number in (-1, 0, 100) for number in values(found.step.body, *ACL_CODES)), diverges=True),
         Rule("CreateAcls", "UNKNOWN_SERVER_ERROR/(NONE|INVALID_REQUEST)", lambda found, _: any(
@@ -199,20 +199,20 @@ RULES: dict[str, list[Rule]] = {
         Rule("ShareFetch", "Responses", both(
             has("MaxBytes", -1), lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[0])), diverges=True),
     ],
-    "a topic without a name and an id in Metadata": [
+    "Metadata for a topic with neither name nor id": [
         Rule("Metadata", "Brokers|ControllerId|Topics|ClusterAuthorizedOperations|UNKNOWN_SERVER_ERROR/NONE", names_no_topic,
              diverges=True),
     ],
-    "an ACL filter with a code that does not exist": [
+    "ACL filter with an unknown code": [
         Rule("DescribeAcls", "NONE/INVALID_REQUEST",
              lambda found, _: any(code in (-1, 100) for code in values(found.step.body, *ACL_CODES))),
     ],
-    "requests that Kafka never answers": [
+    "Request that gets no response from Kafka": [
         Rule("AddPartitionsToTxn", "no response/NONE", has("Transactions", [])),
         Rule("WriteTxnMarkers", "no response/NONE", lambda found, _: any(
             len(indexes) > 1 for indexes in values(found.step.body, "PartitionIndexes")) or repeats(found, _), diverges=True),
     ],
-    "requests with two errors": [
+    "Request with two errors": [
         Rule("CreateTopics", "TOPIC_ALREADY_EXISTS/INVALID_(PARTITIONS|REPLICATION_FACTOR|REQUEST|CONFIG)"),
         Rule("JoinGroup", "INCONSISTENT_GROUP_PROTOCOL/UNKNOWN_MEMBER_ID", after("ConsumerGroupHeartbeat", bool)),
         Rule("Produce", "(INVALID_PRODUCER_(ID_MAPPING|EPOCH)|TRANSACTION_ABORTABLE|INVALID_TXN_STATE)/INVALID_REQUIRED_ACKS"),
@@ -227,17 +227,17 @@ RULES: dict[str, list[Rule]] = {
              both(has("Metadata", b""), after("ConsumerGroupHeartbeat", bool))),
         Rule("AlterPartitionReassignments", "UNKNOWN_TOPIC_OR_PARTITION/INVALID_REPLICA_ASSIGNMENT", has("Replicas", [])),
     ],
-    "malformed batches": [
+    "Malformed batch": [
         Rule("Produce", f"{ANY}/INVALID_RECORD", flawed("offset gap", "trailing bytes", "record length", "delete horizon"), diverges=True),
         Rule("Produce", f"{ANY}/INVALID_TIMESTAMP", flawed("max timestamp", "log append time"), diverges=True),
         Rule("Produce", "CORRUPT_MESSAGE/INVALID_RECORD", flawed("magic 3", "magic 1")),
         Rule("Produce", "INVALID_RECORD/CORRUPT_MESSAGE", flawed("cut short")),
         Rule("Produce", "CORRUPT_MESSAGE/NONE", is_beside_unknown_magic, diverges=True),
     ],
-    "header keys that are no UTF-8": [
+    "Header key that is not valid UTF-8": [
         Rule("Fetch", r".*\.KeyValueHeaders", lambda found, _: bool(found.kafka == found.semel.replace(b"\x02\xff", b"\x06\xef\xbf\xbd"))),
     ],
-    "a partition or an entity twice in one request": [
+    "Duplicate partition or entity in a request": [
         Rule("ListOffsets", f"INVALID_REQUEST/{ANY}", repeats),
         Rule("Produce", r"Responses\.PartitionResponses(\.BaseOffset)?", repeats, diverges=True),
         Rule("AlterUserScramCredentials", f"DUPLICATE_RESOURCE/{ANY}", lambda found, _: not distinct(found, "Name"), diverges=True),
@@ -255,20 +255,20 @@ RULES: dict[str, list[Rule]] = {
         Rule("DeleteTopics", "Responses", both(
             repeats, lambda found, _: all(set(values(response, "ErrorCode")) == {"INVALID_REQUEST"} for response in found.responses))),
     ],
-    "a fetch session without partitions": [
+    "Fetch session without partitions": [
         Rule("Fetch", "SessionId", both(sides(True, False), lambda found, _: not values(found.step.body, "Partition")),
              diverges=True),
         Rule("Fetch", "Responses", both(lambda found, _: found.semel == ABSENT, forgets_what_it_names)),
     ],
-    "a ShareFetch for 0 bytes": [
+    "ShareFetch for 0 bytes": [
         Rule("ShareFetch", r"Responses(\.Partitions\.(Records|AcquiredRecords))?", both(
             has("MaxBytes", 0, -1), lambda found, _: found.kafka == ABSENT), diverges=True),
     ],
-    "a ShareFetch that would get only markers": [
+    "ShareFetch finds only transaction markers": [
         Rule("ShareFetch", r"Responses(\.Partitions(\.(Records|AcquiredRecords))?)?",
              both(lambda found, _: bool(found.semel == ABSENT), after("EndTxn", lambda step: not step.failed)), diverges=True),
     ],
-    "a ShareFetch that has its `MaxRecords`": [
+    "ShareFetch reaches `MaxRecords`": [
         Rule("ShareFetch", r"Responses\.Partitions\.(Records|AcquiredRecords)", lambda found, _: found.semel == ABSENT
              and found.step.body.get("ShareAcquireMode") != 1 and is_full(found.responses[1], found.step.body), diverges=True),
         Rule("ShareFetch", r"Responses\.Partitions", lambda found, _: found.semel == ABSENT and found.kafka["ErrorCode"] != "NONE"
@@ -276,11 +276,11 @@ RULES: dict[str, list[Rule]] = {
         Rule("ShareFetch", "UNKNOWN_TOPIC_OR_PARTITION/NONE",
              lambda found, _: found.path.endswith(".ErrorCode") and is_full(found.responses[1], found.step.body)),
     ],
-    "a ShareFetch with a partition that has an error": [
+    "ShareFetch with an error in one partition": [
         Rule("ShareFetch", r"Responses\.Partitions(\.(Records|AcquiredRecords))?",
              lambda found, _: found.semel == ABSENT and has_only_errors(found.responses[1]), diverges=True),
     ],
-    "the lag of a share group beyond the log's end": [
+    "Lag of a share group past the log end": [
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.Lag", lambda found, _: bool(found.kafka < found.semel == 0)),
     ],
     "`LastFetchedEpoch` in a consumer's Fetch": [
@@ -292,21 +292,21 @@ RULES: dict[str, list[Rule]] = {
         Rule("Fetch", "NONE/OFFSET_OUT_OF_RANGE|OFFSET_OUT_OF_RANGE/NONE", lambda found, sent: "SessionId" in found.step.body and any(
             "SessionId" in step.body and max(values(step.body, "LastFetchedEpoch"), default=-1) >= 0 for step in sent), diverges=True),
     ],
-    "the largest timestamp of records that have none": [
+    "Maximum timestamp lookup when no record has a timestamp": [
         Rule("ListOffsets", r"Topics\.Partitions\.(Offset|LeaderEpoch)", both(
             has("Timestamp", -3), lambda found, _: found.semel == -1 and set(values(found.responses[0], "Timestamp")) == {-1})),
     ],
-    "a batch with `acks=0` that its transaction's coordinator refuses": [
+    "Transaction coordinator rejects a batch with `acks=0`": [
         Rule("Produce", "connection closed/NONE", both(has("Acks", 0), has_batch(lambda batch: batch.transactional)), diverges=True),
     ],
-    "a commit after an abort, under the epoch before it": [
+    "Commit after an abort, with the previous producer epoch": [
         Rule("EndTxn", "INVALID_TXN_STATE/PRODUCER_FENCED", lambda found, _: found.step.version >= 5 and found.step.body["Committed"]),
     ],
-    "a static member repeats its join": [
+    "Static member retries its join": [
         Rule("ConsumerGroupHeartbeat", "UNRELEASED_INSTANCE_ID/NONE", lambda found, sent: any(
             step.api == found.step.api and step.body.get("MemberId") == found.step.body["MemberId"] for step in sent[:-1]), diverges=True),
     ],
-    "epochs of KIP-848 groups": [
+    "Epochs in KIP-848 groups": [
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe|JoinGroup", EPOCHS,
              both(lambda found, _: bool(found.semel > found.kafka), after("ConsumerGroupHeartbeat", joins_unusually)), diverges=True),
         Rule("ConsumerGroupHeartbeat", r"assignment(\.Partitions)?", replaces_classic_member, diverges=True),
@@ -319,27 +319,27 @@ RULES: dict[str, list[Rule]] = {
             after("JoinGroup", joins_without_topics)), diverges=True),
         Rule("ConsumerGroupHeartbeat|ConsumerGroupDescribe", EPOCHS, leaves_after_topic_changed, diverges=True),
     ],
-    "a member that joins again under a new instance id": [
+    "Member rejoins with a new instance id": [
         Rule("ConsumerGroupHeartbeat", "assignment",
              lambda found, sent: found.kafka == ABSENT and joins_under_new_instance_id(found.step, sent), diverges=True),
     ],
-    "a static member that another client replaces": [
+    "Another client replaces a static member": [
         Rule("DescribeGroups", r"Groups\.Members\.ClientId", has_replaced_static_member),
     ],
-    "a static member with an id that is newer than the group knows": [
+    "Static member's id is newer than the stored member id": [
         Rule("JoinGroup|SyncGroup|Heartbeat", "FENCED_INSTANCE_ID/UNKNOWN_MEMBER_ID", has("GroupInstanceId", "static-c1", "static-m1")),
     ],
-    "a heartbeat under the epoch before": [
+    "Heartbeat with the previous member epoch": [
         Rule("ConsumerGroupHeartbeat", "FENCED_MEMBER_EPOCH/NONE", has_previous_epoch, diverges=True),
     ],
-    "a classic member that replaces the last one of KIP-848": [
+    "Classic member replaces the last KIP-848 member": [
         Rule("JoinGroup", "GenerationId|Leader|Members", lambda found, sent: found.step.body.get("GroupInstanceId") is not None and any(
             step.body.get("InstanceId") == found.step.body["GroupInstanceId"] and not step.failed for step in sent), diverges=True),
     ],
-    "a classic member of a KIP-848 group commits under an earlier generation": [
+    "Classic member of a KIP-848 group commits with an earlier generation": [
         Rule("OffsetCommit", "NONE/ILLEGAL_GENERATION", both(has_earlier_generation, after("ConsumerGroupHeartbeat", bool)), diverges=True),
     ],
-    "a waiting SyncGroup whose member leaves": [Rule("SyncGroup", "no response/UNKNOWN_MEMBER_ID", has_left)],
+    "Member leaves while its SyncGroup is pending": [Rule("SyncGroup", "no response/UNKNOWN_MEMBER_ID", has_left)],
     "OffsetFetch with an empty member id and no epoch": [
         Rule("OffsetFetch", "UNKNOWN_MEMBER_ID/NONE", has_empty_member_id),
     ],
@@ -348,28 +348,28 @@ RULES: dict[str, list[Rule]] = {
             data == b"" or data.body["Topics"] != list(TOPICS) for data in values(step.body, "Metadata"))), diverges=True),
         Rule("OffsetDelete", "GROUP_SUBSCRIBED_TO_TOPIC/NONE", after("LeaveGroup", lambda step: not step.failed), diverges=True),
     ],
-    "a repeated batch outside of its transaction": [
+    "Batch retried outside its transaction": [
         Rule("Produce", "(TRANSACTION_ABORTABLE|INVALID_TXN_STATE|INVALID_PRODUCER_(EPOCH|ID_MAPPING))/NONE", is_stored_already),
     ],
-    "a repeated batch of an aborted transaction": [
+    "Retried batch from an aborted transaction": [
         Rule("Produce", "[A-Z_]+/OUT_OF_ORDER_SEQUENCE_NUMBER", both(is_stored_already, after("EndTxn", lambda step: not step.failed))),
     ],
-    "a producer's first batch in a partition, with a sequence above 0": [
+    "Producer's first batch in a partition has a sequence above 0": [
         Rule("Produce", "[A-Z_]+/NOT_ENOUGH_REPLICAS", lambda found, _: "is new here" in str(found.responses[1]), diverges=True),
     ],
-    "a transaction that begins with a repeated or refused batch": [
+    "Transaction starts with a retried or rejected batch": [
         Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),
     ],
-    "a transaction that adds a partition and writes nothing to it": [
+    "Transaction adds a partition but does not write to it": [
         Rule("Produce|Fetch|ListOffsets", OFFSETS, ended_without_write, diverges=True),
         Rule("DescribeProducers", r".*\.LastTimestamp", ended_without_write, diverges=True),
     ],
-    "ListTransactions by duration": [
+    "ListTransactions with a duration filter": [
         Rule("ListTransactions", "TransactionStates",
              lambda found, _: found.semel == ABSENT and found.step.body.get("DurationFilter", -1) >= 0
              and found.kafka["TransactionState"] != "Ongoing"),
     ],
-    "a group without members and offsets": [
+    "Group with no members and no offsets": [
         Rule("OffsetDelete|DeleteGroups|DescribeGroups", "NONE/GROUP_ID_NOT_FOUND", was_only_offsets),
         Rule("DescribeGroups", r"Groups\.GroupState", both(sides("Empty", "Dead"), was_only_offsets)),
         Rule("ListGroups", "Groups", lambda found, _: found.semel == ABSENT and not found.kafka["ProtocolType"]),
@@ -380,42 +380,42 @@ RULES: dict[str, list[Rule]] = {
              lambda found, _: found.semel == b"" and found.responses[1]["Groups"][0][
             "GroupState"].endswith("Rebalance")),
     ],
-    "the id of a topic that is only validated": [
+    "Topic id in a validate-only CreateTopics": [
         Rule("CreateTopics", r"Topics\.TopicId", both(sides("some id", "no id"), has("validateOnly", True))),
     ],
-    "the append time of a repeated batch": [
+    "Append time of a retried batch": [
         Rule("Produce", r".*\.LogAppendTimeMs", both(
             lambda found, _: bool(found.semel == -1 and found.kafka != "now"), has_batch(lambda batch: bool(batch.producer)))),
     ],
-    "a partition for which a share request has no record, error or acknowledgement": [
+    "Share partition with no records, error or acknowledgement": [
         Rule("ShareFetch|ShareAcknowledge", r"Responses(\.Partitions)?", is_entry_without_news),
     ],
-    "a member that unsubscribes while it gives up partitions": [
+    "Member unsubscribes during a revocation": [
         Rule("ConsumerGroupHeartbeat", "assignment", lambda found, _: found.kafka == ABSENT
              and found.step.body.get("SubscribedTopicNames") not in (None, list(TOPICS)), diverges=True),
     ],
-    "errors that a request's version does not know": [
+    "Error code newer than the request version": [
         Rule("OffsetCommit", "GROUP_ID_NOT_FOUND/ILLEGAL_GENERATION",
              both(lambda found, _: found.step.version < 9, after("ShareGroupHeartbeat", bool))),
         Rule("AddPartitionsToTxn", "TRANSACTION_ABORTABLE/INVALID_TXN_STATE", has("VerifyOnly", True, before=5)),
     ],
-    "a stale epoch or a missing group in TxnOffsetCommit v6": [
+    "TxnOffsetCommit v6 with a stale epoch or unknown group": [
         Rule("TxnOffsetCommit", "(GROUP_ID_NOT_FOUND|STALE_MEMBER_EPOCH)/ILLEGAL_GENERATION", lambda found, _: found.step.version >= 6),
     ],
-    "acknowledging a record that was never fetched": [
+    "Acknowledging a record that was never fetched": [
         Rule("ShareFetch|ShareAcknowledge", "INVALID_REQUEST/INVALID_RECORD_STATE", has_sound_acknowledgements),
     ],
-    "deleting share offsets that do not exist": [
+    "Deleting nonexistent share offsets": [
         Rule("DeleteShareGroupOffsets", "UNKNOWN_TOPIC_OR_PARTITION/NONE", at("|".join(TOPICS))),
     ],
     "AlterPartitionReassignments without topics": [
         Rule("AlterPartitionReassignments", "AllowReplicationFactorChange", has("Topics", [])),
     ],
-    "a subtopology that reads no topic, or one with a negative number of partitions": [
+    "Subtopology with no source topic, or a negative partition count": [
         Rule("StreamsGroupHeartbeat", "NONE/STREAMS_INVALID_TOPOLOGY", either(reads_no_topic, has("Partitions", -1)), diverges=True),
     ],
-    "a marker that is sent twice": [Rule("Produce|Fetch|ListOffsets", OFFSETS, repeats_marker, diverges=True)],
-    "a share group's start offsets": [
+    "Duplicate transaction marker": [Rule("Produce|Fetch|ListOffsets", OFFSETS, repeats_marker, diverges=True)],
+    "Share group start offsets": [
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.(StartOffset|Lag)", lambda found, _: found.kafka == -1),
         Rule("DescribeShareGroupOffsets", r"Groups\.Topics\.Partitions\.StartOffset",
              lambda found, _: bool(0 <= found.kafka < found.semel)),
@@ -428,10 +428,10 @@ RULES: dict[str, list[Rule]] = {
 # Requests that both brokers answer alike and that leave different states, by their rows. Each ends its sequence.
 LAST_STEPS: dict[str, Callable[[Step, list[Step]], bool]] = {
     "AddPartitionsToTxn without partitions": adds_nothing,
-    "a refused JoinGroup to an empty KIP-848 group": is_refused_by_emptied_group,
-    "a partition or an entity twice in one request": repeats_quota_entity,
-    "a member that joins again under a new instance id": joins_under_new_instance_id,
-    "a transactional batch with `acks` that do not exist": has_unknown_acks,
+    "Rejected JoinGroup for an empty KIP-848 group": is_refused_by_emptied_group,
+    "Duplicate partition or entity in a request": repeats_quota_entity,
+    "Member rejoins with a new instance id": joins_under_new_instance_id,
+    "Transactional batch with an invalid `acks` value": has_unknown_acks,
 }
 ROWS = {*RULES, *LAST_STEPS}
 
@@ -448,4 +448,4 @@ def rule_for(found: Difference, sent: list[Step]) -> tuple[str, Rule] | None:
 def unlike_manual() -> list[str]:
     """The rows that have no rules, and the rules that have no row."""
     section = MANUAL.read_text().partition(HEADING)[2].partition("\n## ")[0]
-    return sorted(set(re.findall(r"(?m)^\| ([^|]+?) \|", section)) ^ ROWS)
+    return sorted(set(re.findall(r"(?m)^\| (?!Case \|)([^|]+?) \|", section)) ^ ROWS)

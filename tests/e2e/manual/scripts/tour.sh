@@ -8,13 +8,18 @@ printed $'0/0 alice=10\n0/1 bob=20\n' $'10\n20\n'
 run README/a-tour-2.sh
 printed 'topic invoices created' 'dave=40' 'lag             0 records' healthy
 
-run docs/reference/kafka/coming-from-kafka.sh
+run docs/getting-started/from-kafka/coming-from-kafka.sh
 printed 'Created topic orders' payments 'key: bob payload: 20'
 
 run docs/concepts/once/idempotency-keys.sh
 printed '1 duplicate not stored again: it is at offset 0'
 run docs/concepts/once/conditional-append.sh
 printed '--expect-offset 1' '--expect-offset 2'
+
+run docs/how-to/share-groups/configure-the-group.sh
+run docs/how-to/share-groups/configure-the-group-2.sh
+run docs/how-to/share-groups/check-the-result.sh
+printed $'dlq.jobs\n'
 
 run docs/concepts/settings/settings.sh
 capture semel config get log.retention.ms
