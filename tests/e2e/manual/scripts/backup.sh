@@ -7,13 +7,13 @@ sed -i "s/2100-01-01/$(date -u +%F)/" record.json
 semel produce orders --json --file record.json
 semel consume orders --group billing --count 1
 
-run docs/how-to/recovery/back-up-the-records.sh
+run docs/how-to/backup/copy-a-stopped-cluster.sh
 printed 'semel cluster ready'
 await holds orders alice:10
 capture semel group describe billing
 printed 'lag             0 records'
 
-run docs/how-to/recovery/back-up-the-records-2.sh
+run docs/how-to/backup/export-a-topic.sh
 format='%p %k %s %h %T\n'
 diff <(semel consume orders -eq -f "$format") <(semel consume orders-restored -eq -f "$format")
 holds orders-restored alice:10

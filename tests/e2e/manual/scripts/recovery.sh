@@ -19,11 +19,11 @@ run docs/how-to/recovery/a-topic-was-deleted-by-mistake.sh
 printed orders restored
 await holds orders alice:10
 
-run docs/how-to/recovery/back-up-the-metadata.sh
+run docs/how-to/backup/back-up-the-metadata.sh
 stop c1
 rm -r c1
 cp -r backup c1
-run docs/how-to/recovery/a-majority-of-the-controllers-is-gone-for-good.sh
+run docs/how-to/recovery/a-majority-of-the-controllers-is-lost.sh
 printed epoch --accept-loss
 capture "${controller[@]}" --recover --accept-loss
 serve c1 "${controller[@]}"
@@ -35,6 +35,6 @@ for node in b1 b2 b3 c1; do
   wait "$(<"$node.pid")" || true
 done
 rm -r c1
-run_serving docs/how-to/recovery/every-controller-is-gone-and-there-is-no-backup.sh
+run_serving docs/how-to/recovery/all-controllers-are-lost-and-there-is-no-backup.sh
 start_brokers
 await holds orders alice:10

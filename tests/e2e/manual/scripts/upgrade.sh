@@ -7,7 +7,7 @@ stop node
 
 serve node semel dev
 await holds orders alice:10
-run docs/how-to/upgrade/upgrading.sh
+run docs/how-to/upgrade/upgrade-the-nodes.sh
 printed healthy metadata.version
 capture semel cluster features
 grep -qE 'metadata.version +30' "$OUTPUT"
