@@ -489,9 +489,9 @@ fn what_principals_share_is_a_budget_in_the_manual() -> Result<()> {
         Ok(String::from_utf8(found.stdout)?)
     };
     assert_eq!(grep("-rlE", "Semaphore::(const_)?new")?.lines().collect::<BTreeSet<_>>(), SEMAPHORES.into());
-    let manual = std::fs::read_to_string(tools::root().join("docs/concepts/tenants.md"))?;
+    let manual = std::fs::read_to_string(tools::root().join("docs/reference/budgets.md"))?;
     for name in grep("-rhoE", r#"Budget::new\("[a-z]+_[a-z_]+""#)?.split('"').skip(1).step_by(2) {
-        ensure!(manual.contains(&format!("`{name}`")), "docs/concepts/tenants.md lacks the budget {name}");
+        ensure!(manual.contains(&format!("`{name}`")), "docs/reference/budgets.md lacks the budget {name}");
     }
     Ok(())
 }

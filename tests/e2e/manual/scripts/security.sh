@@ -1,13 +1,13 @@
 # shellcheck shell=bash
 run docs/how-to/security/try-it.sh
 printed ' 1 topics:' 'topic "orders"'
-run docs/how-to/acls/granting-rights.sh
+run docs/how-to/acls/grant-permissions.sh
 printed billing- $'\nremoved '
-run docs/how-to/acls/granting-rights-2.sh
+run docs/how-to/acls/grant-permissions-2.sh
 printed 'nothing to change' User:shop
 run_failing docs/how-to/acls/how-a-request-is-decided.console
 printed_as_shown docs/how-to/acls/how-a-request-is-decided.console
-run docs/how-to/acls/turning-acls-on-in-a-running-cluster.sh
+run docs/how-to/acls/enable-acls-on-a-running-cluster.sh
 printed would_deny billing salaries
 holds salaries :42
 if echo 43 | capture semel --user billing --password-file billing.txt produce salaries; then fail "ACLs are not enforced again"; fi
