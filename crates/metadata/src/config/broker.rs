@@ -15,23 +15,23 @@ pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Stan
 settings! {
     BROKER_SETTINGS, BROKER_CONFIGS;
 
-    /// Where Kafka clients are told to connect.
+    /// The addresses that the broker advertises to Kafka clients.
     ADVERTISED_LISTENERS: String = plain("advertised.listeners", UNSET).of_node();
-    /// Whether a resource that no ACL names is open to everybody.
+    /// Whether all users may access a resource that has no ACLs.
     ALLOW_EVERYONE_IF_NO_ACL_FOUND: bool = plain("allow.everyone.if.no.acl.found", "false").decided_by(Controller);
-    /// Turns ACLs on, for the whole cluster. Kafka's one class is the only value.
+    /// Enables ACLs for the whole cluster. The only accepted value is Kafka's standard authorizer class.
     AUTHORIZER_CLASS_NAME: String = plain("authorizer.class.name", UNSET).one_of(&["", STANDARD_AUTHORIZER]).decided_by(Controller);
     /// Whether a topic is created when a client asks for it.
     AUTO_CREATE_TOPICS_ENABLE: bool = plain("auto.create.topics.enable", "true");
     /// Whether leadership goes back to the preferred replica.
     AUTO_LEADER_REBALANCE_ENABLE: bool = plain("auto.leader.rebalance.enable", "true").decided_by(Controller);
-    /// How often a broker sends the controller a heartbeat; unless set, at least three times in a session.
+    /// How often a broker sends the controller a heartbeat. If unset, it sends at least three per session timeout.
     BROKER_HEARTBEAT_INTERVAL_MS: i32 = millis("broker.heartbeat.interval.ms", "2000").at_least(1).of_node();
     /// The broker's id: see node.id.
     BROKER_ID: i32 = plain("broker.id", "-1").of_node();
-    /// Where the broker stands, for placement.
+    /// The broker's rack, used for rack-aware replica placement.
     BROKER_RACK: String = plain("broker.rack", UNSET).of_node();
-    /// After how long without a heartbeat a broker is fenced.
+    /// The time without a heartbeat after which a broker is fenced.
     BROKER_SESSION_TIMEOUT_MS: i32 = millis("broker.session.timeout.ms", "9000").at_least(1).decided_by(Controller);
     /// The level used when the broker compresses with gzip.
     COMPRESSION_GZIP_LEVEL: i32 = plain("compression.gzip.level", "-1").bound(Bound::MinusOneOr(1, 9)).live();
@@ -42,27 +42,27 @@ settings! {
         plain("compression.type", "producer").one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]).live();
     /// The level used when the broker compresses with zstd.
     COMPRESSION_ZSTD_LEVEL: i32 = plain("compression.zstd.level", "3").within(-131_072, 22).live();
-    /// How long a client waits to hear that its login has failed.
+    /// How long the broker delays its response to a failed login.
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: i32 = millis("connection.failed.authentication.delay.ms", "100").at_least(0).of_node();
-    /// After how long an idle connection is closed; -1: never.
+    /// The time after which an idle connection is closed; -1: never.
     CONNECTIONS_MAX_IDLE_MS: i64 = millis("connections.max.idle.ms", "600000").of_node();
-    /// After how long a client must log in again (KIP-368); 0: only when its token expires.
+    /// The time after which a client must re-authenticate (KIP-368). With 0, it must do so only when its token expires.
     CONNECTIONS_MAX_REAUTH_MS: i64 = millis("connections.max.reauth.ms", "0").at_least(0).of_node();
-    /// Whether leaderships are handed over before a broker stops.
+    /// Whether a broker transfers partition leadership before it stops.
     CONTROLLED_SHUTDOWN_ENABLE: bool = plain("controlled.shutdown.enable", "true").of_node();
-    /// How many replicas a topic gets when nothing else is said.
+    /// The default replication factor for new topics.
     DEFAULT_REPLICATION_FACTOR: i32 = plain("default.replication.factor", "1").within(1, 32_767).decided_by(Controller);
     /// Whether topics may be deleted.
     DELETE_TOPIC_ENABLE: bool = plain("delete.topic.enable", "true");
-    /// Whether a share group's dead-letter topic is created when its first letter is due.
+    /// Whether a share group's dead-letter topic is created automatically when it is first needed.
     ERRORS_DEADLETTERQUEUE_AUTO_CREATE_TOPICS_ENABLE: bool = plain("errors.deadletterqueue.auto.create.topics.enable", "false").live();
-    /// What the names of share groups' dead-letter topics must begin with; empty allows any name.
+    /// The required name prefix for share groups' dead-letter topics; empty allows any name.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME_PREFIX: String = plain("errors.deadletterqueue.topic.name.prefix", "dlq.").live();
-    /// The most bytes in one fetch response.
+    /// The maximum number of bytes in one fetch response.
     FETCH_MAX_BYTES: i32 = bytes("fetch.max.bytes", "57671680").at_least(1024);
-    /// Bytes a second that throttled replicas on this broker take from their leaders.
+    /// The maximum rate at which throttled replicas on this broker fetch from their leaders.
     FOLLOWER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("follower.replication.throttled.rate", NO_LIMIT).at_least(0).live();
-    /// The shortest time between two assignments of a group of the consumer protocol. Kafka's default is 1000.
+    /// The shortest time between two assignments of a group that uses the consumer protocol. Kafka's default is 1000.
     GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS: i32 =
         millis("group.consumer.assignment.interval.ms", "0").at_least(0).live().decided_by(GroupCoordinator);
     /// The assignors of the consumer protocol, the preferred one first.
@@ -76,7 +76,7 @@ settings! {
     GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.max.heartbeat.interval.ms", "15000").at_least(1);
     /// The longest session timeout that may be configured for the consumer protocol.
     GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS: i32 = millis("group.consumer.max.session.timeout.ms", "60000").at_least(1);
-    /// The most members a group of the consumer protocol has.
+    /// The maximum number of members in a group that uses the consumer protocol.
     GROUP_CONSUMER_MAX_SIZE: i32 = plain("group.consumer.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
     /// Whether groups may move between the classic and the consumer protocol.
     GROUP_CONSUMER_MIGRATION_POLICY: String = plain("group.consumer.migration.policy", "bidirectional")
@@ -89,27 +89,28 @@ settings! {
     GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: i32 = millis("group.consumer.min.heartbeat.interval.ms", "5000").at_least(1);
     /// The shortest session timeout that may be configured for the consumer protocol.
     GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS: i32 = millis("group.consumer.min.session.timeout.ms", "45000").at_least(1);
-    /// After how long of silence a member of the consumer protocol is gone.
+    /// The time without a heartbeat after which a member that uses the consumer protocol is removed.
     GROUP_CONSUMER_SESSION_TIMEOUT_MS: i32 =
         millis("group.consumer.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
-    /// How long a change of a group waits for others to share its append; -1: only while another append is under way.
+    /// How long the group coordinator waits to batch changes into one append. With -1, it waits only while another append is in
+    /// progress.
     GROUP_COORDINATOR_APPEND_LINGER_MS: i32 =
         millis("group.coordinator.append.linger.ms", "-1").at_least(-1).decided_by(GroupCoordinator);
-    /// Whether Kafka clients may use the consumer and the streams protocol beside the classic one.
+    /// Whether Kafka clients may use the consumer and the streams protocols in addition to the classic protocol.
     GROUP_COORDINATOR_REBALANCE_PROTOCOLS: Vec<String> =
         plain("group.coordinator.rebalance.protocols", "classic,consumer,streams").one_of(&["classic", "consumer", "share", "streams"]);
     /// How long an empty classic group waits for more members before its first rebalance.
     GROUP_INITIAL_REBALANCE_DELAY_MS: i32 = millis("group.initial.rebalance.delay.ms", "3000").at_least(0).decided_by(GroupCoordinator);
     /// The longest session timeout of classic members.
     GROUP_MAX_SESSION_TIMEOUT_MS: i32 = millis("group.max.session.timeout.ms", "1800000").at_least(1).decided_by(GroupCoordinator);
-    /// The most members a classic group has.
+    /// The maximum number of members in a classic group.
     GROUP_MAX_SIZE: i32 = plain("group.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
     /// The shortest session timeout of classic members.
     GROUP_MIN_SESSION_TIMEOUT_MS: i32 = millis("group.min.session.timeout.ms", "6000").at_least(0).decided_by(GroupCoordinator);
     /// The shortest time between two assignments of a share group's member. Kafka's default is 1000.
     GROUP_SHARE_ASSIGNMENT_INTERVAL_MS: i32 =
         millis("group.share.assignment.interval.ms", "0").at_least(0).live().decided_by(GroupCoordinator);
-    /// How often a share group is handed a record before it is given up.
+    /// The maximum number of delivery attempts for a record in a share group.
     GROUP_SHARE_DELIVERY_COUNT_LIMIT: i32 = plain("group.share.delivery.count.limit", "5").within(2, 10);
     /// How often members of share groups are told to send heartbeats.
     GROUP_SHARE_HEARTBEAT_INTERVAL_MS: i32 =
@@ -122,13 +123,13 @@ settings! {
     GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.share.max.heartbeat.interval.ms", UNSET).at_least(1);
     /// The largest share.partition.max.record.locks that a group may set.
     GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS: Option<i64> = plain("group.share.max.partition.max.record.locks", UNSET).at_least(1);
-    /// The longest that a share group may have its records locked.
+    /// The largest share.record.lock.duration.ms that a group may set.
     GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.max.record.lock.duration.ms", "60000").within(1000, 3_600_000);
     /// The largest share.session.timeout.ms that a group may set.
     GROUP_SHARE_MAX_SESSION_TIMEOUT_MS: Option<i64> = millis("group.share.max.session.timeout.ms", UNSET).at_least(1);
-    /// How many members of share groups may read at one broker.
+    /// The maximum number of share sessions on one broker. Each member that reads from the broker has one.
     GROUP_SHARE_MAX_SHARE_SESSIONS: i32 = plain("group.share.max.share.sessions", "2000").at_least(1).of_node();
-    /// The most members a share group has.
+    /// The maximum number of members in a share group.
     GROUP_SHARE_MAX_SIZE: i32 = plain("group.share.max.size", "200").at_least(1).decided_by(GroupCoordinator);
     /// The smallest share.assignment.interval.ms that a group may set.
     GROUP_SHARE_MIN_ASSIGNMENT_INTERVAL_MS: i32 = millis("group.share.min.assignment.interval.ms", "0").at_least(0);
@@ -138,17 +139,17 @@ settings! {
     GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.share.min.heartbeat.interval.ms", UNSET).at_least(1);
     /// The smallest share.partition.max.record.locks that a group may set.
     GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS: Option<i64> = plain("group.share.min.partition.max.record.locks", UNSET).at_least(1);
-    /// The shortest that a share group may have its records locked.
+    /// The smallest share.record.lock.duration.ms that a group may set.
     GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.min.record.lock.duration.ms", "15000").within(1000, 3_600_000);
     /// The smallest share.session.timeout.ms that a group may set.
     GROUP_SHARE_MIN_SESSION_TIMEOUT_MS: Option<i64> = millis("group.share.min.session.timeout.ms", UNSET).at_least(1);
-    /// How many records of a partition a share group may have in work.
+    /// The maximum number of in-flight records per partition for a share group.
     GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = plain("group.share.partition.max.record.locks", "2000").within(100, 10_000);
-    /// How long a record belongs to the member of a share group that took it.
+    /// How long a record stays locked to the share group member that acquired it.
     GROUP_SHARE_RECORD_LOCK_DURATION_MS: i32 = millis("group.share.record.lock.duration.ms", "30000").within(1000, 3_600_000);
-    /// After how long of silence a member of a share group is gone.
+    /// The time without a heartbeat after which a share group member is removed.
     GROUP_SHARE_SESSION_TIMEOUT_MS: i32 = millis("group.share.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
-    /// The lag, in records, up to which members of streams groups are told that a task's state counts as caught up.
+    /// The maximum lag, in records, at which a task's state is considered caught up. It is sent to members of streams groups.
     GROUP_STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 =
         plain("group.streams.acceptable.recovery.lag", "10000").at_least(0).decided_by(GroupCoordinator);
     /// The shortest time between two assignments of a streams group. Kafka's default is 1000.
@@ -157,7 +158,7 @@ settings! {
     /// How often members of streams groups are told to send heartbeats.
     GROUP_STREAMS_HEARTBEAT_INTERVAL_MS: i32 =
         millis("group.streams.heartbeat.interval.ms", "5000").at_least(1).decided_by(GroupCoordinator);
-    /// How long the first member of a streams group waits for more.
+    /// How long an empty streams group waits for more members before its first rebalance.
     GROUP_STREAMS_INITIAL_REBALANCE_DELAY_MS: i32 =
         millis("group.streams.initial.rebalance.delay.ms", "3000").at_least(0).decided_by(GroupCoordinator);
     /// The largest streams.assignment.interval.ms that a group may set.
@@ -166,7 +167,7 @@ settings! {
     GROUP_STREAMS_MAX_HEARTBEAT_INTERVAL_MS: Option<i64> = millis("group.streams.max.heartbeat.interval.ms", UNSET).at_least(1);
     /// The largest streams.session.timeout.ms that a group may set.
     GROUP_STREAMS_MAX_SESSION_TIMEOUT_MS: Option<i64> = millis("group.streams.max.session.timeout.ms", UNSET).at_least(1);
-    /// The most members a streams group has.
+    /// The maximum number of members in a streams group.
     GROUP_STREAMS_MAX_SIZE: i32 = plain("group.streams.max.size", "2147483647").at_least(1).decided_by(GroupCoordinator);
     /// The largest streams.num.standby.replicas that a group may set.
     GROUP_STREAMS_MAX_STANDBY_REPLICAS: Option<i64> = plain("group.streams.max.standby.replicas", UNSET).at_least(0);
@@ -178,12 +179,12 @@ settings! {
     GROUP_STREAMS_MIN_SESSION_TIMEOUT_MS: Option<i64> = millis("group.streams.min.session.timeout.ms", UNSET).at_least(1);
     /// The smallest streams.task.offset.interval.ms that a group may set.
     GROUP_STREAMS_MIN_TASK_OFFSET_INTERVAL_MS: i32 = millis("group.streams.min.task.offset.interval.ms", "15000").at_least(1);
-    /// How many further copies of each task's state a streams group keeps.
+    /// The number of standby replicas for each task of a streams group.
     GROUP_STREAMS_NUM_STANDBY_REPLICAS: i32 = plain("group.streams.num.standby.replicas", "0").at_least(0).decided_by(GroupCoordinator);
-    /// The client tags, such as a zone, in whose values the copies of a streams group's task are to differ.
+    /// The client tags, such as a zone, across which a streams group spreads a task and its standby replicas.
     GROUP_STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> =
         plain("group.streams.rack.aware.assignment.tags", UNSET).decided_by(GroupCoordinator);
-    /// After how long of silence a member of a streams group is gone.
+    /// The time without a heartbeat after which a streams group member is removed.
     GROUP_STREAMS_SESSION_TIMEOUT_MS: i32 =
         millis("group.streams.session.timeout.ms", "45000").at_least(1).decided_by(GroupCoordinator);
     /// How often members of streams groups are told to report the offsets of their tasks.
@@ -192,41 +193,42 @@ settings! {
     /// How often leadership is given back to preferred replicas.
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 =
         seconds("leader.imbalance.check.interval.seconds", "300").at_least(1).decided_by(Controller);
-    /// Bytes a second that this broker sends to throttled replicas of the partitions it leads.
+    /// The maximum rate at which this broker, as a leader, sends data to throttled replicas.
     LEADER_REPLICATION_THROTTLED_RATE: i64 = bytes_per_second("leader.replication.throttled.rate", NO_LIMIT).at_least(0).live();
     /// The protocol of each listener, as NAME:PROTOCOL.
     LISTENER_SECURITY_PROTOCOL_MAP: String = plain("listener.security.protocol.map", UNSET).of_node();
     /// Where the broker listens for Kafka clients.
     LISTENERS: String = plain("listeners", UNSET).of_node();
-    /// How long the cleaner rests when no log is worth compacting.
+    /// How long the log cleaner sleeps when no log needs compaction.
     LOG_CLEANER_BACKOFF_MS: i64 = millis("log.cleaner.backoff.ms", "15000").at_least(0).live();
-    /// Memory for the keys of one pass of compaction, about 32 bytes each; taken as needed. More keys take more passes.
+    /// Memory for the keys of one pass of compaction, about 32 bytes each; allocated as needed. A log with more keys needs several
+    /// passes.
     LOG_CLEANER_DEDUPE_BUFFER_SIZE: i64 = bytes("log.cleaner.dedupe.buffer.size", "134217728").at_least(1_048_576).live();
     /// How long tombstones stay in a compacted topic after they were cleaned.
     LOG_CLEANER_DELETE_RETENTION_MS: i64 = millis("log.cleaner.delete.retention.ms", "86400000").at_least(0).live();
-    /// After how long a record must have been open to compaction.
+    /// The maximum time before a record becomes eligible for compaction.
     LOG_CLEANER_MAX_COMPACTION_LAG_MS: i64 = millis("log.cleaner.max.compaction.lag.ms", NO_LIMIT).at_least(1).live();
-    /// Which part of a compacted log must be uncleaned before it is cleaned.
+    /// The fraction of a log that must be uncompacted before compaction runs.
     LOG_CLEANER_MIN_CLEANABLE_RATIO: f64 = plain("log.cleaner.min.cleanable.ratio", "0.5").bound(Bound::Ratio(0.0, 1.0)).live();
-    /// How long a record stays closed to compaction.
+    /// The minimum time before a record becomes eligible for compaction.
     LOG_CLEANER_MIN_COMPACTION_LAG_MS: i64 = millis("log.cleaner.min.compaction.lag.ms", "0").at_least(0).live();
-    /// What happens to old segments of topics that do not say.
+    /// The default cleanup.policy for topics.
     LOG_CLEANUP_POLICY: Vec<String> = plain("log.cleanup.policy", "delete").one_of(&["compact", "delete"]).live();
     /// The directories that hold the log.
     LOG_DIRS: Vec<String> = plain("log.dirs", UNSET).of_node();
-    /// With `semel.durability=interval`: after how many records a log is synced.
+    /// With `semel.durability=interval`: the number of records after which a log is synced.
     LOG_FLUSH_INTERVAL_MESSAGES: i64 = plain("log.flush.interval.messages", NO_LIMIT).at_least(1).live();
-    /// With `semel.durability=interval`: after how long a log is synced.
+    /// With `semel.durability=interval`: the time after which a log is synced.
     LOG_FLUSH_INTERVAL_MS: Option<i64> = millis("log.flush.interval.ms", UNSET).at_least(0).live().lenient();
     /// The default of log.flush.interval.ms.
     LOG_FLUSH_SCHEDULER_INTERVAL_MS: i64 = millis("log.flush.scheduler.interval.ms", NO_LIMIT);
-    /// How many bytes of log lie between two index entries.
+    /// The number of log bytes between two index entries.
     LOG_INDEX_INTERVAL_BYTES: i32 = bytes("log.index.interval.bytes", "4096").at_least(0).live();
     /// The largest size of a segment's offset index.
     LOG_INDEX_SIZE_MAX_BYTES: i32 = bytes("log.index.size.max.bytes", "10485760").at_least(4).live();
-    /// How far a record's time may lie in the future of the broker's.
+    /// How far a record's timestamp may be ahead of the broker's clock.
     LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 = millis("log.message.timestamp.after.max.ms", "3600000").at_least(0).live();
-    /// How far a record's time may lie in the past of the broker's.
+    /// How far a record's timestamp may be behind the broker's clock.
     LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS: i64 = millis("log.message.timestamp.before.max.ms", NO_LIMIT).at_least(0).live();
     /// Whether records carry the producer's time or the broker's.
     LOG_MESSAGE_TIMESTAMP_TYPE: String =
@@ -235,33 +237,33 @@ settings! {
     LOG_PREALLOCATE: bool = plain("log.preallocate", "false").live().no_effect();
     /// How many bytes a partition keeps; -1 is no limit.
     LOG_RETENTION_BYTES: i64 = bytes("log.retention.bytes", "-1").at_least(-1).live();
-    /// How often old segments are looked for.
+    /// How often the broker checks for segments that retention should delete.
     LOG_RETENTION_CHECK_INTERVAL_MS: i64 = millis("log.retention.check.interval.ms", "300000").at_least(1);
-    /// How long a partition keeps records; weaker than log.retention.minutes and .ms.
+    /// How long a partition keeps records; overridden by log.retention.minutes and log.retention.ms.
     LOG_RETENTION_HOURS: i32 = hours("log.retention.hours", "168").at_least(-1);
-    /// How long a partition keeps records; weaker than log.retention.ms.
+    /// How long a partition keeps records; overridden by log.retention.ms.
     LOG_RETENTION_MINUTES: Option<i64> = minutes("log.retention.minutes", UNSET).at_least(-1).lenient();
     /// How long a partition keeps records; -1 is no limit.
     LOG_RETENTION_MS: Option<i64> = millis("log.retention.ms", UNSET).at_least(-1).live().lenient();
-    /// After how long a new segment is begun; weaker than log.roll.ms.
+    /// The time after which the log rolls to a new segment; overridden by log.roll.ms.
     LOG_ROLL_HOURS: i32 = hours("log.roll.hours", "168").at_least(1);
-    /// What is taken off the roll time at random; weaker than log.roll.jitter.ms.
+    /// The maximum random jitter subtracted from the segment roll time; overridden by log.roll.jitter.ms.
     LOG_ROLL_JITTER_HOURS: i32 = hours("log.roll.jitter.hours", "0").at_least(0);
-    /// What is taken off the roll time at random.
+    /// The maximum random jitter subtracted from the segment roll time.
     LOG_ROLL_JITTER_MS: Option<i64> = millis("log.roll.jitter.ms", UNSET).at_least(0).live().lenient();
-    /// After how long a new segment is begun, full or not.
+    /// The time after which the log rolls to a new segment, even if the current segment is not full.
     LOG_ROLL_MS: Option<i64> = millis("log.roll.ms", UNSET).at_least(1).live().lenient();
-    /// At which size a new segment is begun.
+    /// The size at which the log rolls to a new segment.
     LOG_SEGMENT_BYTES: i32 = bytes("log.segment.bytes", "1073741824").at_least(1_048_576).live();
     /// How long a removed segment's file stays on disk.
     LOG_SEGMENT_DELETE_DELAY_MS: i64 = millis("log.segment.delete.delay.ms", "60000").at_least(0).live();
-    /// How many Kafka connections the broker accepts in a second; further ones wait.
+    /// How many Kafka connections the broker accepts per second; additional connections wait.
     MAX_CONNECTION_CREATION_RATE: i32 = plain("max.connection.creation.rate", "2147483647").at_least(1).live();
-    /// How many Kafka connections the broker keeps.
+    /// The maximum number of Kafka connections to the broker.
     MAX_CONNECTIONS: i32 = plain("max.connections", "2147483647").at_least(1).live();
-    /// How many Kafka connections one address may have.
+    /// The maximum number of Kafka connections from one IP address.
     MAX_CONNECTIONS_PER_IP: i32 = plain("max.connections.per.ip", "2147483647").at_least(1).live();
-    /// The largest record of a compressed batch, once it is decompressed.
+    /// The maximum decompressed size of a record in a compressed batch.
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 = bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live();
     /// How many incremental fetch sessions are kept.
     MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS: i32 = plain("max.incremental.fetch.session.cache.slots", "1000").at_least(0).of_node();
@@ -271,153 +273,160 @@ settings! {
     MIN_INSYNC_REPLICAS: i32 = plain("min.insync.replicas", "1").at_least(1).live();
     /// The node's id.
     NODE_ID: i32 = plain("node.id", "-1").of_node();
-    /// How many partitions a topic gets when nothing else is said.
+    /// The default number of partitions for new topics.
     NUM_PARTITIONS: i32 = plain("num.partitions", "1").at_least(1).decided_by(Controller);
-    /// How many streams a broker follows each other broker by.
+    /// The number of replication streams that a broker opens to each broker that it replicates from.
     NUM_REPLICA_FETCHERS: i32 = plain("num.replica.fetchers", "1").within(1, 64).live();
-    /// The longest text that is kept with a committed offset.
+    /// The maximum size of the metadata stored with a committed offset.
     OFFSET_METADATA_MAX_BYTES: i32 = bytes("offset.metadata.max.bytes", "4096").at_least(0).decided_by(GroupCoordinator);
-    /// How often expired offsets are looked for.
+    /// How often the group coordinator checks for expired offsets.
     OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 =
         millis("offsets.retention.check.interval.ms", "600000").at_least(1).decided_by(GroupCoordinator);
-    /// How long offsets outlive the last member of their group.
+    /// How long committed offsets are kept after their group becomes empty.
     OFFSETS_RETENTION_MINUTES: i32 = minutes("offsets.retention.minutes", "10080").at_least(1).decided_by(GroupCoordinator);
-    /// How many partitions the topic of committed offsets has.
+    /// How many partitions `__consumer_offsets` has.
     OFFSETS_TOPIC_NUM_PARTITIONS: i32 = plain("offsets.topic.num.partitions", "50").at_least(1);
-    /// How many replicas the topic of committed offsets has.
+    /// How many replicas `__consumer_offsets` has.
     OFFSETS_TOPIC_REPLICATION_FACTOR: i32 = plain("offsets.topic.replication.factor", "3").within(1, 32_767);
-    /// The segment size of the topic of committed offsets; less than 1 MiB counts as 1 MiB.
+    /// The segment size of `__consumer_offsets`; less than 1 MiB is treated as 1 MiB.
     OFFSETS_TOPIC_SEGMENT_BYTES: i32 = bytes("offsets.topic.segment.bytes", "104857600").at_least(1);
     /// Has no effect in Semel: each role is a program of its own.
     PROCESS_ROLES: Vec<String> = plain("process.roles", "broker").no_effect();
     /// How often a partition looks for idle producers.
     PRODUCER_ID_EXPIRATION_CHECK_INTERVAL_MS: i32 = millis("producer.id.expiration.check.interval.ms", "600000").at_least(1);
-    /// After how long a partition forgets an idle producer.
+    /// The time after which a partition removes the state of an idle producer.
     PRODUCER_ID_EXPIRATION_MS: i32 = millis("producer.id.expiration.ms", "86400000").at_least(1).live();
     /// How many bytes of requests may wait before connections are no longer read.
     QUEUED_MAX_REQUEST_BYTES: i64 = bytes("queued.max.request.bytes", "-1").at_least(-1).of_node();
     /// How fast replicas are copied between the directories of a broker.
     REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND: i64 =
         bytes_per_second("replica.alter.log.dirs.io.max.bytes.per.second", NO_LIMIT).at_least(1).live();
-    /// How long a follower waits before it follows again, after its leader refused.
+    /// How long a follower waits before it retries after an error from its leader.
     REPLICA_FETCH_BACKOFF_MS: i32 = millis("replica.fetch.backoff.ms", "1000").at_least(0).of_node();
-    /// How often high watermarks are written down.
+    /// How often high watermarks are checkpointed to disk.
     REPLICA_HIGH_WATERMARK_CHECKPOINT_INTERVAL_MS: i64 = millis("replica.high.watermark.checkpoint.interval.ms", "5000").at_least(1);
     /// How long a follower may be behind before it leaves the in-sync replicas.
     REPLICA_LAG_TIME_MAX_MS: i64 = millis("replica.lag.time.max.ms", "30000").at_least(1).of_node();
-    /// Which replica a consumer reads: the leader or, by the rack-aware selector, an in-sync one of its own rack.
+    /// Selects the replica that a consumer reads from: the leader or, with the rack-aware selector, an in-sync replica in the
+    /// consumer's rack.
     REPLICA_SELECTOR_CLASS: String =
         plain("replica.selector.class", UNSET).one_of(&["", "org.apache.kafka.common.replica.LeaderSelector", RACK_AWARE_SELECTOR]);
-    /// The mechanisms by which clients log in. PLAIN needs TLS.
+    /// The SASL mechanisms that clients can log in with. PLAIN requires TLS.
     SASL_ENABLED_MECHANISMS: Vec<String> =
         plain("sasl.enabled.mechanisms", UNSET).one_of(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]).of_node();
-    /// By how much the clocks of the broker and of a token's issuer may differ.
+    /// The allowed clock difference between the broker and a token's issuer.
     SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS: i32 = seconds("sasl.oauthbearer.clock.skew.seconds", "30").within(0, 3600).of_node();
-    /// The audiences of which a token must name one; required with OAUTHBEARER.
+    /// The accepted audiences. A token must have at least one of them. Required with OAUTHBEARER.
     SASL_OAUTHBEARER_EXPECTED_AUDIENCE: Vec<String> = plain("sasl.oauthbearer.expected.audience", UNSET).of_node();
-    /// The issuer that a token must name; required with OAUTHBEARER.
+    /// The expected issuer of tokens. Required with OAUTHBEARER.
     SASL_OAUTHBEARER_EXPECTED_ISSUER: String = plain("sasl.oauthbearer.expected.issuer", UNSET).of_node();
-    /// How often the issuer's keys are fetched again. A token with an unknown key has them fetched sooner.
+    /// How often the issuer's keys are fetched again. A token with an unknown key triggers an earlier fetch.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: i64 = millis("sasl.oauthbearer.jwks.endpoint.refresh.ms", "3600000").at_least(1000).of_node();
-    /// Where the issuer's keys are: an https, http or file URL; required with OAUTHBEARER.
+    /// The https, http or file URL of the issuer's signing keys (JWKS). Required with OAUTHBEARER.
     SASL_OAUTHBEARER_JWKS_ENDPOINT_URL: String = plain("sasl.oauthbearer.jwks.endpoint.url", UNSET).of_node();
-    /// The claim of a token that names its user.
+    /// The token claim that contains the user name.
     SASL_OAUTHBEARER_SUB_CLAIM_NAME: String = plain("sasl.oauthbearer.sub.claim.name", "sub").of_node();
-    /// `log`: requests that ACLs deny are logged and served, for turning ACLs on in a running cluster. Changes of ACLs, users and
-    /// brokers' settings are denied all the same.
+    /// With `log`, requests that ACLs would deny are logged and allowed. Use this while enabling ACLs in a running cluster.
+    /// Unauthorized changes to ACLs, users and broker settings are still denied.
     SEMEL_ACL_MODE: String = plain("semel.acl.mode", "enforce").one_of(&["enforce", "log"]).live().decided_by(Controller);
-    /// How many replicas a broker may have. New topics and partitions that would give one more are refused; moves and restores are not.
+    /// The maximum number of replicas on a broker. New topics and partitions that would exceed it are rejected. Reassignments and
+    /// restores are exempt.
     SEMEL_BROKER_MAX_REPLICAS: i32 = plain("semel.broker.max.replicas", "32000").at_least(1).live().decided_by(Controller);
-    /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
-    /// stops every reader, and the header `semel-expected-offset` is not seen in them unless the topic checks idempotency keys.
+    /// Whether compressed batches are decompressed and checked before they are stored. If this is off, a faulty producer can store a
+    /// batch that blocks every consumer, and the header `semel-expected-offset` is ignored in compressed batches unless the topic
+    /// checks idempotency keys.
     SEMEL_COMPRESSED_VALIDATION: bool = plain("semel.compressed.validation", "true").live();
-    /// How long a sync may take before the replicas of its log directory step aside for others that are in sync; -1: for ever.
+    /// How long a sync may take before the replicas in that log directory leave the ISR, if enough other replicas are in sync; -1 is no
+    /// limit.
     SEMEL_DISK_STALL_TIMEOUT_MS: i64 = millis("semel.disk.stall.timeout.ms", "5000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
-    /// When a record counts as stored, for topics that do not say.
+    /// The default semel.durability for topics, which defines when a record is considered stored.
     SEMEL_DURABILITY: String = plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live();
-    /// The shortest heartbeat interval that a small group of the consumer protocol is told; unless set, an interval that is set is kept
-    /// to.
+    /// The shortest heartbeat interval given to small groups that use the consumer protocol. If this is unset, an explicitly configured
+    /// heartbeat interval is never shortened.
     SEMEL_GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS: i32 =
         millis("semel.group.consumer.min.heartbeat.interval.ms", "500").at_least(1).decided_by(GroupCoordinator);
-    /// Client libraries whose classic heartbeats are answered up to 3 s later, and at once when a rebalance begins.
+    /// Client libraries whose classic heartbeats are long-polled: the response is delayed by up to 3 s, but is sent immediately when a
+    /// rebalance begins.
     SEMEL_GROUP_HELD_HEARTBEAT_CLIENTS: Vec<String> =
         plain("semel.group.held.heartbeat.clients", "librdkafka,confluent-kafka-python,confluent-kafka-go,confluent-kafka-dotnet");
-    /// Disk space of a broker for idempotency keys, of which each takes 50 bytes. Beyond it records with new keys are refused until
-    /// others expire.
+    /// The maximum disk space for idempotency keys on a broker. Each key uses 50 bytes. Above this limit, records with new keys are
+    /// rejected until other keys expire.
     SEMEL_IDEMPOTENCY_DISK_BYTES: i64 = bytes("semel.idempotency.disk.bytes", "68719476736").at_least(65536).live();
-    /// Whether idempotency keys are checked, for topics that do not say.
+    /// Whether topics check idempotency keys by default.
     SEMEL_IDEMPOTENCY_KEYS: bool = plain("semel.idempotency.keys", "false").live().decided_by(Controller);
-    /// Memory of a broker for idempotency keys: a quarter for the latest keys, the rest for filters of 2 bytes for each key on disk.
-    /// Beyond it the filters are read from disk too, and appends get slower.
+    /// The maximum memory for idempotency keys on a broker. A quarter holds the newest keys, and the rest holds filters, which use 2
+    /// bytes for each key on disk. Above this limit, filters are read from disk and appends are slower.
     SEMEL_IDEMPOTENCY_MEMORY_BYTES: i64 = bytes("semel.idempotency.memory.bytes", "150994944").at_least(65536).live();
-    /// How long an idempotency key is remembered at least, for topics that do not say.
+    /// The default for the minimum time for which a topic remembers an idempotency key.
     SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000").at_least(1).live().decided_by(Controller);
-    /// Memory of a broker for the indexes of active segments. Beyond it the segments with the largest indexes are closed early.
+    /// The maximum memory for the indexes of active segments on a broker. Above this limit, the segments with the largest indexes are
+    /// rolled early.
     SEMEL_INDEX_MEMORY_BYTES: i64 = bytes("semel.index.memory.bytes", "268435456").at_least(1024).live();
-    /// The size to which the journal of each log directory may grow, and at most a sixteenth of its file system; 0: no journal, and
-    /// each partition is synced by itself.
+    /// The maximum size of each log directory's journal, capped at a sixteenth of its file system. 0 disables the journal, so each
+    /// partition is synced individually.
     SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();
     /// How often a broker reads all its segments to find damage; -1: never.
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
-    /// `log`: a gRPC caller that would be refused for being neither a node nor a user is logged, and served as a node. For closing gRPC
-    /// in a running cluster. Each node has its own.
+    /// With `log`, a gRPC caller that is authenticated as neither a node nor a user is logged and treated as a node instead of being
+    /// rejected. Use this while enabling node authentication in a running cluster. Set it on each node.
     SEMEL_NODE_AUTHENTICATION: String = plain("semel.node.authentication", "required").one_of(&["required", "log"]).of_node();
-    /// The subjects of the certificates that are nodes, separated by semicolons. It closes gRPC; every node needs it, or a secret.
+    /// The certificate subjects that identify nodes, separated by semicolons. Setting this enables node authentication on gRPC. Every
+    /// node then needs this setting or semel.node.secret.file.
     SEMEL_NODE_PRINCIPALS: String = plain("semel.node.principals", UNSET).of_node();
-    /// A file with the secrets that nodes share, one on each line: the first is used, all are accepted. It closes gRPC; every node
-    /// needs it, or principals.
+    /// A file with the nodes' shared secrets, one per line. A node authenticates with the first and accepts any of them. Setting this
+    /// enables node authentication on gRPC. Every node then needs this setting or semel.node.principals.
     SEMEL_NODE_SECRET_FILE: String = plain("semel.node.secret.file", UNSET).of_node();
-    /// A PEM file with the CAs that sasl.oauthbearer.jwks.endpoint.url is trusted by; unless set, the system's.
+    /// A PEM file with the CAs to trust for sasl.oauthbearer.jwks.endpoint.url. If unset, the system's CAs are used.
     SEMEL_OAUTHBEARER_JWKS_CA_FILE: String = plain("semel.oauthbearer.jwks.ca.file", UNSET).of_node();
-    /// The listeners that are meant to serve clients without a login while others ask for one, by name; GRPC is gRPC. Any other such
-    /// listener makes the cluster unhealthy. This setting opens nothing.
+    /// The names of listeners that intentionally accept unauthenticated clients while other listeners require a login. Use GRPC for the
+    /// gRPC listener. Any other such listener is reported as a health problem. This setting does not change authentication.
     SEMEL_OPEN_LISTENERS: Vec<String> = plain("semel.open.listeners", UNSET).live();
-    /// How many producers a broker remembers, counted once for each partition that they wrote to. At the limit new ones are refused
-    /// until others expire.
+    /// The maximum number of producer state entries on a broker, one for each producer and partition. At the limit, new producers are
+    /// rejected until others expire.
     SEMEL_PRODUCER_STATE_MAX_ENTRIES: i32 = plain("semel.producer.state.max.entries", "1000000").within(1, 40_000_000).of_node();
-    /// For moving gRPC to TLS by rolling restarts. `accept`: the node takes TLS and plain text, and calls in plain text; `prefer`: it
-    /// takes both, and calls by TLS. Each node has its own.
+    /// Migrates gRPC to TLS with rolling restarts. In both modes the node accepts TLS and plaintext. Its outgoing connections use
+    /// plaintext with `accept`, and TLS with `prefer`. Set it on each node.
     SEMEL_TLS_MODE: String = plain("semel.tls.mode", "required").one_of(&["required", "accept", "prefer"]).of_node();
-    /// How long a deleted topic can be restored, and so takes up disk; 0: not at all.
+    /// How long a deleted topic can be restored. It uses disk space until then. 0 disables restoring.
     SEMEL_TOPIC_RESTORE_WINDOW_MS: i64 = millis("semel.topic.restore.window.ms", "60000").at_least(0).live();
-    /// Whether a request is refused that comes through an older connection than its producer's newest.
+    /// Whether to reject a producer's request that arrives on an older connection than the newest one that the producer has used.
     SEMEL_TRANSACTION_GUARD: bool = plain("semel.transaction.guard", "true").decided_by(TransactionCoordinator);
-    /// The transaction.version that clients are told: below 2 they add partitions themselves.
+    /// The transaction.version reported to clients. Below 2, clients add partitions to their transactions explicitly.
     SEMEL_TRANSACTION_VERSION: i32 = plain("semel.transaction.version", "2").within(0, 2);
-    /// How long a replica that was recovered after a crash waits for the other replicas of its partition before it leads without
-    /// having been compared with them.
+    /// How long a replica that was recovered after a crash waits to have its log compared with the other replicas. After this time it
+    /// can become the leader without the comparison.
     SEMEL_UNCLEAN_RECOVERY_TIMEOUT_MS: i64 = millis("semel.unclean.recovery.timeout.ms", "15000").at_least(0).live();
     /// The largest request accepted.
     SOCKET_REQUEST_MAX_BYTES: i32 = bytes("socket.request.max.bytes", "104857600").at_least(1).of_node();
-    /// Whether Kafka clients must show a certificate of a trusted CA.
+    /// Whether Kafka clients must present a certificate from a trusted CA.
     SSL_CLIENT_AUTH: String = plain("ssl.client.auth", "none").one_of(&["none", "requested", "required"]).of_node();
     /// Rules that turn the subject of a client's certificate into a user's name; DEFAULT keeps the subject.
     SSL_PRINCIPAL_MAPPING_RULES: String = plain("ssl.principal.mapping.rules", "DEFAULT").of_node();
-    /// The principals that may do everything, separated by semicolons: `User:admin;User:CN=ops`.
+    /// The principals that have full access, separated by semicolons: `User:admin;User:CN=ops`.
     SUPER_USERS: String = plain("super.users", UNSET).decided_by(Controller);
-    /// The largest push of a client's metrics, before and after decompression; more than 3 MiB counts as 3 MiB.
+    /// The largest push of a client's metrics, before and after decompression; more than 3 MiB is treated as 3 MiB.
     TELEMETRY_MAX_BYTES: i32 = bytes("telemetry.max.bytes", "1048576").at_least(1);
     /// The longest transaction timeout a producer may ask for.
     TRANSACTION_MAX_TIMEOUT_MS: i64 = millis("transaction.max.timeout.ms", "900000").at_least(1).decided_by(TransactionCoordinator);
-    /// Whether the coordinator is asked before a transaction of an older client enters a partition (KIP-890).
+    /// Whether a partition verifies an older client's transaction with the coordinator before accepting its records (KIP-890).
     TRANSACTION_PARTITION_VERIFICATION_ENABLE: bool = plain("transaction.partition.verification.enable", "true").live();
-    /// How often expired transactional ids are looked for.
+    /// How often the transaction coordinator checks for expired transactional ids.
     TRANSACTION_REMOVE_EXPIRED_TRANSACTION_CLEANUP_INTERVAL_MS: i32 =
         millis("transaction.remove.expired.transaction.cleanup.interval.ms", "3600000").at_least(1).decided_by(TransactionCoordinator);
-    /// The min.insync.replicas that the topic of transactions is created with; unless set, 2 from three replicas on.
+    /// The min.insync.replicas that `__transaction_state` is created with. If unset, it is 2 when the topic has three or more replicas.
     TRANSACTION_STATE_LOG_MIN_ISR: Option<i64> = plain("transaction.state.log.min.isr", UNSET).at_least(1).decided_by(Controller);
-    /// How many partitions the topic of transactions has.
+    /// How many partitions `__transaction_state` has.
     TRANSACTION_STATE_LOG_NUM_PARTITIONS: i32 = plain("transaction.state.log.num.partitions", "50").at_least(1);
-    /// How many replicas the topic of transactions has.
+    /// How many replicas `__transaction_state` has.
     TRANSACTION_STATE_LOG_REPLICATION_FACTOR: i32 = plain("transaction.state.log.replication.factor", "3").within(1, 32_767);
-    /// The segment size of the topic of transactions; less than 1 MiB counts as 1 MiB.
+    /// The segment size of `__transaction_state`; less than 1 MiB is treated as 1 MiB.
     TRANSACTION_STATE_LOG_SEGMENT_BYTES: i32 = bytes("transaction.state.log.segment.bytes", "104857600").at_least(1);
     /// Has no effect in Semel: as in Kafka 4.4, no served version of InitProducerId can ask for a two-phase commit.
     TRANSACTION_TWO_PHASE_COMMIT_ENABLE: bool =
         plain("transaction.two.phase.commit.enable", "false").decided_by(TransactionCoordinator).no_effect();
-    /// After how long an unused transactional id is forgotten.
+    /// The time after which an unused transactional id expires.
     TRANSACTIONAL_ID_EXPIRATION_MS: i64 =
         millis("transactional.id.expiration.ms", "604800000").at_least(1).decided_by(TransactionCoordinator);
-    /// Whether a replica that is not in sync may lead when no other can: records may be lost.
+    /// Whether a replica that is not in sync may become the leader when no other replica can. This can lose records.
     UNCLEAN_LEADER_ELECTION_ENABLE: bool = plain("unclean.leader.election.enable", "false").live().decided_by(Controller);
 }

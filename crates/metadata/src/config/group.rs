@@ -8,7 +8,7 @@ use super::{
 settings! {
     GROUP_SETTINGS, GROUP_CONFIGS;
 
-    /// The shortest time between two assignments of a group of the consumer protocol. Kafka's default is 1000.
+    /// The shortest time between two assignments of a group that uses the consumer protocol. Kafka's default is 1000.
     CONSUMER_ASSIGNMENT_INTERVAL_MS: i32 = millis("consumer.assignment.interval.ms", "0")
         .at_least(0)
         .live()
@@ -22,17 +22,18 @@ settings! {
         .live()
         .or_broker(&[("group.consumer.heartbeat.interval.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// After how long of silence a member of the consumer protocol is gone.
+    /// The time without a heartbeat after which a member that uses the consumer protocol is removed.
     CONSUMER_SESSION_TIMEOUT_MS: i32 = millis("consumer.session.timeout.ms", "45000")
         .at_least(1)
         .live()
         .or_broker(&[("group.consumer.session.timeout.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// Whether a share group's dead letters have the key, value and headers of their records.
+    /// Whether a share group's dead-letter records include the key, value and headers of the original records.
     ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE: bool = plain("errors.deadletterqueue.copy.record.enable", "false").live();
-    /// The topic that gets a dead letter for each record that a share group rejects or has delivered too often.
+    /// The dead-letter topic for records that a share group rejects or that reach the delivery count limit.
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME: String = plain("errors.deadletterqueue.topic.name", UNSET).live();
-    /// The user whose ACLs apply to the group's dead letters. Brokers set it to whoever changes the group's dead-letter settings.
+    /// The user whose ACLs apply when the group's dead-letter records are written. Brokers set it to the user who last changed the
+    /// group's dead-letter settings.
     SEMEL_DEADLETTERQUEUE_OWNER: String = plain("semel.deadletterqueue.owner", UNSET).live();
     /// The shortest time between two assignments of a share group's member. Kafka's default is 1000.
     SHARE_ASSIGNMENT_INTERVAL_MS: i32 = millis("share.assignment.interval.ms", "0")
@@ -42,9 +43,9 @@ settings! {
         .decided_by(GroupCoordinator);
     /// Not supported by Semel: an assignment is always computed within the heartbeat that needs it.
     SHARE_ASSIGNOR_OFFLOAD_ENABLE: bool = plain("share.assignor.offload.enable", "false").live().unsupported();
-    /// Where a share group begins: earliest, latest, or by_duration:PnDTnHnMnS before now.
+    /// Where a share group starts reading: earliest, latest, or by_duration:PnDTnHnMnS before now.
     SHARE_AUTO_OFFSET_RESET: String = plain("share.auto.offset.reset", "latest").live();
-    /// How often a record is handed out before it is given up.
+    /// The maximum number of delivery attempts for a record.
     SHARE_DELIVERY_COUNT_LIMIT: i32 =
         plain("share.delivery.count.limit", "5").within(2, 10).live().or_broker(&[("group.share.delivery.count.limit", 1)]);
     /// How often members of a share group send heartbeats.
@@ -56,25 +57,25 @@ settings! {
     /// Whether a share group gets records of transactions that are open or were aborted.
     SHARE_ISOLATION_LEVEL: String =
         plain("share.isolation.level", "read_uncommitted").one_of(&["read_committed", "read_uncommitted"]).live();
-    /// How many records of a partition may be in work.
+    /// The maximum number of in-flight records per partition.
     SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = plain("share.partition.max.record.locks", "2000")
         .within(100, 10_000)
         .live()
         .or_broker(&[("group.share.partition.max.record.locks", 1)]);
-    /// How long a record is its member's.
+    /// How long a record stays locked to the member that acquired it.
     SHARE_RECORD_LOCK_DURATION_MS: i32 = millis("share.record.lock.duration.ms", "30000")
         .within(1000, 3_600_000)
         .live()
         .or_broker(&[("group.share.record.lock.duration.ms", 1)]);
-    /// Whether a member may ask for more time for a record.
+    /// Whether a member may renew its lock on a record.
     SHARE_RENEW_ACKNOWLEDGE_ENABLE: bool = plain("share.renew.acknowledge.enable", "true").live();
-    /// After how long of silence a member of a share group is gone.
+    /// The time without a heartbeat after which a share group member is removed.
     SHARE_SESSION_TIMEOUT_MS: i32 = millis("share.session.timeout.ms", "45000")
         .at_least(1)
         .live()
         .or_broker(&[("group.share.session.timeout.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// The lag, in records, up to which members of a streams group are told that a task's state counts as caught up.
+    /// The maximum lag, in records, at which a task's state is considered caught up. It is sent to the group's members.
     STREAMS_ACCEPTABLE_RECOVERY_LAG: i64 = plain("streams.acceptable.recovery.lag", "10000")
         .at_least(0)
         .live()
@@ -96,13 +97,13 @@ settings! {
         .live()
         .or_broker(&[("group.streams.heartbeat.interval.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// How long the first member of a streams group waits for more.
+    /// How long an empty streams group waits for more members before its first rebalance.
     STREAMS_INITIAL_REBALANCE_DELAY_MS: i32 = millis("streams.initial.rebalance.delay.ms", "3000")
         .at_least(0)
         .live()
         .or_broker(&[("group.streams.initial.rebalance.delay.ms", 1)])
         .decided_by(GroupCoordinator);
-    /// How many further copies of each task's state are kept.
+    /// The number of standby replicas for each task.
     STREAMS_NUM_STANDBY_REPLICAS: i32 = plain("streams.num.standby.replicas", "0")
         .within(0, 10)
         .live()
@@ -110,12 +111,12 @@ settings! {
         .decided_by(GroupCoordinator);
     /// Not supported by Semel: it assigns no warm-up tasks, and neither does Kafka 4.4.
     STREAMS_NUM_WARMUP_REPLICAS: i32 = plain("streams.num.warmup.replicas", "2").live().unsupported();
-    /// The client tags, such as a zone, in whose values the copies of a task are to differ.
+    /// The client tags, such as a zone, across which a task and its standby replicas are spread.
     STREAMS_RACK_AWARE_ASSIGNMENT_TAGS: Vec<String> = plain("streams.rack.aware.assignment.tags", UNSET)
         .live()
         .or_broker(&[("group.streams.rack.aware.assignment.tags", 1)])
         .decided_by(GroupCoordinator);
-    /// After how long of silence a member of a streams group is gone.
+    /// The time without a heartbeat after which a streams group member is removed.
     STREAMS_SESSION_TIMEOUT_MS: i32 = millis("streams.session.timeout.ms", "45000")
         .at_least(1)
         .live()

@@ -33,14 +33,14 @@ settings! {
     /// How long tombstones stay in a compacted topic after they were cleaned.
     DELETE_RETENTION_MS: i64 =
         millis("delete.retention.ms", "86400000").at_least(0).live().or_broker(&[("log.cleaner.delete.retention.ms", 1)]);
-    /// Whether share groups may write their dead letters to the topic.
+    /// Whether share groups may write dead-letter records to the topic.
     ERRORS_DEADLETTERQUEUE_GROUP_ENABLE: bool = plain("errors.deadletterqueue.group.enable", "false").live();
     /// How long a removed segment's file stays on disk.
     FILE_DELETE_DELAY_MS: i64 =
         millis("file.delete.delay.ms", "60000").at_least(0).live().or_broker(&[("log.segment.delete.delay.ms", 1)]);
-    /// With `semel.durability=interval`: after how many records the log is synced.
+    /// With `semel.durability=interval`: the number of records after which the log is synced.
     FLUSH_MESSAGES: i64 = plain("flush.messages", NO_LIMIT).at_least(1).live().or_broker(&[("log.flush.interval.messages", 1)]);
-    /// With `semel.durability=interval`: after how long the log is synced.
+    /// With `semel.durability=interval`: the time after which the log is synced.
     FLUSH_MS: i64 = millis("flush.ms", NO_LIMIT)
         .at_least(0)
         .live()
@@ -48,7 +48,7 @@ settings! {
     /// Replicas whose replication is throttled on the follower's side, as partition:broker, or *.
     FOLLOWER_REPLICATION_THROTTLED_REPLICAS: Vec<String> =
         plain("follower.replication.throttled.replicas", UNSET).bound(Bound::Replicas).live().or_broker(&[]);
-    /// How many bytes of log lie between two index entries.
+    /// The number of log bytes between two index entries.
     INDEX_INTERVAL_BYTES: i32 = bytes("index.interval.bytes", "4096").at_least(0).live().or_broker(&[("log.index.interval.bytes", 1)]);
     /// Not supported by Semel: use segment.bytes.
     INTERNAL_SEGMENT_BYTES: Option<i64> = bytes("internal.segment.bytes", UNSET).live().unsupported();
@@ -59,18 +59,18 @@ settings! {
     LOCAL_RETENTION_BYTES: i64 = bytes("local.retention.bytes", "-2").live().no_effect();
     /// Has no effect in Semel: it has no tiered storage.
     LOCAL_RETENTION_MS: i64 = millis("local.retention.ms", "-2").live().no_effect();
-    /// After how long a record must have been open to compaction.
+    /// The maximum time before a record becomes eligible for compaction.
     MAX_COMPACTION_LAG_MS: i64 =
         millis("max.compaction.lag.ms", NO_LIMIT).at_least(1).live().or_broker(&[("log.cleaner.max.compaction.lag.ms", 1)]);
-    /// The largest record of a compressed batch, once it is decompressed.
+    /// The maximum decompressed size of a record in a compressed batch.
     MAX_DECOMPRESSED_MESSAGE_BYTES: i32 =
         bytes("max.decompressed.message.bytes", "2147483639").at_least(1).live().or_broker(&[("max.decompressed.message.bytes", 1)]);
     /// The largest record batch accepted, after compression.
     MAX_MESSAGE_BYTES: i32 = bytes("max.message.bytes", "1048588").at_least(0).live().or_broker(&[("message.max.bytes", 1)]);
-    /// How far a record's time may lie in the future of the broker's.
+    /// How far a record's timestamp may be ahead of the broker's clock.
     MESSAGE_TIMESTAMP_AFTER_MAX_MS: i64 =
         millis("message.timestamp.after.max.ms", "3600000").at_least(0).live().or_broker(&[("log.message.timestamp.after.max.ms", 1)]);
-    /// How far a record's time may lie in the past of the broker's.
+    /// How far a record's timestamp may be behind the broker's clock.
     MESSAGE_TIMESTAMP_BEFORE_MAX_MS: i64 =
         millis("message.timestamp.before.max.ms", NO_LIMIT).at_least(0).live().or_broker(&[("log.message.timestamp.before.max.ms", 1)]);
     /// Whether records carry the producer's time or the broker's.
@@ -78,12 +78,12 @@ settings! {
         .one_of(&["CreateTime", "LogAppendTime"])
         .live()
         .or_broker(&[("log.message.timestamp.type", 1)]);
-    /// Which part of a compacted log must be uncleaned before it is cleaned.
+    /// The fraction of a log that must be uncompacted before compaction runs.
     MIN_CLEANABLE_DIRTY_RATIO: f64 = plain("min.cleanable.dirty.ratio", "0.5")
         .bound(Bound::Ratio(0.0, 1.0))
         .live()
         .or_broker(&[("log.cleaner.min.cleanable.ratio", 1)]);
-    /// How long a record stays closed to compaction.
+    /// The minimum time before a record becomes eligible for compaction.
     MIN_COMPACTION_LAG_MS: i64 =
         millis("min.compaction.lag.ms", "0").at_least(0).live().or_broker(&[("log.cleaner.min.compaction.lag.ms", 1)]);
     /// How many replicas must be in sync for acks=all to be accepted.
@@ -107,38 +107,39 @@ settings! {
         .at_least(-1)
         .live()
         .or_broker(&[("log.retention.ms", 1), ("log.retention.minutes", MINUTE), ("log.retention.hours", HOUR)]);
-    /// At which size a new segment is begun.
+    /// The size at which the log rolls to a new segment.
     SEGMENT_BYTES: i32 = bytes("segment.bytes", "1073741824").at_least(1_048_576).live().or_broker(&[("log.segment.bytes", 1)]);
     /// The largest size of a segment's offset index.
     SEGMENT_INDEX_BYTES: i32 =
         bytes("segment.index.bytes", "10485760").at_least(4).live().or_broker(&[("log.index.size.max.bytes", 1)]);
-    /// What is taken off segment.ms at random, so that segments don't all roll at once.
+    /// The maximum random jitter subtracted from segment.ms, so that segments don't all roll at once.
     SEGMENT_JITTER_MS: i64 =
         millis("segment.jitter.ms", "0").at_least(0).live().or_broker(&[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR)]);
-    /// After how long a new segment is begun, full or not.
+    /// The time after which the log rolls to a new segment, even if the current segment is not full.
     SEGMENT_MS: i64 = millis("segment.ms", "604800000").at_least(1).live().or_broker(&[("log.roll.ms", 1), ("log.roll.hours", HOUR)]);
-    /// Whether compressed batches are decompressed and checked before they are stored. Without it a faulty producer can store one that
-    /// stops every reader, and the header `semel-expected-offset` is not seen in them unless the topic checks idempotency keys.
+    /// Whether compressed batches are decompressed and checked before they are stored. If this is off, a faulty producer can store a
+    /// batch that blocks every consumer, and the header `semel-expected-offset` is ignored in compressed batches unless the topic
+    /// checks idempotency keys.
     SEMEL_COMPRESSED_VALIDATION: bool =
         plain("semel.compressed.validation", "true").live().or_broker(&[("semel.compressed.validation", 1)]);
     /// For `__consumer_offsets` and `__transaction_state`: damaged offsets that coordinators skip when they load a shard, as
     /// partition:from-to, where `to` is exclusive. The changes that those records made are lost.
     SEMEL_COORDINATOR_SKIP_DAMAGED: Vec<String> = plain("semel.coordinator.skip.damaged", UNSET).live().or_broker(&[]);
-    /// When a record counts as stored: `fsync` on stable storage, `interval` after flush.messages or flush.ms, `os` in the page cache
-    /// (Kafka's way).
+    /// When a record is considered stored. `fsync`: once it is on stable storage. `interval`: once it is in the page cache, with a sync
+    /// after flush.messages or flush.ms. `os`: once it is in the page cache, as in Kafka.
     SEMEL_DURABILITY: String =
         plain("semel.durability", "fsync").one_of(&["fsync", "interval", "os"]).live().or_broker(&[("semel.durability", 1)]);
-    /// Whether a record with the header `idempotency-key` is stored only once in its partition. Records from before it was turned on
-    /// need not count, and turning it off deletes the index of keys.
+    /// Whether a record with the header `idempotency-key` is stored only once in its partition. Keys written before this was turned on
+    /// may not be recognized. Turning it off deletes the index of keys.
     SEMEL_IDEMPOTENCY_KEYS: bool =
         plain("semel.idempotency.keys", "false").live().or_broker(&[("semel.idempotency.keys", 1)]).decided_by(Controller);
-    /// How long an idempotency key is remembered at least, by the broker's clock, from the append of its record.
+    /// The minimum time for which an idempotency key is remembered after its record is appended, measured by the broker's clock.
     SEMEL_IDEMPOTENCY_WINDOW_MS: i64 = millis("semel.idempotency.window.ms", "86400000")
         .at_least(1)
         .live()
         .or_broker(&[("semel.idempotency.window.ms", 1)])
         .decided_by(Controller);
-    /// Whether a replica that is not in sync may lead when no other can: records may be lost.
+    /// Whether a replica that is not in sync may become the leader when no other replica can. This can lose records.
     UNCLEAN_LEADER_ELECTION_ENABLE: bool = plain("unclean.leader.election.enable", "false")
         .live()
         .or_broker(&[("unclean.leader.election.enable", 1)])

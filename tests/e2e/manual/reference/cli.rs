@@ -10,8 +10,8 @@ use super::{Markdown, escaped, link};
 use crate::manual::pages;
 
 const INTRODUCTION: &str = "\
-Every command and flag of the five programs, as `--help` prints them. [cli.md](cli-usage.md) explains connecting, values, input and exit
-codes, and [configuration.md](configuration.md) the files of nodes.";
+Every command and flag of the five programs, as `--help` prints them. [The command line](cli-usage.md) explains connecting, values, input and exit
+codes. [Configuration](configuration.md) describes the nodes' configuration files.";
 
 const PROGRAMS: [&str; 5] =
     ["semel", "semel-broker", "semel-controller", "semel-transaction-coordinator", "semel-group-coordinator"];
@@ -41,7 +41,7 @@ fn is_current_and_has_every_command_that_the_manual_names() -> Result<()> {
     }
     let mut page = Markdown::new("Command reference", INTRODUCTION);
     let top = helps.iter().filter(|help| help.depth() < 2 && help.command != "semel");
-    page.table(["command", "purpose"], top.map(Help::index_row));
+    page.table(["Command", "Purpose"], top.map(Help::index_row));
     for help in &helps {
         page.heading(help.depth().max(1) + 1, &help.command);
         help.about.iter().for_each(|text| page.paragraph(&escaped(text)));
@@ -52,12 +52,12 @@ fn is_current_and_has_every_command_that_the_manual_names() -> Result<()> {
                 let [name, about] = child.index_row();
                 Some([name, super::code_list(names[1..].iter().map(String::as_str)), about])
             });
-            page.table(["command", "alias", "purpose"], children);
+            page.table(["Command", "Alias", "Purpose"], children);
         }
-        page.table(["argument or flag", "description"], help.options.iter().map(option_row));
+        page.table(["Argument or flag", "Description"], help.options.iter().map(option_row));
         if help.command == "semel" {
-            page.paragraph("Every command of `semel` also takes these:");
-            page.table(["flag", "description"], help.global_options.iter().map(option_row));
+            page.paragraph("Every `semel` command also accepts these flags:");
+            page.table(["Flag", "Description"], help.global_options.iter().map(option_row));
         }
         if !help.epilogue.is_empty() {
             page.paragraph(&format!("```text\n{}\n```", help.epilogue.join("\n")));

@@ -12,9 +12,9 @@ use super::{Markdown, client_metrics, code_list, escaped, link};
 use crate::manual::pages;
 
 const INTRODUCTION: &str = "\
-Each node serves its metrics in Prometheus's text format at `/metrics` of its HTTP port, and `semel dev` serves those of all roles. A metric
+Each node serves its metrics in Prometheus's text format at `/metrics` of its HTTP port, and `semel dev` serves the metrics of all roles. A metric
 with labels appears there with its first series, some only after an error; `/metrics/catalog` lists them all from the start. A histogram has
-the series `_bucket`, `_sum` and `_count`. [runbooks.md](../how-to/runbooks.md) explains the alerts that are built on them.";
+the series `_bucket`, `_sum` and `_count`. [Runbooks](../how-to/runbooks.md) explains the alerts that are built on them.";
 
 /// Each section has the metrics that these roles serve and that no earlier section has.
 const SECTIONS: &[(&str, &[&str])] = &[
@@ -63,11 +63,11 @@ fn is_current_and_has_every_metric_that_the_manual_names() -> Result<()> {
         };
         let rows = roles_of.iter().filter(|(_, serving)| roles.iter().all(|role| is_new(serving, role)));
         page.heading(2, title);
-        page.table(["name", "type", "labels", "description"], rows.map(|((_, row), _)| row.clone()));
+        page.table(["Name", "Type", "Labels", "Description"], rows.map(|((_, row), _)| row.clone()));
     }
     page.heading(2, "The Rust client");
     page.paragraph("With its feature `opentelemetry`, `semel-client` records these with the program's global meter provider.");
-    page.table(["name", "type", "unit", "attributes", "description"], client_metrics::rows(&cluster)?);
+    page.table(["Name", "Type", "Unit", "Attributes", "Description"], client_metrics::rows(&cluster)?);
     page.check("metrics.md");
 
     for guide in pages::all()?.iter().filter(|page| page.path.starts_with("docs/") && !page.is_generated()) {

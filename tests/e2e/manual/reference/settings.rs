@@ -16,32 +16,31 @@ use super::{Markdown, code_list, escaped, link};
 use crate::manual::pages::Page;
 
 const INTRODUCTION: &str = "\
-[settings.md](../concepts/settings.md) tells how to set these and which value counts. The keys of a node's own file, such as `grpc.listen`, are in
-[configuration.md](configuration.md#files). A number with a unit may be given in another: `7d`, `1GiB`.";
+[Settings](../concepts/settings.md) explains how to change a setting and which value takes precedence. Keys such as `grpc.listen` are in
+[Configuration](configuration.md#files). Durations and sizes accept units, such as `7d` or `1GiB`.";
 
 const LIVE: &str = "\
-These go into a node's file. A *live* one can also be changed while nodes run, by `semel config set`; the others need a restart. *Own file*
-marks those that act only in the file of the broker itself.";
+Set these in a node's file. A *live* setting can also be changed at runtime with `semel config set`; the others need a restart. *Own file*
+marks settings that take effect only in that broker's own configuration file.";
 
 #[test]
 fn is_current() -> Result<()> {
     let mut page = Markdown::new("Settings reference", INTRODUCTION);
-    let sections = ["Topic settings", "Group settings", "Broker settings", "Settings that do not act"];
+    let sections =
+        ["Topic settings", "Group settings", "Broker settings", "Unsupported and ignored settings"];
     page.paragraph(&sections.map(link).join(" · "));
     for (title, flag, table) in
         [(sections[0], "--topic", TOPIC_SETTINGS), (sections[1], "--group", GROUP_SETTINGS)]
     {
         page.heading(2, title);
         page.paragraph(&format!(
-            "All can be changed at any time, by `semel config set {flag}`. One that is not set has the value of its broker setting."
+            "You can change these at any time with `semel config set {flag}`. An unset setting inherits the value of its broker \
+             setting."
         ));
         let rows = acting(table).map(|setting| {
             row(setting, code_list(setting.def.broker_defaults.iter().map(|(name, _)| *name)))
         });
-        page.table(
-            ["name", "type", "default", "values", "broker setting", "decided by", "description"],
-            rows,
-        );
+        page.table(["Name", "Type", "Default", "Values", "Broker setting", "Used by", "Description"], rows);
     }
     page.heading(2, sections[2]);
     page.paragraph(LIVE);
@@ -53,7 +52,7 @@ fn is_current() -> Result<()> {
         };
         row(setting, live.to_owned())
     });
-    page.table(["name", "type", "default", "values", "live", "decided by", "description"], rows);
+    page.table(["Name", "Type", "Default", "Values", "Live", "Used by", "Description"], rows);
     page.heading(2, sections[3]);
     add_inactive(&mut page)?;
     page.check("settings.md");
@@ -142,17 +141,18 @@ fn add_inactive(page: &mut Markdown) -> Result<()> {
     for (support, title, rule) in [
         (
             Support::Critical,
-            "Refused at the start",
-            "Safety rests on these, so a broker or controller does not start with one of them, unless it has the value shown.",
+            "Rejected at startup",
+            "Ignoring these settings would be unsafe. A broker or controller refuses to start if one is set, unless it has the \
+             value shown.",
         ),
         (
             Support::Unsupported,
             "Not supported",
-            "Unless it has the value shown, one of these gets a warning in a file, and is refused while nodes run.",
+            "Any value other than the one shown causes a warning in a configuration file, and is rejected at runtime.",
         ),
         (
             Support::NoEffect,
-            "Without effect",
+            "Ignored",
             "Any value is accepted. So are settings that Kafka 4 has dropped, such as `zookeeper.connect`.",
         ),
     ] {
@@ -169,7 +169,7 @@ fn add_inactive(page: &mut Markdown) -> Result<()> {
         let rows = by_reason.iter().map(|((of, reason), names)| {
             [(*of).to_owned(), code_list(names.iter().map(String::as_str)), escaped(reason)]
         });
-        page.table(["of", "settings", "why not in Semel"], rows);
+        page.table(["Scope", "Settings", "Reason"], rows);
     }
     Ok(())
 }
