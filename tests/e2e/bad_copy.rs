@@ -139,7 +139,7 @@ fn a_follower_gives_up_committed_records_only_for_an_operator_and_keeps_them() -
         .ok()?;
     ensure!(kept.lines().count() == 6, "{kept}");
     let lowered = cluster.semel(30, &["topic", "reassign", "t", "--partition", "0", "--replicas", "1"])?;
-    ensure!(lowered.stderr.contains("alone has committed records"), "{}{}", lowered.stdout, lowered.stderr);
+    ensure!(lowered.stderr.contains("has some committed records"), "{}{}", lowered.stdout, lowered.stderr);
 
     cluster.semel(30, &["topic", "elect-leaders", "t", "--unclean"])?.ok()?;
     cluster.await_in_sync("t", 2)?;

@@ -104,7 +104,7 @@ fn a_setting_in_any_file_reaches_the_role_that_decides() -> Result<()> {
     await_reported(&cluster, "num.partitions", "2", Some("controller"))?;
     ensure!(shape_of_new(&cluster, "b")? == (2, 3));
     let log = fs::read_to_string(cluster.path("b3.log"))?;
-    ensure!(log.contains("num.partitions=6 in this broker's file is overruled by 2"), "{log}");
+    ensure!(log.contains("num.partitions=6 in this broker's file is overridden by 2"), "{log}");
     cluster.stop_node(GROUPS)?;
     ensure!(json_of(&cluster, "config get retention.ms --topic b")?[0]["value"] == "2592000000");
     cluster.start_node(GROUPS)?;
@@ -174,7 +174,8 @@ fn what_does_not_act_is_said_once_and_an_unreadable_retention_deletes_nothing() 
         Client::open(node.kafka())?.ask(4, m::DescribeConfigsRequest { resources, ..Default::default() })?;
     ensure!(described.results[0].configs[0].value.as_deref() == Some("-1"), "{described:?}");
     let log = node.process()?.tail();
-    for said in ["ignored: num.network.threads", "ignored: ssl.key.password", "nothing is deleted by it"] {
+    for said in ["ignored: num.network.threads", "ignored: ssl.key.password", "this setting deletes no data"]
+    {
         ensure!(log.matches(said).count() == 1 && !log.contains("hunter2"), "{said}: {log}");
     }
     node.stop()

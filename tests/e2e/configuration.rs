@@ -145,7 +145,7 @@ fn one_server_properties_starts_every_role_and_then_a_development_node() -> Resu
             "{grpc} SEMEL_TAG=1 SEMEL_SETTINGS__LOG_RETENTION_HOURS=24 semel-{role} --config server.properties"
         );
         processes.push(folder.start(role, &line)?.0);
-        has(&folder.log(role)?, &["WARN", "SEMEL_TAG is no key of this program"])?;
+        has(&folder.log(role)?, &["WARN", "SEMEL_TAG is not a configuration key of this program"])?;
     }
     has(
         &folder.log("broker")?,
@@ -181,7 +181,7 @@ fn kafkas_names_act_unless_the_own_key_is_given() -> Result<()> {
     );
     let log = folder.log("dev.log")?;
     ensure!(!log.contains("INFO") && folder.path("b/meta.properties").exists(), "{log}");
-    has(&log, &["WARN", "node.id in node.toml is ignored: it says 4, and node-id in node.toml says 3"])
+    has(&log, &["WARN", "node.id in node.toml is ignored: it is 4, but node-id in node.toml is 3"])
 }
 
 #[test]
@@ -198,7 +198,10 @@ fn a_development_node_stays_on_its_data() -> Result<()> {
     let kafka = parse_ready(&ready).context(ready)?.kafka;
     Conn::open(kafka)?.await_topic("kept", 1)?;
     has(&described(kafka, 0)?, &["\nnode.id=0\n", "\nlog.dirs=semel-data/log\n"])?;
-    has(&folder.log("dev.log")?, &["the data folder is semel-data", "belongs to broker 0", "NOT secured"])?;
+    has(
+        &folder.log("dev.log")?,
+        &["the data directory is semel-data", "belongs to broker 0", "NOT secured"],
+    )?;
     node.stop()?;
     ensure!(!folder.path("elsewhere").exists() && !folder.path("other").exists());
     has(&folder.refusal(&format!("semel dev {ANY_PORTS} --broker-id 2"))?, &["start with --broker-id 0"])

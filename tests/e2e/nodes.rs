@@ -212,7 +212,7 @@ fn every_role_keeps_clients_and_strangers_out_of_its_internal_services() -> Resu
     cluster.kill(0)?;
     let refused = Process::spawn("coordinator", command, &cluster.path("refused.log"))?;
     wait::until("the refusal", LIMIT, || {
-        Ok(refused.tail().contains("the node secret is none of").then_some(()))
+        Ok(refused.tail().contains("the node secret does not match").then_some(()))
     })
 }
 
@@ -272,7 +272,10 @@ fn a_node_that_logs_serves_strangers_and_names_them() -> Result<()> {
     let mut node = Dev::set(&[&secret, "semel.node.authentication=log"])?;
     Caller::default().expect(node.addresses().grpc, &[PROBE, PROBE], Code::Ok)?;
     let log = fs::read_to_string(node.scratch().join("node.log"))?;
-    ensure!(log.matches("would_deny").count() == 1 && log.contains("gRPC is NOT closed"), "{log}");
+    ensure!(
+        log.matches("would_deny").count() == 1 && log.contains("gRPC authentication is NOT enforced"),
+        "{log}"
+    );
     node.stop()
 }
 
@@ -295,7 +298,8 @@ fn an_open_node_says_so() -> Result<()> {
     semel(node.addresses().grpc, "topic list")?.ok()?;
     let log = fs::read_to_string(node.scratch().join("node.log"))?;
     ensure!(
-        log.contains("gRPC is open") && log.contains("a caller has a node identity and this node has none"),
+        log.contains("gRPC has no node authentication")
+            && log.contains("a caller has a node identity but this node has none"),
         "{log}"
     );
     node.stop()

@@ -167,6 +167,6 @@ fn long_keys_rotate_and_bad_tokens_are_refused() -> Result<()> {
     accepts(&old)?;
     let _running = provider.start("ES256")?;
     accepts(&provider.token("grpc")?)?;
-    refuses(&old, "no key of the issuer")?;
+    refuses(&old, "any of the issuer's keys")?;
     node.stop()
 }

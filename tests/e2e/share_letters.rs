@@ -177,7 +177,7 @@ fn semel_keeps_records_until_their_topic_takes_letters_also_through_a_kill() -> 
     let compacted = [("errors.deadletterqueue.group.enable", "true"), ("cleanup.policy", "compact,delete")];
     client.set_configs(2, DLQ, &compacted)?;
     wait::until("the compacted topic's refusal", LIMIT, || {
-        Ok(node.process()?.tail().contains("would lose letters").then_some(()))
+        Ok(node.process()?.tail().contains("would lose dead-letter records").then_some(()))
     })?;
     client.set_configs(2, DLQ, &[("cleanup.policy", "delete")])?;
     await_start(&mut client, 3)?;

@@ -63,13 +63,13 @@ pub enum InvalidAcl {
     #[error("the resource's name must not be empty")]
     NoName,
     /// There is one cluster.
-    #[error("the only name of the cluster resource is kafka-cluster")]
+    #[error("the cluster resource must be named kafka-cluster")]
     ClusterName,
     /// It has no type.
     #[error("principal {0:?} is not of the form User:NAME")]
     Principal(Arc<str>),
     /// It has a `/` and is no range.
-    #[error("host {0:?} is no range such as 10.0.0.0/8")]
+    #[error("host {0:?} is not a CIDR range such as 10.0.0.0/8")]
     Range(Arc<str>),
     /// No response could carry it.
     #[error("a name, principal or host is longer than {TEXT_BYTES_MAX} bytes")]

@@ -74,7 +74,7 @@ pub enum Refused {
     #[error(transparent)]
     Token(#[from] InvalidToken),
     /// The certificate is valid, and is nobody's.
-    #[error("ssl.principal.mapping.rules give the certificate's subject no name")]
+    #[error("no rule in ssl.principal.mapping.rules maps the certificate's subject to a user name")]
     Unmapped,
     /// The token's key is not among those at hand.
     #[error("the keys of the token's issuer cannot be fetched")]

@@ -22,7 +22,7 @@ use crate::jwks::Source;
 pub enum Error {
     /// Passwords would travel in the clear.
     #[error(
-        "the SASL mechanism PLAIN needs TLS: it sends the password as it is; without TLS use SCRAM-SHA-512"
+        "the SASL mechanism PLAIN needs TLS: it sends the password unencrypted; without TLS use SCRAM-SHA-512"
     )]
     PlainWithoutTls,
     /// This setting has no value.

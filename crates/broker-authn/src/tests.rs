@@ -126,7 +126,7 @@ fn settings_that_would_fail_open_or_never_work_are_refused() {
         (format!("{file} sasl.oauthbearer.expected.audience=,"), "needs sasl.oauthbearer.expected.audience"),
         (format!("{OAUTHBEARER}ftp://127.0.0.1/keys"), "expected https://"),
         (format!("{OAUTHBEARER}file:keys.json"), "expected https://"),
-        (format!("{OAUTHBEARER}http://me:secret@127.0.0.1/keys"), "no user name or password"),
+        (format!("{OAUTHBEARER}http://me:secret@127.0.0.1/keys"), "not contain a user name or password"),
         (format!("{OAUTHBEARER}http://127.0.0.1:99999/keys"), "its port"),
         (
             format!("{OAUTHBEARER}https://127.0.0.1/ semel.oauthbearer.jwks.ca.file=/dev/null"),
@@ -238,7 +238,7 @@ async fn a_fetch_is_bounded_and_trusts_the_given_ca_only() {
     fs::write(&ca_file, own.cert.pem()).unwrap();
     assert_eq!(fetch(&url).await, "1 key");
     issuer.answers(&format!("302 Found\r\nlocation: {url}"), "");
-    assert_eq!(fetch(&url).await, "the answer is 302 Found, and redirects are not followed");
+    assert_eq!(fetch(&url).await, "the response is 302 Found, and redirects are not followed");
 
     let large = key_set(1) + &" ".repeat(DOCUMENT_BYTES_MAX);
     issuer.answers("200 OK", &large);

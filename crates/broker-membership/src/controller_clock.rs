@@ -33,7 +33,7 @@ impl ControllerClock {
         if !std::mem::replace(&mut readings.has_warned, is_ahead) && is_ahead {
             tracing::warn!(
                 ahead_ms = own.since(time).get(),
-                "this broker's clock is ahead of the controller's, so retention goes by the controller's"
+                "this broker's clock is ahead of the controller's, so retention uses the controller's clock"
             );
         }
         Some(if is_ahead { time } else { own })

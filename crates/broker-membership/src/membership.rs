@@ -121,7 +121,10 @@ impl Membership {
         refused
             .iter()
             .map(|(kind, (reason, _))| {
-                format!("clients find no coordinator, as {} cannot be created: {reason}", kind.topic())
+                format!(
+                    "clients cannot find a coordinator because {} cannot be created: {reason}",
+                    kind.topic()
+                )
             })
             .collect()
     }

@@ -81,9 +81,9 @@ impl Registration {
 
     fn refuse(&self, finding: &str) {
         let why = format!(
-            "{finding}: they have lost some, so it does not follow them; start the controllers that have it, or run \
-             `semel-controller --recover` on the best copy; to follow them as they are, which can lose records, stop this broker \
-             and delete {} in each log directory",
+            "{finding}: the controllers have lost metadata, so this broker does not follow them; start the controllers that \
+             have the newer metadata, or run `semel-controller --recover` on the best copy; to accept the older metadata, which \
+             can lose records, stop this broker and delete {} in each log directory",
             semel_log::METADATA_CHECKPOINT
         );
         if self.0.refusal.send_replace(Some(why.clone())).is_none() {
@@ -232,7 +232,7 @@ pub(crate) async fn until_not_behind(
                     controller.learned_leader(leader.grpc_address);
                 }
             }
-            Err(error) => warn!(%error, "no controller answers yet"),
+            Err(error) => warn!(%error, "no controller has responded yet"),
         }
         tokio::time::sleep(RECONNECT_PAUSE).await;
     }

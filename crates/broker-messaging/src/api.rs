@@ -153,7 +153,7 @@ impl Handler {
         let Self { api, context, deadline, admitted } = self;
         let (node, in_flight) = api.gate.enter()?;
         let permit = api.streams.of(principal(&context)).try_acquire(1).ok_or_else(|| {
-            let why = format!("the user has its share of the broker's {STREAMS_MAX} subscriptions");
+            let why = format!("the user has used up its share of the broker's {STREAMS_MAX} subscriptions");
             v1::Error::new(ErrorCode::ThrottlingQuotaExceeded, why).into_status()
         })?;
         let requests = messages.then(move |message| {
@@ -173,7 +173,9 @@ impl Handler {
         // The last responses are the task's result, so a caller that does not read them keeps neither the task nor its permit.
         let last = tokio::spawn(session.with_context(trace_context::current()).in_current_span());
         let last = last.map(|last| {
-            stream::iter(last.unwrap_or_else(|_| vec![Err(Status::unavailable("the stream was cut short"))]))
+            stream::iter(
+                last.unwrap_or_else(|_| vec![Err(Status::unavailable("the stream ended unexpectedly"))]),
+            )
         });
         Ok(ReceiverStream::new(receiver).chain(last.flatten_stream()).boxed())
     }

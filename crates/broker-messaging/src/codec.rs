@@ -86,7 +86,7 @@ fn count(mut message: &[u8], fields: &[Field], counts: &mut [usize; 4]) -> Resul
             let (max, name) = element.bound();
             counts[element as usize] += 1;
             if counts[element as usize] > max {
-                return Err(invalid(format!("a request may have {max} {name} at the most")));
+                return Err(invalid(format!("a request may have at most {max} {name}")));
             }
         }
         if !field.within.is_empty() {

@@ -119,9 +119,9 @@ impl From<Failed> for Status {
         };
         error.retriable = is_repeatable;
         if !is_repeatable {
-            error
-                .message
-                .push_str("; records without an idempotency key may be stored, and a retry may double them");
+            error.message.push_str(
+                "; records without an idempotency key may have been stored, and a retry may duplicate them",
+            );
         }
         error.into_status_with(match (is_late, is_repeatable) {
             (true, _) => Code::DeadlineExceeded,

@@ -92,8 +92,9 @@ impl Transaction {
 
     async fn append(&self, partitions: &[PartitionRecords]) -> Result<Vec<v1::PublishResult>, Error> {
         let producer = self.producer.unwrap_or_default();
-        let epoch = i16::try_from(producer.producer_epoch)
-            .map_err(|_| Error::new(ErrorCode::UnknownServerError, "the producer epoch is not 16 bits"))?;
+        let epoch = i16::try_from(producer.producer_epoch).map_err(|_| {
+            Error::new(ErrorCode::UnknownServerError, "the producer epoch does not fit in 16 bits")
+        })?;
         let appender = Appender {
             call: &self.call,
             producer_id: ProducerId(producer.producer_id),
@@ -161,7 +162,9 @@ async fn init(call: &Call, id: &str, deadline: Instant) -> Result<v1::Producer, 
                 timeout_ms /= 2;
             }
             result => {
-                let none = || Error::new(ErrorCode::UnknownServerError, "the coordinator named no producer");
+                let none = || {
+                    Error::new(ErrorCode::UnknownServerError, "the coordinator did not return a producer id")
+                };
                 return result?.producer.ok_or_else(none);
             }
         }

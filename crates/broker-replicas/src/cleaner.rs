@@ -133,7 +133,7 @@ fn plan(
         tracing::warn!(
             partition = partition.name(),
             error = one_line(&error),
-            "cannot look for what to compact"
+            "cannot check which logs need compaction"
         );
         None
     })

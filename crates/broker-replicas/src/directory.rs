@@ -75,7 +75,7 @@ impl Directory {
                 self.health.refused_write();
                 self.disk_space.refused(0);
                 if !self.is_full() {
-                    tracing::warn!(directory = %path, error = one_line(error), "a write found no space");
+                    tracing::warn!(directory = %path, error = one_line(error), "a write failed because the disk is full");
                     self.upkeep.call(Call::CheckSpace);
                 }
             }
@@ -104,9 +104,9 @@ impl Directory {
         if self.stalled.swap(is_stalled, Ordering::Relaxed) != is_stalled {
             let directory = self.dir.path().display();
             if is_stalled {
-                tracing::warn!(%directory, ?timeout, "disk has stalled, its replicas step aside where enough others are in sync");
+                tracing::warn!(%directory, ?timeout, "disk has stalled, its replicas leave the ISR where enough other replicas are in sync");
             } else {
-                tracing::info!(%directory, "disk keeps up again, its replicas return");
+                tracing::info!(%directory, "disk is no longer stalled, its replicas rejoin the ISR");
             }
         }
         is_stalled

@@ -68,7 +68,7 @@ impl DiskSpace {
         match (has_changed, is_full) {
             // The health monitor logs the error.
             (true, true) => tracing::warn!(
-                %directory, "disk is full, appends are refused and its replicas step aside where enough others are in sync"
+                %directory, "disk is full, appends are refused and its replicas leave the ISR where enough other replicas are in sync"
             ),
             (true, false) => tracing::info!(%directory, "disk has free space again"),
             (false, _) => {}

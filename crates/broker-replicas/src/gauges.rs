@@ -17,21 +17,20 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         registry.gauge_vec("partition_last_stable_offset", "Last stable offset of a partition", labels);
     let high = registry.gauge_vec("partition_high_watermark", "High watermark of a partition", labels);
     let end = registry.gauge_vec("partition_log_end_offset", "Log end offset of a partition", labels);
-    let size = registry.gauge_vec("partition_size_bytes", "Bytes of batches of a partition", labels);
+    let size =
+        registry.gauge_vec("partition_size_bytes", "Size of a partition's record batches, in bytes", labels);
     let count = registry
-        .gauge("partitions", "Partitions hosted by this broker, which semel.broker.max.replicas bounds");
+        .gauge("partitions", "Partitions hosted by this broker; limited by semel.broker.max.replicas");
     let led = registry.gauge("partitions_led", "Partitions led by this broker");
     let under_replicated = registry
         .gauge("partitions_under_replicated", "Partitions led by this broker that have replicas out of sync");
     let under_min_isr = registry.gauge(
         "partitions_under_min_isr",
-        "Partitions led by this broker that refuse acks=all: fewer in sync than min.insync.replicas",
+        "Partitions led by this broker that refuse acks=all because fewer than min.insync.replicas replicas are in sync",
     );
     let failed = registry.gauge("log_directories_failed", "Log directories that have failed");
-    let strays = registry.gauge(
-        "logs_set_aside",
-        "Logs that the metadata does not know, kept as *-stray in the log directories",
-    );
+    let strays = registry
+        .gauge("logs_set_aside", "Logs that are not in the metadata, kept as *-stray in the log directories");
     let damaged = registry.gauge("logs_damaged", "Logs with batches that are known to be damaged");
     let total = registry.gauge_vec(
         "log_directory_total_bytes",
@@ -43,30 +42,30 @@ pub fn register_gauges(registry: &Registry, membership: &Membership, replicas: &
         "Free space of the file system that a log directory is on",
         &["directory"],
     );
-    let files_open = registry.gauge("log_files_open", "Files of logs that have a descriptor");
+    let files_open = registry.gauge("log_files_open", "Log files that have an open file descriptor");
     let files_max = registry.gauge(
         "log_files_open_max",
-        "Descriptors that the files of logs may have: 3/8 of the limit of open files",
+        "Maximum number of file descriptors for log files: 3/8 of the open file limit",
     );
     let reopened = registry.counter(
         "log_files_reopened_total",
-        "Files of logs that were opened again after they had lost their descriptor",
+        "Log files that were reopened after their descriptor was evicted from the cache",
     );
     let index_memory = registry.gauge(
         "log_index_memory_bytes",
-        "Memory of the indexes of active segments, which semel.index.memory.bytes bounds",
+        "Memory used by the indexes of active segments; limited by semel.index.memory.bytes",
     );
     let keys = registry.gauge(
         "idempotency_keys",
-        "Idempotency keys of the replicas here, with those that have expired and were not removed yet",
+        "Idempotency keys stored on this broker, including expired keys that have not been removed yet",
     );
     let key_memory = registry.gauge(
         "idempotency_memory_bytes",
-        "Memory of idempotency keys, which semel.idempotency.memory.bytes bounds",
+        "Memory used by idempotency keys; limited by semel.idempotency.memory.bytes",
     );
     let key_disk = registry.gauge(
         "idempotency_disk_bytes",
-        "Disk space of idempotency keys, which semel.idempotency.disk.bytes bounds",
+        "Disk space used by idempotency keys; limited by semel.idempotency.disk.bytes",
     );
     let key_disk_max = registry.gauge("idempotency_disk_max_bytes", "semel.idempotency.disk.bytes");
     let index = registry.gauge("metadata_index", "Index of the metadata applied by this broker");

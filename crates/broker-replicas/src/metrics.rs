@@ -58,30 +58,30 @@ impl PartitionMetrics {
             read_checks: ReadChecks::default(),
             stepped_out: registry.counter(
                 "damaged_replicas_given_up_total",
-                "Replicas here that left the in-sync replicas because their logs were damaged",
+                "Replicas on this broker that left the in-sync replicas because their logs were damaged",
             ),
             scrubbed_bytes: registry
                 .counter("log_scrubbed_bytes_total", "Bytes that were checked for damage"),
             duplicates: registry.counter(
                 "duplicate_batches_total",
-                "Retries of acknowledged batches, answered with their first offset",
+                "Retries of acknowledged batches, for which the original offset was returned",
             ),
             duplicates_dropped: registry.counter(
                 "duplicates_dropped_total",
-                "Records that were not stored because one with their idempotency key is",
+                "Records that were discarded because a record with the same idempotency key is already stored",
             ),
             bytes_in: registry.counter("log_append_bytes_total", "Bytes of batches appended"),
             records_in: registry.counter("log_append_records_total", "Records appended"),
             bytes_out: registry.counter("log_read_bytes_total", "Bytes of batches read for consumers"),
             produce_seconds: registry.histogram(
                 "produce_seconds",
-                "From a produce request to the outcome of each of its batches, by both protocols",
+                "Time from a Kafka or gRPC produce request to the result of each of its batches",
                 LATENCY_BUCKETS,
             ),
             batches_in: registry.counter("log_append_batches_total", "Batches appended"),
             fsync_seconds: registry.histogram(
                 "log_fsync_seconds",
-                "One sync of a partition or of a journal",
+                "Time to sync a partition or a journal to disk",
                 LATENCY_BUCKETS,
             ),
             journal_commits: registry
@@ -90,13 +90,13 @@ impl PartitionMetrics {
                 .counter("log_journal_bytes_total", "Bytes of batches written to journals"),
             journal_bypasses: registry.counter(
                 "log_journal_full_total",
-                "Partitions that were synced by themselves because a journal had no room",
+                "Partitions that were synced individually because a journal was full",
             ),
             compacted_bytes: registry.counter("log_compacted_bytes_total", "Bytes that compaction removed"),
             deleted_bytes: registry.counter("log_deleted_bytes_total", "Bytes that retention removed"),
             replicated_bytes: registry.counter(
                 "replication_bytes_in_total",
-                "Bytes of batches that followers here got from leaders",
+                "Bytes of batches that followers on this broker received from leaders",
             ),
             isr_shrinks: registry
                 .counter("isr_shrinks_total", "ISR shrinks requested by leaders on this broker"),

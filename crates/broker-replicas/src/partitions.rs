@@ -247,7 +247,7 @@ impl Partitions {
             ),
             Some(_) => Failure::new(
                 ErrorCode::NotLeaderOrFollower,
-                format!("broker {} is no replica of {}-{index}", self.me, topic.name),
+                format!("broker {} is not a replica of {}-{index}", self.me, topic.name),
             ),
         }
     }

@@ -34,8 +34,10 @@ impl ProducerBudget {
     pub(crate) fn new(registry: &Registry, entries_max: i64) -> Self {
         registry.gauge("producer_state_max_entries", "semel.producer.state.max.entries").set(entries_max);
         Self {
-            entries: registry
-                .gauge("producer_state_entries", "Producers remembered, once for each partition"),
+            entries: registry.gauge(
+                "producer_state_entries",
+                "Producer state entries: one for each producer and partition",
+            ),
             entries_max,
             reserve: Reserve::new("producer_state_reserve", entries_max),
             refused: registry.counter(
@@ -78,8 +80,8 @@ impl ProducerBudget {
 
     fn why(&self) -> String {
         format!(
-            "this broker remembers {} producers, its semel.producer.state.max.entries: new ones are refused until others \
-             reach producer.id.expiration.ms",
+            "this broker tracks {} producers, the limit set by semel.producer.state.max.entries: new producers are refused \
+             until others expire after producer.id.expiration.ms",
             self.entries_max
         )
     }

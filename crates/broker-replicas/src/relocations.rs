@@ -77,7 +77,7 @@ impl Relocations {
         let failed = || Failure::new(ErrorCode::KafkaStorageError, "the log directory has failed");
         let Some(to) = partitions.directories().iter().find(|directory| directory.dir.path() == path) else {
             let unknown =
-                Failure::new(ErrorCode::LogDirNotFound, format!("{} is no log directory", path.display()));
+                Failure::new(ErrorCode::LogDirNotFound, format!("{} is not a log directory", path.display()));
             return Err(if partitions.unusable_directories().iter().any(|dir| dir.path == path) {
                 failed()
             } else {

@@ -73,7 +73,9 @@ impl ReplicationService for Replication {
         let leader = (self.leader)()?;
         let mut positions = request.into_inner();
         let Some(first) = positions.message().await? else {
-            return Err(Failure::new(ErrorCode::InvalidRequest, "a follower must say who it is").into());
+            return Err(
+                Failure::new(ErrorCode::InvalidRequest, "a follower must identify itself first").into()
+            );
         };
         let feed = Arc::new(Feed {
             leader,
@@ -388,7 +390,7 @@ impl Feed {
             partition.feed(leader_epoch, next, bytes_max).map_err(|failure| (number, failure))?;
         if core.ignores_keys(keys_removed_below) {
             // As when one side has not heard of a leadership, the follower begins again in a moment.
-            let why = "the leader checks idempotency keys, and the follower keeps none";
+            let why = "the leader checks idempotency keys, but the follower does not store them";
             return Err((number, Failure::new(ErrorCode::NotLeaderOrFollower, why)));
         }
         if core.needs_keys(keys_removed_below, offsets.high_watermark) {

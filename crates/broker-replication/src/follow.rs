@@ -156,7 +156,7 @@ impl Fetchers {
     /// Waits until nothing is written any more; the stop was told before.
     pub async fn ended(&self, within: Duration) {
         if let Err(error) = self.tasks.wait(within).await {
-            tracing::warn!(%error, "replication did not end in time");
+            tracing::warn!(%error, "replication did not stop in time");
         }
     }
 }
@@ -296,11 +296,11 @@ impl Fetcher {
             broker_epoch: life.get(),
             positions: self.positions(&[]),
         };
-        messages.send(first).await.map_err(|_| Status::cancelled("the stream never began"))?;
+        messages.send(first).await.map_err(|_| Status::cancelled("the stream did not start"))?;
         let answered = client.replicate(ReceiverStream::new(receiver));
         let mut parts: Streaming<ReplicateResponse> = tokio::time::timeout(CONNECT_WITHIN, answered)
             .await
-            .map_err(|_| Status::deadline_exceeded("the leader does not answer"))??
+            .map_err(|_| Status::deadline_exceeded("the leader does not respond"))??
             .into_inner();
         let mut reminders = tokio::time::interval(REMINDER_INTERVAL);
         reminders.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -42,16 +42,18 @@ pub enum ConfigError {
     #[error("node-id must be 0 or greater, not {0}")]
     NegativeId(BrokerId),
     /// There is nowhere to write.
-    #[error("log-dirs is empty: name at least one directory")]
+    #[error("log-dirs is empty: specify at least one directory")]
     NoLogDirs,
     /// Two log directories are one.
-    #[error("log-dirs names {} twice", .0.display())]
+    #[error("log-dirs lists {} twice", .0.display())]
     SameLogDir(PathBuf),
     /// There is nobody to register with.
-    #[error("controllers is empty: name at least one controller's gRPC address (host:port)")]
+    #[error("controllers is empty: specify at least one controller's gRPC address (host:port)")]
     NoControllers,
     /// Others would be told an address that is no place.
-    #[error("{setting} {address:?} is every address of a host and none that others can connect to: name one")]
+    #[error(
+        "{setting} {address:?} is a wildcard address, which clients cannot connect to: specify a host name or IP address"
+    )]
     Unspecified {
         /// Its name in the file.
         setting: &'static str,
@@ -59,7 +61,7 @@ pub enum ConfigError {
         address: String,
     },
     /// Something in braces that stands for nothing.
-    #[error("{setting} {address:?}: only {{id}} and {{NUMBER+id}} stand for something")]
+    #[error("{setting} {address:?}: the only supported placeholders are {{id}} and {{NUMBER+id}}")]
     Placeholder {
         /// Its name in the file.
         setting: &'static str,

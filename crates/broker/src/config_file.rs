@@ -40,7 +40,7 @@ impl File {
         ];
         let mut sources = Sources::read(keys, Some(path), variables)?;
         sources.set_default("telemetry.service-name", "semel-broker", Origin::Default);
-        sources.ignore("http.advertised", "nobody is told the HTTP address");
+        sources.ignore("http.advertised", "the HTTP address is never advertised");
         let topology = Topology::take(&mut sources);
         topology.expect_role(&mut sources, "broker", "controller");
         for (key, setting) in

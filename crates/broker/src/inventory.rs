@@ -47,7 +47,7 @@ async fn send(
             topic = image.topic(topic).map(|topic| topic.name.as_str()),
             setting = name,
             value,
-            "the restored metadata would remove more records than this topic's last setting, which is set again"
+            "the restored metadata would delete more records than this topic's most recent setting; reapplying that setting"
         );
         settings.push(Setting { topic_id: topic_id_bytes(topic), name: name.to_owned(), value });
     }

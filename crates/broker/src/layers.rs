@@ -132,7 +132,7 @@ impl Layers {
             }
         });
         if closed.await.is_err() {
-            tracing::error!("closing the logs had panicked");
+            tracing::error!("panic while closing the logs");
         }
         checkpoint_reports::report_last(&self.membership, &self.partitions).await;
     }

@@ -50,7 +50,7 @@ impl ListenerPlans {
         {
             let names: Vec<_> = listeners.iter().map(|one| &*one.name).collect();
             return Err(invalid(format!(
-                "{name} is for no listener: there are {} and {GRPC}",
+                "{name} does not match any listener: the listeners are {} and {GRPC}",
                 names.join(", ")
             )));
         }
@@ -104,7 +104,7 @@ impl Planner<'_> {
         let tls_dir = own.remove(TLS_DIR).filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let asks_for_certificates = own.get(SSL_CLIENT_AUTH.name()).is_some_and(|value| value != "none");
         if !is_encrypted && (tls_dir.is_some() || asks_for_certificates) {
-            return Err(invalid(format!("listener {name} has settings for TLS, and speaks plain text")));
+            return Err(invalid(format!("listener {name} has TLS settings, but uses plaintext")));
         }
         if is_encrypted && !self.has_tls && tls_dir.is_none() {
             return Err(invalid(format!("listener {name} needs [tls], or a semel.tls.dir of its own")));
@@ -119,7 +119,7 @@ impl Planner<'_> {
                 && own.insert(mechanisms, String::new()).is_some_and(|list| !list.is_empty())
             {
                 return Err(invalid(format!(
-                    "listener {name} has sasl.enabled.mechanisms, and speaks {protocol}"
+                    "listener {name} has sasl.enabled.mechanisms, but uses {protocol}"
                 )));
             }
         }
@@ -141,7 +141,7 @@ impl Planner<'_> {
         if let Some(name) = [TLS_DIR, SSL_CLIENT_AUTH.name()].into_iter().find(|name| own.contains_key(*name))
         {
             return Err(invalid(format!(
-                "gRPC cannot have its own {name}: it has the node's certificates, and asks for one"
+                "gRPC cannot have its own {name}: it uses the node's certificates and requests a client certificate"
             )));
         }
         let mut mechanisms: Vec<_> =
@@ -194,7 +194,7 @@ impl Planner<'_> {
                 layers[usize::from(own.has_mechanism)].insert(own.setting.to_owned(), value.clone());
             if earlier.is_some_and(|earlier| earlier != *value) {
                 return Err(invalid(format!(
-                    "listener {listener} is given two values of {}, and can have one",
+                    "listener {listener} is given two values of {}, but only one is allowed",
                     own.setting
                 )));
             }
@@ -237,7 +237,7 @@ impl Planner<'_> {
     }
 
     fn warnings(&self, kafka: &[ListenerPlan], logins: &ListenerLogins) -> Vec<String> {
-        const STEPS: &str = "docs/how-to/security.md has the steps";
+        const STEPS: &str = "see docs/how-to/security.md";
         let mut warnings = Vec::new();
         let is_intended = |name: &str| {
             semel_input::list(self.value(SEMEL_OPEN_LISTENERS.name()))
@@ -248,12 +248,12 @@ impl Planner<'_> {
         let grpc_bypasses_logins = kafka_has_logins && open.contains(&GRPC);
         if grpc_bypasses_logins && !node::closes(&self.settings) {
             let who = if self.grpc_needs_tls() {
-                "every certificate of ca.crt is"
+                "any client with a certificate signed by ca.crt is"
             } else {
-                "whoever reaches it is"
+                "any client that can connect is"
             };
             warnings.push(format!(
-                "Kafka clients must log in, but gRPC is open: {who} taken for a node, and may do everything. \
+                "Kafka clients must log in, but gRPC has no node authentication: {who} treated as a node and has full access. \
                  Set semel.node.secret.file on every node; {STEPS}"
             ));
         } else if grpc_bypasses_logins {
@@ -262,26 +262,26 @@ impl Planner<'_> {
             ));
         } else if logins.are_configured && !kafka_has_logins && open.iter().any(|name| *name != GRPC) {
             warnings.push(format!(
-"gRPC asks for logins, but Kafka clients need none: set sasl.enabled.mechanisms or ssl.client.auth; {STEPS}"
+"gRPC clients must log in, but Kafka clients are not authenticated: set sasl.enabled.mechanisms or ssl.client.auth; {STEPS}"
 ));
         }
         if self.is_moving_to_tls() && !are_named(&self.settings) {
             warnings.push(format!(
-                "semel.tls.mode is for gRPC, and the Kafka listener takes TLS only: name a PLAINTEXT listener for older clients; {STEPS}"
+                "semel.tls.mode applies only to gRPC, and the Kafka listener accepts only TLS: add a PLAINTEXT listener for \
+                 older clients; {STEPS}"
             ));
         }
         if !self.value(SASL_ENABLED_MECHANISMS.name()).is_empty() && !kafka.iter().any(ListenerPlan::has_sasl)
         {
             warnings.push(
-                "sasl.enabled.mechanisms is ignored: no listener speaks SASL_SSL or SASL_PLAINTEXT"
-                    .to_owned(),
+                "sasl.enabled.mechanisms is ignored: no listener uses SASL_SSL or SASL_PLAINTEXT".to_owned(),
             );
         }
         let is_passed_over = |one: &&ListenerPlan| one.has_sasl() && one.speaks == Some(Speaks::ToAnybody);
         for one in kafka.iter().filter(is_passed_over).filter(|_| self.asks_for_certificates()) {
             let (name, lower) = (&one.config.name, one.config.name.to_lowercase());
             warnings.push(format!(
-                "listener {name} asks for no certificate: with SASL only listener.name.{lower}.ssl.client.auth counts"
+                "listener {name} does not request a client certificate: with SASL only listener.name.{lower}.ssl.client.auth applies"
             ));
         }
         warnings
@@ -348,7 +348,7 @@ mod tests {
         )
         .unwrap();
         assert_eq!(spoken(&plans), [(Some(Speaks::ToCertified), "SCRAM-SHA-512")]);
-        assert!(matches!(&plans.warnings[..], [only] if only.contains("gRPC is open: every certificate")));
+        assert!(matches!(&plans.warnings[..], [only] if only.contains("any client with a certificate")));
     }
 
     #[test]
@@ -381,9 +381,12 @@ mod tests {
     fn no_setting_for_security_is_passed_over() {
         for (more, expected) in [
             ("sasl.enabled.mechanisms=", "listener C needs sasl.enabled.mechanisms"),
-            ("listener.name.e.ssl.client.auth=required", "is for no listener: there are A, B, C, D and GRPC"),
-            ("listener.name.a.ssl.client.auth=required", "speaks plain text"),
-            ("listener.name.c.semel.tls.dir=/tls", "speaks plain text"),
+            (
+                "listener.name.e.ssl.client.auth=required",
+                "does not match any listener: the listeners are A, B, C, D and GRPC",
+            ),
+            ("listener.name.a.ssl.client.auth=required", "uses plaintext"),
+            ("listener.name.c.semel.tls.dir=/tls", "uses plaintext"),
             ("listener.name.b.sasl.enabled.mechanisms=PLAIN", "and speaks SSL"),
             ("listener.name.grpc.ssl.client.auth=required", "gRPC cannot have"),
             ("listener.security.protocol.map=A:PLAINTEXT", "no protocol for B"),

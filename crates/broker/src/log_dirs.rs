@@ -50,11 +50,11 @@ impl LogDirs {
             for name in &found.damaged_checkpoints {
                 tracing::warn!(
                     directory = %path.display(), checkpoint = name,
-                    "checkpoint is damaged, logs are read instead"
+                    "checkpoint is damaged, recovering from the logs instead"
                 );
             }
             if found.replayed.is_damaged {
-                tracing::error!(directory = %path.display(), "the journal is damaged or missing, so logs here may lack their last records");
+                tracing::error!(directory = %path.display(), "the journal is damaged or missing, so logs in this directory may be missing their last records");
             }
             if !found.clean && !found.partitions.is_empty() {
                 tracing::info!(directory = %path.display(), journal_bytes = found.replayed.bytes, "was not closed properly, recovering");
@@ -131,7 +131,7 @@ impl LogDirs {
             if was_reopened || reported.is_some_and(|reported| dir.found_sequence() < *reported) {
                 tracing::error!(
                     directory = %dir.path().display(),
-                    "this log directory is an older copy: the broker has used it since, so its logs may lack records"
+                    "this log directory is an older copy of the one that the broker last used, so its logs may be missing records"
                 );
                 if let Err(error) = Reserve::of(dir.path()).cover(|| dir.mark_logs_incomplete()) {
                     dir.fail(&error);

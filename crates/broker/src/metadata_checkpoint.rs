@@ -82,7 +82,7 @@ async fn write(
             Ok(()) => stored.send_modify(|stored| *stored = index.max(*stored)),
             Err(_) if is_failing => {}
             Err(error) => {
-                tracing::warn!(error = one_line(error), "cannot store what was seen of the metadata")
+                tracing::warn!(error = one_line(error), "cannot write the metadata checkpoint")
             }
         }
         is_failing = written.is_err();

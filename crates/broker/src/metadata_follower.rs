@@ -86,7 +86,7 @@ impl MetadataFollower {
                 (now.file_of(name), now.text(name).filter(|value| value != own))
             {
                 tracing::warn!(
-                    "{name}={own} in this broker's file is overruled by {value} in the file of {owner}"
+                    "{name}={own} in this broker's file is overridden by {value} in the file of {owner}"
                 );
             }
         }

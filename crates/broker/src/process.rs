@@ -13,14 +13,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{Broker, File, FrontDoor, Limits, StartError, Surroundings};
 
-/// A Semel broker: holds partitions, serves Kafka and gRPC clients.
+/// A Semel broker: stores partitions and serves Kafka and gRPC clients.
 #[derive(Parser)]
 #[command(name = "semel-broker", version)]
 struct Arguments {
-    /// The configuration file, TOML or Kafka's server.properties; variables that begin with SEMEL_ win over it.
+    /// The configuration file, TOML or Kafka's server.properties. Environment variables that begin with SEMEL_ override it.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    /// Check the configuration and certificates, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
 }

@@ -91,7 +91,10 @@ pub(crate) async fn until_spared(membership: &Membership, replicas: &Partitions,
                 return;
             }
             if !std::mem::replace(&mut has_told, true) {
-                tracing::info!(partitions, "the stop waits for replicas elsewhere that are catching up");
+                tracing::info!(
+                    partitions,
+                    "delaying shutdown until replicas on other brokers have caught up"
+                );
             }
             if applied.changed().await.is_err() {
                 return;
@@ -99,7 +102,9 @@ pub(crate) async fn until_spared(membership: &Membership, replicas: &Partitions,
         }
     };
     if tokio::time::timeout(patience, spared).await.is_err() && !patience.is_zero() {
-        tracing::warn!("some partitions will refuse acks=all: replicas elsewhere have not caught up in time");
+        tracing::warn!(
+            "some partitions will refuse acks=all: replicas on other brokers have not caught up in time"
+        );
     }
 }
 

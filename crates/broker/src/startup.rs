@@ -108,7 +108,7 @@ pub(crate) fn connections_max(effective: &Effective, open_files: u64) -> usize {
             asked,
             connections_max = room,
             open_files,
-            "the system lets this process open too few files for max.connections: raise its limit (ulimit -n)"
+            "the open file limit is too low for max.connections: raise it (ulimit -n)"
         );
     }
     asked.min(room)

@@ -80,7 +80,7 @@ impl Admin {
         request: v1::ExplainAccessRequest,
     ) -> Result<v1::ExplainAccessResponse, Error> {
         let request = &request;
-        self.call_any("explain an access", Safety::Read, |channel| async move {
+        self.call_any("explain an access decision", Safety::Read, |channel| async move {
             acls(channel).explain_access(request.clone()).await
         })
         .await

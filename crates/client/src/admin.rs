@@ -601,7 +601,7 @@ impl Admin {
 /// The answer for the one item asked about.
 fn only<T>(address: &str, results: Vec<T>) -> Result<T, Failed> {
     results.into_iter().next().ok_or_else(|| {
-        let error = v1::Error::new(ErrorCode::UnknownServerError, "the broker answered without a result");
+        let error = v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
         Failed::answered(address, error)
     })
 }

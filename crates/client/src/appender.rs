@@ -202,7 +202,7 @@ impl Appender {
         self.sequencer.stored(count);
         if response.base_offset != expected.get() {
             let text = format!(
-                "the broker knows no conditional append and stored the records at offset {}: upgrade it",
+                "the broker does not support conditional appends and stored the records at offset {}: upgrade it",
                 response.base_offset
             );
             let error = Error::local(&self.doing(), v1::Error::new(ErrorCode::UnsupportedVersion, text));

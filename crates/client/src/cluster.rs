@@ -236,7 +236,7 @@ impl Cluster {
             HeaderValue::from_str(&id).ok().filter(|_| id.is_ascii()).ok_or_else(|| {
                 let text = format!("client id {id:?} is not printable ASCII");
                 let error = v1::Error::new(ErrorCode::InvalidRequest, text);
-                Failed::answered(&bootstrap[0], error).into_error("name the client", 1, false)
+                Failed::answered(&bootstrap[0], error).into_error("set the client id", 1, false)
             })
         };
         let inner = Inner {
@@ -530,18 +530,21 @@ impl Cluster {
         };
         let at = usize::try_from(partition.get()).ok();
         let Some(found) = at.and_then(|at| view.partitions.get(at)) else {
-            let text =
-                format!("topic {topic} has {} partitions, not number {partition}", view.partitions.len());
+            let text = format!(
+                "topic {topic} has {} partitions, so there is no partition {partition}",
+                view.partitions.len()
+            );
             return Err(self.local(ErrorCode::UnknownTopicOrPartition, text, view.version));
         };
         let Some(leader) = found.leader else {
-            let text = format!("nobody leads {topic}-{partition} now");
+            let text = format!("{topic}-{partition} currently has no leader");
             return Err(self.local(ErrorCode::LeaderNotAvailable, text, view.version));
         };
         match self.state().brokers.get(&leader) {
             Some(broker) => Ok(Route { address: broker.address.clone(), version: view.version }),
             None => {
-                let text = format!("broker {leader} leads {topic}-{partition} and isn't described");
+                let text =
+                    format!("broker {leader} leads {topic}-{partition} but is missing from the metadata");
                 Err(self.local(ErrorCode::BrokerNotAvailable, text, view.version))
             }
         }
@@ -561,7 +564,7 @@ impl Cluster {
             tokio::spawn(async move {
                 let (cluster, topic) = (&cluster, topic.as_str());
                 let look = || async move { cluster.refresh_topic(topic, version).await };
-                if let Err(error) = cluster.retry("look a topic up again", Safety::Read, look).await {
+                if let Err(error) = cluster.retry("refresh a topic's metadata", Safety::Read, look).await {
                     tracing::debug!(topic, error = &error as &dyn std::error::Error, "what is known stays");
                 }
             });

@@ -103,7 +103,7 @@ impl Coordinator {
 }
 
 fn nobody(address: &str, key: &str) -> Failed {
-    let text = format!("the broker named no coordinator of {key:?}");
+    let text = format!("the broker did not return a coordinator for {key:?}");
     Failed::answered(address, v1::Error::new(ErrorCode::CoordinatorNotAvailable, text))
 }
 

@@ -57,8 +57,8 @@ pub enum Error {
     Undelivered(#[from] Arc<Undelivered>),
     /// A record that could never be sent.
     #[error(
-        "the record is {size} bytes and the producer takes {bound}: send less at once, or set a larger request_bytes_max and \
-         buffer_bytes, and for the brokers and the topic a larger message.max.bytes"
+        "the record is {size} bytes, but the producer's limit is {bound}: send smaller records, or raise the producer's \
+         request_bytes_max and buffer_bytes, and message.max.bytes for the brokers and the topic"
     )]
     RecordTooLarge {
         /// With key, value and headers.
@@ -69,8 +69,8 @@ pub enum Error {
     },
     /// No room came free for a record in time.
     #[error(
-        "the producer's buffer of {bound} bytes was full for {waited:?}: records come faster than the cluster takes them; \
-         send fewer, or see whether its brokers are well"
+        "the producer's buffer of {bound} bytes was full for {waited:?}: records are produced faster than the cluster accepts \
+         them; reduce the rate, or check the brokers' health"
     )]
     BufferFull {
         /// [`ProducerConfig::buffer_bytes`](crate::ProducerConfig::buffer_bytes).
@@ -79,7 +79,7 @@ pub enum Error {
         waited: std::time::Duration,
     },
     /// A key or value could not be turned into bytes.
-    #[error("cannot write a record's {part} for topic {topic}")]
+    #[error("cannot serialize a record's {part} for topic {topic}")]
     Serialize {
         /// The topic's name.
         topic: String,
@@ -100,10 +100,10 @@ pub enum Error {
         count: usize,
     },
     /// The producer was closed, or its runtime was shut down.
-    #[error("the producer is closed: make a new one")]
+    #[error("the producer is closed: create a new one")]
     Closed,
     /// A producer was closed before all its records were acknowledged.
-    #[error("the producer was closed after {waited:?} with records underway: their receipts say which")]
+    #[error("the producer was closed after {waited:?} with records still in flight: check their receipts")]
     NotFlushed {
         /// The deadline that was given.
         waited: std::time::Duration,
@@ -308,8 +308,10 @@ impl Failed {
     }
 
     pub(crate) fn timed_out(address: &str, after: std::time::Duration) -> Self {
-        let error =
-            v1::Error::new(ErrorCode::RequestTimedOut, format!("no answer within {} ms", after.as_millis()));
+        let error = v1::Error::new(
+            ErrorCode::RequestTimedOut,
+            format!("no response within {} ms", after.as_millis()),
+        );
         Self { address: address.to_owned(), error: Box::new(error), fate: Fate::Unknown }
     }
 

@@ -147,7 +147,7 @@ impl Cluster {
                 let response = self.settle(&address, client.list_offsets(request.clone())).await?;
                 let Some(answer) = response.answers.into_iter().next() else {
                     let error =
-                        v1::Error::new(ErrorCode::UnknownServerError, "the broker answered without a result");
+                        v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
                     return Err(Failed::answered(&address, error));
                 };
                 match answer.error.clone() {

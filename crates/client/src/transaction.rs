@@ -63,7 +63,7 @@ impl Default for TransactionalConfig {
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("another producer has taken over this transactional id: stop this one, the other goes on")]
+#[error("another producer has taken over this transactional id: this producer is fenced and must stop")]
 pub struct Fenced(#[source] pub Error);
 
 /// Nothing of this transaction counts. Begin again from the committed positions.
@@ -75,7 +75,7 @@ pub struct Fenced(#[source] pub Error);
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the transaction was aborted and nothing of it counts: begin again from the committed positions")]
+#[error("the transaction was aborted: begin a new transaction from the committed offsets")]
 pub struct Aborted(#[source] pub Error);
 
 /// The commit was sent and no answer came: it may count or not. The next [`Transactional::begin`] asks again. Or make a new
@@ -89,8 +89,8 @@ pub struct Aborted(#[source] pub Error);
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
 #[error(
-    "nobody answered whether the transaction was committed: begin the next one, which asks again, or make a new producer of \
-     the same transactional id, which waits until that is decided, and go on from the committed positions"
+    "the result of the commit is unknown: begin the next transaction, which checks the result again, or create a new producer \
+     with the same transactional id, which waits for the result; then continue from the committed offsets"
 )]
 pub struct Undecided(#[source] pub Error);
 
@@ -105,7 +105,7 @@ pub struct Undecided(#[source] pub Error);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the transaction before was committed, though nobody heard of it: go on with what comes after it, and begin again"
+    "the previous transaction was committed, although its response was lost: do not repeat it, and begin the next transaction again"
 )]
 pub struct Committed;
 
@@ -119,7 +119,9 @@ pub struct Committed;
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the cluster can't run the transaction just now and nothing of it counts: begin again after a while")]
+#[error(
+    "the cluster is temporarily unable to run the transaction, and nothing was committed: begin it again later"
+)]
 pub struct Unavailable(#[source] pub Error);
 
 /// Trying again won't help: the cause says what to change.
@@ -133,7 +135,7 @@ pub struct Unavailable(#[source] pub Error);
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the transaction cannot be run, and trying again won't help")]
+#[error("the transaction failed, and the error is not retriable")]
 pub struct Fatal(#[source] pub Error);
 
 /// Why a transaction did not go through, by what to do about it.
@@ -290,7 +292,7 @@ type Ended = (Result<(), TransactionError>, Option<Identity>);
 /// # Ok(()) }
 /// ```
 #[derive(Debug)]
-#[must_use = "a transaction counts when it is committed"]
+#[must_use = "a transaction takes effect only when it is committed"]
 pub struct Transaction<'a> {
     producer: &'a mut Transactional,
     /// By group.
@@ -642,7 +644,7 @@ impl Transaction<'_> {
                 producer: Some(identity),
                 group_id: group_id.clone(),
             };
-            let doing = format!("take group {group_id} into transaction {id}");
+            let doing = format!("add group {group_id} to transaction {id}");
             self.producer
                 .coordinator
                 .call(&doing, Safety::Repeatable, |channel| async move {
@@ -781,7 +783,7 @@ async fn init(
         timeout_ms: i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX),
         producer: known.map(producer),
     };
-    let doing = format!("begin as transactional id {}", coordinator.key());
+    let doing = format!("initialize transactional id {}", coordinator.key());
     let answer = coordinator
         .call(&doing, Safety::Repeatable, |channel| async move {
             transactions(channel).init(request.clone()).await
@@ -801,7 +803,8 @@ fn identity(transactional_id: &str, given: Option<v1::Producer>) -> Result<Ident
             Ok(Identity { id: ProducerId(given.producer_id), epoch: ProducerEpoch(epoch) })
         }
         _ => {
-            let text = format!("the coordinator of {transactional_id} gave {given:?} for a producer");
+            let text =
+                format!("the coordinator of {transactional_id} returned an invalid producer {given:?}");
             let error = v1::Error::new(ErrorCode::UnknownServerError, text);
             Err(Failed::answered("its coordinator", error).into_error("read a producer's identity", 1, false))
         }

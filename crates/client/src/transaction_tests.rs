@@ -54,7 +54,7 @@ async fn a_transaction_counts_whole_or_not_at_all() {
     fake.fault("t", 1, Fault::Refuse(ErrorCode::InvalidRecord));
     let error = both(&mut producer, "3").await.unwrap_err();
     assert!(matches!(error, TransactionError::Fatal(_)), "{error:?}");
-    assert_eq!(error.to_string(), "the transaction cannot be run, and trying again won't help");
+    assert_eq!(error.to_string(), "the transaction failed, and the error is not retriable");
     both(&mut producer, "4").await.unwrap();
     assert_eq!(committed(&fake).iter().filter(|value| *value == "3").count(), 0);
     assert_eq!(committed(&fake).len(), 12);
@@ -92,7 +92,7 @@ async fn a_newer_producer_of_the_id_fences_the_older() {
     assert!(matches!(error, TransactionError::Fenced(_)), "{error:?}");
     assert_eq!(
         error.to_string(),
-        "another producer has taken over this transactional id: stop this one, the other goes on"
+        "another producer has taken over this transactional id: this producer is fenced and must stop"
     );
     both(&mut new, "3").await.unwrap();
     assert_eq!(committed(&fake).len(), 8);

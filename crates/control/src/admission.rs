@@ -36,11 +36,11 @@ pub(crate) fn check<S: LogStore>(raft: &Raft<RaftLog<S>>, message: &pb::Message)
         return Err("its index is out of range");
     }
     if message.priority != 0 || message.deprecated_priority != 0 || message.request_snapshot != 0 {
-        return Err("it uses what no controller uses");
+        return Err("it uses a Raft feature that controllers do not use");
     }
     match message.get_msg_type() {
         MessageType::MsgAppend if message.index == 0 && raft.prs().iter().len() == 0 => {
-            Err("a controller that joins needs a snapshot first: no entry names the first voters")
+            Err("a controller that joins needs a snapshot first: no entry lists the initial voters")
         }
         MessageType::MsgAppend => check_append(message),
         MessageType::MsgSnapshot => check_snapshot(message),
@@ -88,7 +88,7 @@ fn check_append(message: &pb::Message) -> Result<(), &'static str> {
     let (mut index, mut term) = (message.index, message.log_term.max(1));
     for entry in message.get_entries() {
         if entry.index == 0 || entry.index - 1 != index || entry.index > INDEX_MAX {
-            return Err("its entries do not follow each other");
+            return Err("its entries are not consecutive");
         }
         if entry.term < term || entry.term > message.term {
             return Err("an entry's term is out of range");
@@ -120,7 +120,7 @@ fn check_snapshot(message: &pb::Message) -> Result<(), &'static str> {
     }
     // Voters change one at a time, without an intermediate state.
     if !conf.get_voters_outgoing().is_empty() || !conf.get_learners_next().is_empty() || conf.auto_leave {
-        return Err("its snapshot is of several voters' change");
+        return Err("its snapshot changes several voters at once");
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ pub enum Error {
     #[error("{0}")]
     NotController(String),
     /// The change was handed to the log, and its fate is not known: read before asking again.
-    #[error("leadership changed while the change was under way: it may happen or not")]
+    #[error("leadership changed while the change was in progress: it may or may not take effect")]
     RequestTimedOut,
     /// Too much is under way: ask again later.
     #[error("{0}")]

@@ -47,8 +47,8 @@ pub(crate) fn refill<S: LogStore>(raft: &mut Raft<RaftLog<S>>, message: &pb::Mes
         controller = message.from,
         acknowledged = progress.matched,
         log_end = message.reject_hint,
-        "a controller's log ends before what it acknowledged: its disk was lost or replaced; it is refilled, and does not \
-         vote until then"
+        "a controller's log is missing entries that it acknowledged: its disk was lost or replaced; it will not vote until it \
+         has copied the log again"
     );
     progress.become_probe();
     // What lies there up to the hint is unknown too: the probe compares it.

@@ -253,7 +253,7 @@ impl Control {
             .ok_or_else(|| Error::StaleBrokerEpoch(format!("broker {id} is not registered")))?;
         if broker.epoch != epoch {
             return Err(Error::StaleBrokerEpoch(format!(
-                "broker {id} says epoch {epoch}, its registration has {}",
+                "broker {id} sent epoch {epoch}, but its registration has {}",
                 broker.epoch
             )));
         }

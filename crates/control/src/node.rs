@@ -120,8 +120,8 @@ pub enum NodeError {
     Corrupt(&'static str),
     /// The disk was lost, and this controller began a cluster of its own on the new one.
     #[error(
-        "controllers of cluster {theirs} count this one among theirs, and no broker is in its own cluster {ours}: it has \
-         lost its disk and begun a second cluster; empty its data directory and start it with --join"
+        "this controller is a member of cluster {theirs}, but its data belongs to cluster {ours}, which has no brokers: it lost \
+         its disk and started a second cluster; empty its data directory and start it with --join"
     )]
     SecondCluster {
         /// What this one began.
@@ -301,8 +301,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             tracing::warn!(
                 ?stored,
                 configured = ?voters,
-                "the configuration names other voters than there are: what is stored counts; correct the configuration, \
-                 or this controller begins a second cluster if it loses its disk"
+                "the configured voters differ from the stored voters, which take precedence; correct the configuration, or this \
+                 controller will start a second cluster if it loses its disk"
             );
         }
         let control = Arc::new(control);
@@ -574,7 +574,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         while next <= self.applied {
             let entries = self.raw.store().read_entries(next, self.applied + 1, 1 << 20)?;
             if entries.is_empty() {
-                return Err(NodeError::Corrupt("a hole in the log"));
+                return Err(NodeError::Corrupt("a gap in the log"));
             }
             next += entries.len() as u64;
             for entry in entries {
@@ -858,11 +858,11 @@ fn answer(ended: Ended<Reply, Error>) -> Result<Reply, Error> {
             Err(Error::ThrottlingQuotaExceeded(busy.to_string()))
         }
         Ended::Rejected => {
-            Err(Error::NotController("the change was not taken: leadership is moving".to_owned()))
+            Err(Error::NotController("the change was not accepted: leadership is moving".to_owned()))
         }
         Ended::Unknown => Err(Error::RequestTimedOut),
         Ended::NotOwner | Ended::Superseded => {
-            Err(Error::NotController("this controller does not lead".to_owned()))
+            Err(Error::NotController("this controller is not the leader".to_owned()))
         }
     }
 }

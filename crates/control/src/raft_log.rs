@@ -56,7 +56,7 @@ impl<S: LogStore> RaftLog<S> {
                 ],
                 sync: true,
             };
-            store.write(batch).map_err(|cause| NodeError::store("begin the log", cause))?;
+            store.write(batch).map_err(|cause| NodeError::store("initialize the log", cause))?;
             let log = Self {
                 store,
                 hard_state: pb::HardState::default(),
@@ -134,7 +134,9 @@ impl<S: LogStore> RaftLog<S> {
     pub(crate) fn set_admitted(&mut self, is_admitted: bool) -> Result<(), NodeError> {
         let batch =
             Batch { remove: Vec::new(), put: vec![(Key::Unadmitted, flag(!is_admitted))], sync: true };
-        self.store.write(batch).map_err(|cause| NodeError::store("note whether it may vote", cause))
+        self.store
+            .write(batch)
+            .map_err(|cause| NodeError::store("store whether this controller may vote", cause))
     }
 
     /// Who has the log and who votes, by id.
@@ -172,7 +174,7 @@ impl<S: LogStore> RaftLog<S> {
             for (index, bytes) in entries {
                 let entry: pb::Entry = decoded(&bytes)?;
                 if index != self.last() + 1 || entry.index != index {
-                    return Err(NodeError::Corrupt("a hole in the log"));
+                    return Err(NodeError::Corrupt("a gap in the log"));
                 }
                 self.terms.push_back(entry.term);
                 if index > self.snapshot.0 {

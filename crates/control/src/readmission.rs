@@ -65,7 +65,7 @@ impl Readmission {
         };
         if shows_a_log && !std::mem::replace(&mut self.cluster_exists, true) {
             tracing::info!(
-                "the cluster exists and this controller has no log: it votes once a majority has refilled it"
+                "the cluster exists and this controller has no log: it will vote once it has caught up with a majority"
             );
         }
         if !self.cluster_exists {

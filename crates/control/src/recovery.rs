@@ -43,7 +43,7 @@ impl<S: LogStore> Recovery<S> {
     pub fn of_image(store: S, image: ClusterImage) -> Result<Self, NodeError> {
         let (log, snapshot) = RaftLog::open(store, &[])?;
         if log.last() > 0 || snapshot.is_some() {
-            return Err(NodeError::Config("this log has a cluster in it already".to_owned()));
+            return Err(NodeError::Config("this log already contains a cluster".to_owned()));
         }
         Ok(Self { log, image, is_copy: false, now: Timestamp(0) })
     }
@@ -62,7 +62,7 @@ impl<S: LogStore> Recovery<S> {
             image.apply_delta(&delta_of(codec, &entry)?);
         }
         if image.cluster_id().is_none() {
-            return Err(NodeError::Config("this log has no cluster in it".to_owned()));
+            return Err(NodeError::Config("this log does not contain a cluster".to_owned()));
         }
         Ok(Self { log, image, is_copy: true, now: Timestamp(0) })
     }

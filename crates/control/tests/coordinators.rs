@@ -403,9 +403,9 @@ fn bad_coordinators_are_refused() {
     bench.beat(beat(1));
     let mut say = |beat| bench.ask(Request::CoordinatorBeat(beat)).unwrap_err().to_string();
     let other_kind = CoordinatorBeat { kind: CoordinatorKind::Group, ..beat(1) };
-    assert_eq!(say(other_kind), "coordinator 010101010101: its id is of a coordinator of another kind");
+    assert_eq!(say(other_kind), "coordinator 010101010101: its id belongs to a coordinator of another kind");
     let nowhere = CoordinatorBeat { grpc_address: "".into(), ..beat(2) };
-    assert_eq!(say(nowhere), "coordinator 020202020202: it names no gRPC address");
+    assert_eq!(say(nowhere), "coordinator 020202020202: it has no gRPC address");
     // Of shards that are not there, under leases that are over, of others.
     let said: Vec<LeasedShard> = [(0, 7), (0, -1), (9, 0), (-1, 0), (0, 0)]
         .map(|(shard, epoch)| LeasedShard {

@@ -342,7 +342,7 @@ async fn report_health(
             component.ready();
             log_at = None;
             if std::mem::take(&mut is_logged) {
-                tracing::info!(cause = "no_quorum", "resolved: a controller leads again");
+                tracing::info!(cause = "no_quorum", "resolved: there is an active controller again");
             }
         } else if was_ready {
             log_at.get_or_insert_with(|| Instant::now() + LEADERLESS_GRACE);
@@ -357,7 +357,7 @@ async fn report_health(
                 is_logged = true;
                 tracing::error!(
                     cause = "no_quorum",
-                    "this controller knows no leader: a majority of the voters must run and reach each other"
+                    "no leader is known to this controller: a majority of the voters must be running and able to reach each other"
                 );
             }
         }

@@ -93,7 +93,8 @@ pub(crate) fn malformed(cause: MalformedMetadata) -> Status {
 /// A reply to another request than was asked: a fault in Semel.
 pub(crate) fn mismatched(reply: &Reply) -> Status {
     tracing::error!(?reply, "reply does not belong to its request");
-    v1::Error::new(ErrorCode::UnknownServerError, "the controller answered another request").into_status()
+    v1::Error::new(ErrorCode::UnknownServerError, "the controller's response does not match the request")
+        .into_status()
 }
 
 pub(crate) fn change_voters(request: pb::ChangeVotersRequest) -> Result<VoterChange, Status> {
@@ -106,7 +107,7 @@ pub(crate) fn change_voters(request: pb::ChangeVotersRequest) -> Result<VoterCha
             Err(invalid(format!("controller {id} has the address {grpc_address:?}: expected host:port")))
         }
     };
-    match request.change.ok_or_else(|| invalid("no change of the voters is named".to_owned()))? {
+    match request.change.ok_or_else(|| invalid("the request does not specify a voter change".to_owned()))? {
         Change::Add(voter) => place(voter).map(|(id, grpc_address)| VoterChange::Add { id, grpc_address }),
         Change::Observe(voter) => {
             place(voter).map(|(id, grpc_address)| VoterChange::Observe { id, grpc_address })

@@ -227,7 +227,7 @@ impl EventLoop {
             }
             Event::Raft(bytes) => {
                 if let Err(error) = self.node.receive(&bytes) {
-                    tracing::warn!(%error, "message of another controller refused");
+                    tracing::warn!(%error, "rejected a message from another controller");
                 }
             }
             Event::Watch(after, sender) => self.watch(after, sender)?,
@@ -263,7 +263,8 @@ impl EventLoop {
 
     fn watch(&mut self, after: MetadataIndex, sender: WatchSender) -> Result<(), NodeError> {
         if self.watchers.len() >= self.watchers_max {
-            let _ = sender.try_send(Err(tonic::Status::resource_exhausted("too many nodes watch")));
+            let _ = sender
+                .try_send(Err(tonic::Status::resource_exhausted("too many nodes are watching the metadata")));
             return Ok(());
         }
         // Whoever has nothing gets an image; a log from its first entry on would be the longer way.

@@ -31,34 +31,37 @@ impl Metrics {
         let gauge = |name: &str, help: &str| registry.gauge(&format!("controller_{name}"), help);
         let counter = |name: &str, help: &str| registry.counter(&format!("controller_{name}"), help);
         Self {
-            is_leader: gauge("is_leader", "1 while this controller leads and takes requests, else 0"),
+            is_leader: gauge(
+                "is_leader",
+                "1 while this controller is the leader and accepts requests, else 0",
+            ),
             epoch: gauge("epoch", "The controller epoch (Raft term) this controller is in"),
             committed: gauge("committed_index", "The last metadata index known to be committed"),
             applied: gauge("applied_index", "The last metadata index applied"),
             first: gauge("first_index", "The first metadata index that is kept in the log"),
-            in_flight: gauge("changes_in_flight", "Changes handed to the log and not yet decided"),
+            in_flight: gauge("changes_in_flight", "Changes proposed to the Raft log and not yet committed"),
             disk_full: gauge(
                 "disk_full",
-                "1 while this controller's disk is full and it works from its reserve, else 0",
+                "1 while this controller's disk is full and it is using its reserved space, else 0",
             ),
             watchers: gauge("watchers", "Nodes that watch the metadata"),
             watchers_cut: counter(
                 "watchers_cut_total",
                 "Metadata watchers that were disconnected for falling behind",
             ),
-            leader_changes: counter("leader_changes_total", "Changes of the leader this controller knows"),
+            leader_changes: counter("leader_changes_total", "Leader changes seen by this controller"),
             changes: counter("changes_total", "Metadata changes applied"),
             refused: counter("refused_requests_total", "Requests answered with an error"),
-            syncs: counter("log_syncs_total", "Times the log was made durable"),
+            syncs: counter("log_syncs_total", "Syncs of the Raft log to disk"),
             sync_seconds: registry.histogram(
                 "controller_log_sync_seconds",
-                "How long making the log durable took",
+                "Time to sync the Raft log to disk",
                 LATENCY_BUCKETS,
             ),
-            messages_sent: counter("raft_messages_sent_total", "Raft messages handed to the network"),
+            messages_sent: counter("raft_messages_sent_total", "Raft messages sent"),
             messages_dropped: counter(
                 "raft_messages_dropped_total",
-                "Raft messages that a peer did not take",
+                "Raft messages that could not be delivered to a peer",
             ),
             leaderless: gauge(
                 "partitions_without_leader",

@@ -70,10 +70,11 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
     let image = crate::recover(&config, accepts_loss).context("cannot recover")?;
     println!(
         "This log has cluster {} up to controller epoch {}, metadata index {}: {} topics, {} partitions, {} brokers.\n\
-         Check these numbers: a copy that was cut short ends early, and that cannot be seen in it.\n\
-         Lost is what changed after it: topics, partitions, settings, users and quotas. Brokers set logs aside that it lacks.\n\
+         Check these numbers: a truncated copy cannot be detected automatically.\n\
+         All later changes will be lost: topics, partitions, settings, users and quotas. Brokers set aside logs that are not in \
+         this metadata.\n\
          {}\n\
-         The other controllers must never start on their old data again: empty their directories, and add them anew.",
+         The other controllers must never start on their old data again: empty their directories, and add them again.",
         image.cluster_id().unwrap_or_default(),
         image.controller_epoch(),
         image.index(),
@@ -81,9 +82,11 @@ fn recover(settings: &settings::Settings, accepts_loss: bool) -> anyhow::Result<
         image.partition_count(),
         image.brokers().count(),
         if image.has_recoveries() {
-            "Each partition waits until the brokers have reported its logs, and the most complete one leads: start them all."
+            "Each partition waits until the brokers have reported its logs, and the most complete replica becomes the leader: \
+             start all brokers."
         } else {
-            "Replicas that it names as in sync may lack records since, and one that leads makes the others drop those."
+            "Replicas that this metadata lists as in sync may be missing newer records. If such a replica becomes the leader, \
+             the others delete those records."
         },
     );
     if accepts_loss {

@@ -30,10 +30,10 @@ const KAFKA_NAMES: [(&str, &str); 5] = [
 #[derive(Debug, Parser)]
 #[command(name = "semel-controller", version)]
 pub(crate) struct Flags {
-    /// The configuration file, TOML or Kafka's properties. `SEMEL_…` variables win over it, and flags over both.
+    /// The configuration file, TOML or Kafka's properties. `SEMEL_…` environment variables override it, and flags override both.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    /// Check the configuration and certificates, print each value with its source, and exit.
     #[arg(long, conflicts_with = "recover")]
     pub(crate) check_config: bool,
     /// This controller's id among the voters.
@@ -54,11 +54,11 @@ pub(crate) struct Flags {
     /// Join the cluster of these controllers: host:9191,…
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', conflicts_with = "voters")]
     join: Vec<String>,
-    /// Do not start: show the metadata that the cluster would have if this controller's log, or a backup of one, were its only copy.
-    /// For when a majority of the controllers is gone for good.
+    /// Show the metadata that can be recovered from this controller's log, or from a backup, and exit.
+    /// Use this when a majority of the controllers is permanently lost.
     #[arg(long)]
     pub(crate) recover: bool,
-    /// With --recover: make this controller the only voter. Whatever its log lacks is lost.
+    /// With --recover: make this controller the only voter. Metadata changes that are not in its log are lost.
     #[arg(long, requires = "recover")]
     pub(crate) accept_loss: bool,
 }
@@ -266,7 +266,7 @@ fn offer_quorum(sources: &mut Sources, topology: &Topology) {
     }
     if sources.origin("voters").is_none() {
         sources.warn(format!(
-            "{} makes this controller join a cluster that exists; a new cluster begins with controller.quorum.voters",
+            "{} makes this controller join an existing cluster; to create a new cluster, set controller.quorum.voters",
             servers.as_origin()
         ));
     }
@@ -314,7 +314,8 @@ impl Settings {
         let node_id = ControllerId(self.node_id);
         let mut voters = BTreeMap::new();
         for (id, address) in &self.voters {
-            let id = id.parse().map(ControllerId).with_context(|| format!("voter id '{id}' is no number"))?;
+            let id =
+                id.parse().map(ControllerId).with_context(|| format!("voter id '{id}' is not a number"))?;
             voters.insert(id, address.clone());
         }
         let begins = voters.contains_key(&node_id);
@@ -334,7 +335,9 @@ impl Settings {
             _ => {}
         }
         if let Some(address) = voters.get(&node_id).filter(|address| is_unspecified(address)) {
-            bail!("controller {node_id} advertises {address}, where nobody can connect: name its host");
+            bail!(
+                "controller {node_id} advertises {address}, which other nodes cannot connect to: specify its host name"
+            );
         }
         let mut config = Config::new(node_id, self.data.clone(), voters);
         if !begins {
@@ -463,7 +466,7 @@ mod tests {
         let alone = "[grpc]\nadvertised = \"c1.example:9191\"";
         assert_eq!(voters(alone, &[]).unwrap(), [(1, "c1.example:9191".to_owned())]);
         assert_eq!(load(alone, &[]).unwrap().grpc_listen(), "0.0.0.0:9191");
-        assert!(voters("", &["--voters", "1=0.0.0.0:9191"]).unwrap_err().contains("nobody can connect"));
+        assert!(voters("", &["--voters", "1=0.0.0.0:9191"]).unwrap_err().contains("cannot connect"));
         assert!(voters("", &["--voters", "2=c2:1"]).unwrap_err().contains("node.id 1 is not among"));
         let replicated = voters("default-replication-factor = 0", &[]).unwrap_err();
         assert!(replicated.contains("from 1 to 32767"), "{replicated}");

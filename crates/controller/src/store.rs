@@ -58,8 +58,8 @@ pub enum StoreError {
     Log(#[from] semel_raft_store::Error),
     /// A store of format version 1 is damaged. It was left as it is.
     #[error(
-        "cannot migrate the store of format version 1 in {path}, which is left as it is; if a majority of the other controllers \
-         is intact, empty this directory and start again: they refill it"
+        "cannot migrate the store of format version 1 in {path}, which is left unchanged; if a majority of the other \
+         controllers is intact, empty this directory and start again: the log is copied from them"
     )]
     Open {
         /// The data directory.
@@ -139,7 +139,7 @@ impl Store {
         let (refilled, directory) = (self.reserve.refill(RESERVE_BYTES + 2 * log_bytes), self.dir.display());
         match (std::mem::replace(&mut self.is_full, self.reserve.is_short()), self.is_full, refilled) {
             (false, true, _) => tracing::error!(
-                %directory, "disk is full; the controller works from its reserve, and stops when that is used up"
+                %directory, "disk is full; the controller is using its reserved space, and will stop when that is used up"
             ),
             (true, false, _) => tracing::info!(%directory, "disk has free space again"),
             (_, _, Err(error)) => tracing::debug!(%directory, %error, "cannot refill the reserve"),
@@ -192,8 +192,8 @@ fn open_log<D: Disk>(
                 let aside = set_aside(disk, dir, has).map_err(in_directory(dir))?;
                 tracing::error!(
                     error = causes::one_line(&error), kept_as = %aside.display(),
-                    "the Raft log is damaged or missing, and is set aside; the other controllers refill this one, which does not \
-                     vote until then"
+                    "the Raft log is damaged or missing, and is set aside; this controller will not vote until it has copied \
+                     the log from the others"
                 );
                 RaftStore::create(disk.clone(), dir, BTreeMap::<Key, Bytes>::new())?
             }

@@ -97,7 +97,7 @@ impl Checkpoints {
         let size: usize = checkpoint.batches.iter().map(Bytes::len).sum();
         let Some(store) = self.store() else { return };
         if size > STATE_BYTES_MAX {
-            tracing::info!(%shard, size, "too large for a checkpoint");
+            tracing::info!(%shard, size, "the shard's state is too large for a checkpoint");
             return;
         }
         if let Err(error) = replace(store, shard, origin, checkpoint) {
@@ -110,7 +110,7 @@ impl Checkpoints {
         let store = self.inner.store.get_or_init(|| {
             open(folder)
                 .inspect_err(|error| {
-                    tracing::warn!(%error, folder = %folder.display(), "no checkpoints: whole logs are read");
+                    tracing::warn!(%error, folder = %folder.display(), "checkpoints are unavailable: shards are loaded from the start of their logs");
                 })
                 .ok()
         });

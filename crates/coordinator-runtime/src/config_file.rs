@@ -23,7 +23,7 @@ impl File {
         ];
         let mut sources = Sources::read(keys, Some(path), variables)?;
         sources.set_default("telemetry.service-name", C::NAME, Origin::Default);
-        sources.ignore("http.advertised", "nobody is told the HTTP address");
+        sources.ignore("http.advertised", "the HTTP address is never advertised");
         let brokers = [
             "node.id",
             "broker.id",

@@ -17,7 +17,7 @@ pub fn status_of(why: Unavailable) -> Status {
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// There is nobody to join.
-    #[error("controllers is empty: name at least one controller's gRPC address (host:port)")]
+    #[error("controllers is empty: specify at least one controller's gRPC address (host:port)")]
     NoControllers,
     /// Others would be told an address that is no place.
     #[error("grpc.advertised {0:?} is not a host:port that others can connect to")]
@@ -26,7 +26,7 @@ pub enum StartError {
     #[error("settings: {0}")]
     Setting(String),
     /// The folder for checkpoints can't be made. No longer returned: a coordinator then runs without checkpoints.
-    #[error("cannot make the folder for checkpoints {path}")]
+    #[error("cannot create the checkpoint directory {path}")]
     Checkpoints {
         /// As configured.
         path: PathBuf,

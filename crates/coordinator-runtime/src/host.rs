@@ -196,7 +196,7 @@ impl<R: Role> Host<R> {
         match self.inner.shards.read().get(&index) {
             _ if known > Some(lease_epoch) => None,
             _ if known < Some(lease_epoch) => Some("the coordinator has not received its lease".to_owned()),
-            None => Some("the coordinator at this address does not hold it".to_owned()),
+            None => Some("the coordinator at this address does not own it".to_owned()),
             Some(shard) if shard.inbox.is_closed() => Some("its task has ended".to_owned()),
             Some(shard) => shard.status.obstacle(shard.gauge.phase(), self.inner.clock.monotonic()),
         }
@@ -363,7 +363,7 @@ impl<R: Role> Host<R> {
         }
         for (what, tracker) in [("shards", &self.inner.workers), ("tasks", &self.inner.tasks)] {
             if let Err(error) = tracker.wait(STOP_GRACE).await {
-                tracing::warn!(%error, what, "did not end in time");
+                tracing::warn!(%error, what, "did not stop in time");
             }
             self.inner.stop.cancel();
         }

@@ -152,7 +152,7 @@ impl ShardLog {
         let found = found.await.ok()??;
         let last = self.batch_at(found.position.plus(-1)).await;
         if !last.is_some_and(|batches| confirms_checkpoint(&batches, found.position, found.written)) {
-            tracing::info!(%shard, position = %found.position, "the log does not confirm the checkpoint, reading it from its start");
+            tracing::info!(%shard, position = %found.position, "the log does not match the checkpoint, reading it from its start");
             return None;
         }
         Some(found)
@@ -227,8 +227,9 @@ impl ShardLog {
             ListOffsetsRequest { queries: vec![query], isolation: Isolation::ReadUncommitted.into() };
         let answer = client.list_offsets(request).await.map_err(|status| Error::from_status(&status))?;
         let answer = answer.into_inner().answers.into_iter().next();
-        let answer =
-            answer.ok_or_else(|| Error::new(ErrorCode::UnknownServerError, "no answer for the partition"))?;
+        let answer = answer.ok_or_else(|| {
+            Error::new(ErrorCode::UnknownServerError, "the partition is missing from the response")
+        })?;
         match answer.error {
             Some(error) => Err(error),
             None => Ok(Offset(answer.offset)),

@@ -61,7 +61,7 @@ impl LoginVerifier for BrokerLogins {
                 Err(_) => tracing::info!(%broker, "a broker has not verified a login in time"),
             }
         }
-        Err(Error::new(ErrorCode::CoordinatorNotAvailable, "no broker is there to verify the login")
+        Err(Error::new(ErrorCode::CoordinatorNotAvailable, "no broker is available to verify the login")
             .into_status())
     }
 }

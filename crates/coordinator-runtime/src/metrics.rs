@@ -33,12 +33,12 @@ impl Metrics {
         Self {
             load_seconds: histogram(
                 "coordinator_load_seconds",
-                "From a shard's lease to its first request",
+                "Time from acquiring a shard's lease to serving its first request",
                 LATENCY_BUCKETS,
             ),
             append_seconds: histogram(
                 "coordinator_append_seconds",
-                "Appends to shards' logs, until they are replicated",
+                "Time until an append to a shard's log is replicated",
                 LATENCY_BUCKETS,
             ),
             append_bytes: histogram(
@@ -50,10 +50,13 @@ impl Metrics {
                 "coordinator_appends_failed_total",
                 "Appends that were refused or whose outcome was not known at once",
             ),
-            requests: counter("coordinator_requests_total", "Requests to the shards that are held here"),
+            requests: counter(
+                "coordinator_requests_total",
+                "Requests to the shards that this coordinator owns",
+            ),
             refused: counter(
                 "coordinator_requests_refused_total",
-                "Requests that a shard did not decide on: not held here, loading, or busy",
+                "Requests that were rejected because the shard was loading, busy, or not owned by this coordinator",
             ),
         }
     }
@@ -103,11 +106,15 @@ pub(crate) fn on_scrape(
     kind: CoordinatorKind,
     shards: impl Fn() -> Vec<(Arc<Gauge>, usize)> + Send + Sync + 'static,
 ) {
-    let by_phase = registry.gauge_vec("coordinator_shards", "Shards held here", &["coordinator", "phase"]);
+    let by_phase = registry.gauge_vec(
+        "coordinator_shards",
+        "Shards that this coordinator owns",
+        &["coordinator", "phase"],
+    );
     let by_phase = PHASES.map(|(phase, text)| (phase, by_phase.with_label_values(&[name(kind), text])));
     let waiting = registry.gauge_vec(
         "coordinator_requests_waiting",
-        "Requests that wait: for their shard's loop, for the log, or for another request",
+        "Requests waiting for their shard's event loop, for the log, or for another request",
         &["coordinator", "for"],
     );
     let [queued, in_flight, parked] =

@@ -171,6 +171,6 @@ fn owner_of(image: &ClusterImage, kind: CoordinatorKind, index: PartitionIndex) 
 fn address_of(image: &ClusterImage, broker: BrokerId) -> Result<&Arc<str>, Error> {
     let known = image.broker(broker).filter(|broker| broker.is_alive());
     known.map(|broker| &broker.grpc_address).ok_or_else(|| {
-        Error::new(ErrorCode::BrokerNotAvailable, format!("broker {broker} is not there just now"))
+        Error::new(ErrorCode::BrokerNotAvailable, format!("broker {broker} is currently unavailable"))
     })
 }

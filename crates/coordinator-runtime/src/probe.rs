@@ -86,7 +86,7 @@ impl ShardStatus {
             (Some(error), _) => format!("it cannot append to its log: {error}"),
             (None, Some(error)) => format!("it cannot be loaded: {error}"),
             (None, None) if phase == Phase::Loading => "it is being loaded".to_owned(),
-            (None, None) => "its lease is not in force".to_owned(),
+            (None, None) => "its lease is not in effect".to_owned(),
         })
     }
 }

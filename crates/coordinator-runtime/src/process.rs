@@ -48,10 +48,10 @@ pub trait Coordinator: Sized + Send + Sync + 'static {
 
 #[derive(Parser)]
 struct Arguments {
-    /// The configuration file, TOML or Kafka's server.properties; variables that begin with SEMEL_ win over it.
+    /// The configuration file, TOML or Kafka's server.properties. Environment variables that begin with SEMEL_ override it.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Do not start: check the configuration and certificates, and print each value with its origin.
+    /// Check the configuration and certificates, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
 }
@@ -62,7 +62,7 @@ pub fn command<C: Coordinator>() -> clap::Command {
     let about = if C::ROLE == Role::TransactionCoordinator {
         "A transaction coordinator of a Semel cluster: fences producers, commits and aborts transactions"
     } else {
-        "A group coordinator of a Semel cluster: keeps the members and committed offsets of groups"
+        "A group coordinator of a Semel cluster: manages the members and committed offsets of groups"
     };
     Arguments::command().name(C::NAME).version(env!("CARGO_PKG_VERSION")).about(about)
 }

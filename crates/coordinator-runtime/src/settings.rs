@@ -49,7 +49,7 @@ pub async fn report_conflicts<C>(
         if let Some(why) = now.as_ref().filter(|_| now != conflict) {
             tracing::error!(
                 why,
-                "the settings in the nodes' files disagree; those from other nodes that do not fit are ignored"
+                "the settings in the nodes' files disagree; conflicting values from other nodes are ignored"
             );
         }
         (seen, conflict) = (image, now);

@@ -435,7 +435,7 @@ impl<R: Role> Worker<R> {
                 Ok(batches) => {
                     checkpoints.write(index, origin, &Checkpoint { position, written: at.now, batches })
                 }
-                Err(error) => tracing::warn!(%error, shard = %index, "cannot make a checkpoint"),
+                Err(error) => tracing::warn!(%error, shard = %index, "cannot create a checkpoint"),
             }
             drop(checkpoints);
         });

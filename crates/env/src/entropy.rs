@@ -40,7 +40,7 @@ impl Entropy for RealEntropy {
     fn fill(&self, bytes: &mut [u8]) {
         // Nothing that needs a secret may run on without one, and no caller could do better.
         if let Err(cause) = getrandom::fill(bytes) {
-            panic!("the operating system gives no random bytes: {cause}");
+            panic!("cannot get random bytes from the operating system: {cause}");
         }
     }
 }

@@ -58,7 +58,7 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Refused(#[from] Error),
     /// By the transaction's coordinator.
-    #[error("the transaction's coordinator refuses: {0}")]
+    #[error("the transaction coordinator rejected the request: {0}")]
     Transaction(ErrorCode),
     /// The shard is not here, or not now.
     #[error(transparent)]
@@ -198,5 +198,5 @@ pub(crate) fn partitions_of(image: &ClusterImage, kind: CoordinatorKind) -> i32 
 /// A reply that its request never has: a defect here, told as one.
 pub(crate) fn unexpected(reply: &Reply) -> Error {
     tracing::error!(?reply, "internal error: the response does not match the request");
-    Error::InvalidRequest("the coordinator answered another question".to_owned())
+    Error::InvalidRequest("the coordinator's response does not match the request".to_owned())
 }

@@ -26,15 +26,15 @@ impl Metrics {
         Self {
             groups: registry.gauge_vec(
                 "groups",
-                "Groups with a protocol, of the shards held here, by type and state",
+                "Groups that have a protocol, in the shards that this coordinator owns, by type and state",
                 &["type", "state"],
             ),
-            rebalances: registry.counter("group_rebalances_total", "Generations and group epochs begun"),
+            rebalances: registry.counter("group_rebalances_total", "Rebalances: new generations and group epochs"),
             commits: registry
                 .counter("group_offset_commits_total", "Offsets committed, one for each partition"),
             offsets: registry.gauge_vec(
                 "group_committed_offset",
-                "The next offset that a group reads, as it has committed it; its lag is the high watermark less this",
+                "A group's committed offset; its lag is the high watermark minus this value",
                 &["group", "topic", "partition"],
             ),
             offsets_left_out: registry.gauge(

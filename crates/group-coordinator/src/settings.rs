@@ -109,7 +109,7 @@ fn assignor(given: &str) -> Result<Assignor, String> {
 fn migration(given: &str) -> Result<Migration, String> {
     let (name, policies) =
         (GROUP_CONSUMER_MIGRATION_POLICY.name(), Migration::ALL.map(Migration::name).join(", "));
-    Migration::named(given).ok_or_else(|| format!("{name} = {given:?}: none of {policies}"))
+    Migration::named(given).ok_or_else(|| format!("{name} = {given:?}: expected one of {policies}"))
 }
 
 #[cfg(test)]

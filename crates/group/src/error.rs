@@ -14,7 +14,7 @@ pub enum Error {
     #[error("the leader epoch is older than the newest known")]
     FencedLeaderEpoch,
     /// `FENCED_STATE_EPOCH`: a share group's progress is to be taken over again.
-    #[error("the progress was reset, deleted or taken over meanwhile")]
+    #[error("the share partition's state was reset, deleted or taken over by another leader")]
     FencedStateEpoch,
     /// `FENCED_MEMBER_EPOCH`: the member is to join again. The words are those that Kafka answers, and its tests compare.
     #[error(
@@ -43,7 +43,7 @@ pub enum Error {
     #[error("illegal generation: it is not the group's current one")]
     IllegalGeneration,
     /// `INCONSISTENT_GROUP_PROTOCOL`.
-    #[error("the member's protocols do not fit the group's")]
+    #[error("the member's protocols are incompatible with the group's")]
     InconsistentGroupProtocol,
     /// `INVALID_GROUP_ID`.
     #[error("the group id must not be empty")]
@@ -66,7 +66,7 @@ pub enum Error {
         max: i64,
     },
     /// `INVALID_TXN_STATE`: the transaction has ended, or was never verified.
-    #[error("the transaction is not open here")]
+    #[error("the transaction is not open at this coordinator")]
     InvalidTxnState,
     /// `MEMBER_ID_REQUIRED`: join again with this id.
     #[error("join again as member {0}")]
@@ -102,13 +102,13 @@ pub enum Error {
     #[error("no such topic or partition")]
     UnknownTopicOrPartition,
     /// `COORDINATOR_LOAD_IN_PROGRESS`, after which clients ask again: see [`order`](crate::offsets::order).
-    #[error("the offsets may be those of an earlier transaction")]
+    #[error("the offsets may belong to an earlier transaction")]
     Unproven,
     /// `UNRELEASED_INSTANCE_ID`: the earlier holder of the instance id has not left.
     #[error("group instance id {0} is in use")]
     UnreleasedInstanceId(String),
     /// `UNSTABLE_OFFSET_COMMIT`: a transaction that has not ended would change the offset.
-    #[error("a transaction that moves this offset has not ended")]
+    #[error("a transaction that commits this offset is still in progress")]
     UnstableOffsetCommit,
     /// `UNSUPPORTED_ASSIGNOR`.
     #[error("{0}")]

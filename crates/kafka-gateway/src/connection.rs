@@ -547,7 +547,7 @@ impl<B: Backend> Connection<B> {
         }
         while self.idle.as_mut().poll(cx).is_ready() {
             if self.gate.awaits_first_login() {
-                return Err(Closed::Unauthenticated("it took too long".to_owned()));
+                return Err(Closed::Unauthenticated("the login timed out".to_owned()));
             }
             let now = Instant::now();
             // Waiting for us is not idling: for an answer, or for a turn to be read.

@@ -206,16 +206,18 @@ impl Gate {
         match (&self.session, &self.step, key) {
             (_, Step::Shut(why), _) => Err(why.clone()),
             (_, Step::Handshake, ApiKey::SaslHandshake) => Ok(()),
-            (_, _, ApiKey::SaslHandshake) => Err("SaslHandshake came in the middle of a login".to_owned()),
+            (_, _, ApiKey::SaslHandshake) => Err("SaslHandshake arrived in the middle of a login".to_owned()),
             (_, _, ApiKey::SaslAuthenticate) if self.is_exchanging() => Ok(()),
             (Session::Lasting(_), ..) | (Session::AwaitsFirst, Step::Handshake, ApiKey::ApiVersions) => {
                 Ok(())
             }
             (Session::Expiring { ends, .. }, ..) if now < *ends => Ok(()),
             (Session::Expiring { user, .. }, ..) => {
-                Err(format!("{key} came after the login of {user:?} had expired"))
+                Err(format!("{key} arrived after the login of {user:?} had expired"))
             }
-            (Session::AwaitsFirst | Session::Revoked, ..) => Err(format!("{key} came before SASL was done")),
+            (Session::AwaitsFirst | Session::Revoked, ..) => {
+                Err(format!("{key} arrived before SASL authentication completed"))
+            }
         }
     }
 
@@ -274,7 +276,8 @@ impl Gate {
             }
             (other @ (Step::Handshake | Step::First(_) | Step::Shut(_)), _) => {
                 self.step = other;
-                let output = error(ErrorCode::IllegalSaslState, "no authentication is under way".to_owned());
+                let output =
+                    error(ErrorCode::IllegalSaslState, "no authentication is in progress".to_owned());
                 self.pending = Some(Pending::Ready(output));
             }
         }

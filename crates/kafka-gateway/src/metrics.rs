@@ -44,7 +44,7 @@ impl Metrics {
         );
         let seconds = registry.histogram_vec(
             "kafka_request_seconds",
-            "Time from a whole Kafka request to its answer being queued for sending, by API.",
+            "Time from receiving a complete Kafka request to queuing its response, by API.",
             &["api"],
             LATENCY_BUCKETS,
         );
@@ -67,13 +67,13 @@ impl Metrics {
             other: of("other"),
             errors: registry.counter_vec(
                 "kafka_errors_total",
-                "Kafka answers with an error, by API and the first error in the answer.",
+                "Kafka responses with an error, by API and the first error in the response.",
                 &["api", "error"],
             ),
             accepted: registry.counter("kafka_connections_accepted_total", "Kafka connections accepted."),
             refused: registry.counter(
                 "kafka_connections_refused_total",
-                "Kafka connections closed at once, their address having too many.",
+                "Kafka connections rejected because their IP address had too many connections.",
             ),
             throttled: registry.counter(
                 "kafka_connections_throttled_total",
@@ -86,11 +86,11 @@ impl Metrics {
             ),
             closed: registry.counter_vec(
                 "kafka_connections_closed_total",
-                "Kafka connections ended.",
+                "Kafka connections closed.",
                 &["reason"],
             ),
             connections: registry.gauge("kafka_connections", "Open Kafka connections."),
-            in_flight: registry.gauge("kafka_requests_in_flight", "Kafka requests being worked on."),
+            in_flight: registry.gauge("kafka_requests_in_flight", "Kafka requests in progress."),
             request_memory: registry
                 .gauge("kafka_request_memory_bytes", "Bytes of Kafka request frames in memory."),
             sendfile_bytes: registry

@@ -32,9 +32,9 @@ const READ_BYTES: u64 = 256 << 10;
 /// An answer whose file ranges aren't those of its response: a fault of the backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadAnswer {
-    #[error("answer refers to file range {token}, which it has not or has used")]
+    #[error("response refers to file range {token}, which is missing or was already sent")]
     NoRange { token: u32 },
-    #[error("file range {token} has {actual} bytes and the answer promises {promised}")]
+    #[error("file range {token} has {actual} bytes but the response declares {promised}")]
     WrongLength { token: u32, promised: u32, actual: u64 },
 }
 
@@ -276,5 +276,5 @@ fn sendfile(_: &TcpStream, _: BorrowedFd<'_>, _: u64, _: usize) -> io::Result<us
 }
 
 fn short_file() -> io::Error {
-    io::Error::new(io::ErrorKind::UnexpectedEof, "file ends inside a range that was promised to a client")
+    io::Error::new(io::ErrorKind::UnexpectedEof, "file ends inside a range that is being sent to a client")
 }

@@ -41,7 +41,7 @@ pub(crate) fn parse<T>(text: &str, line: impl Fn(&str) -> Option<T>) -> Result<V
         None => return Err("empty file".into()),
     }
     let expected: usize =
-        lines.next().and_then(|count| count.trim().parse().ok()).ok_or("no count of entries")?;
+        lines.next().and_then(|count| count.trim().parse().ok()).ok_or("the entry count is missing")?;
     let entries: Vec<T> = lines
         .map(|text| line(text).ok_or_else(|| format!("malformed line {text:?}")))
         .collect::<Result<_, _>>()?;
@@ -133,7 +133,7 @@ mod tests {
         for (text, why) in [
             ("", "empty file"),
             ("1\n0\n", "unknown version \"1\""),
-            ("0\n", "no count of entries"),
+            ("0\n", "the entry count is missing"),
             ("0\n2\na 0 1\n", "2 entries expected, 1 found"),
             ("0\n1\na 0\n", "malformed line \"a 0\""),
             ("0\n1\na 0 -1\n", "malformed line \"a 0 -1\""),

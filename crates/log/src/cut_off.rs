@@ -32,7 +32,7 @@ impl<D: Disk> PartitionLog<D> {
             return Err(StorageError::invalid(
                 "set records aside in",
                 &self.dir,
-                "it is no partition's directory",
+                "it is not a partition directory",
             )
             .into());
         };

@@ -124,7 +124,7 @@ pub enum AppendError {
     #[error("batch spans more offsets than a segment can hold")]
     OffsetSpanTooLarge,
     /// Bytes that a leader sent are not whole batches.
-    #[error("not a whole record batch")]
+    #[error("not a complete record batch")]
     Corrupt(#[source] BatchError),
     /// An earlier failure left the log in a state that only opening it again can mend.
     #[error("log failed earlier and must be opened again")]

@@ -111,7 +111,7 @@ fn end_of<D: Disk>(disk: &D, dir: &Path, base_offset: Offset, size: u32) -> Opti
 
 fn set_aside<D: Disk>(disk: &D, segment: &Path) -> Result<(), StorageError> {
     let to = names::with_suffix(segment, FOREIGN);
-    tracing::error!(to = %to.display(), "a segment is not one that this replica wrote, so it is set aside");
+    tracing::error!(to = %to.display(), "a segment was not written by this replica, so it is set aside");
     disk.rename(segment, &to).doing("rename", segment)
 }
 

@@ -106,8 +106,9 @@ impl MetaProperties {
         if value("version")? != "1" {
             return Err(format!("unknown version {:?}", value("version")?));
         }
-        let node_id = value("node.id")?.parse().map_err(|_| "node.id is no number")?;
-        let directory_id = DirectoryId::parse(value("directory.id")?).ok_or("directory.id is no id")?;
+        let node_id = value("node.id")?.parse().map_err(|_| "node.id is not a number")?;
+        let directory_id =
+            DirectoryId::parse(value("directory.id")?).ok_or("directory.id is not a valid id")?;
         Ok(Self { cluster_id: value("cluster.id")?.to_owned(), node_id: BrokerId(node_id), directory_id })
     }
 }
@@ -153,7 +154,7 @@ pub enum LogDirError {
         expected: BrokerId,
     },
     /// `INCONSISTENT_TOPIC_ID`: a partition of another topic with this name is there.
-    #[error("partition {name} is there for topic id {found}, not {expected}")]
+    #[error("partition {name} exists with topic id {found}, not {expected}")]
     InconsistentTopicId {
         /// The partition.
         name: PartitionName,
@@ -414,7 +415,7 @@ impl<D: Disk> LogDir<D> {
                     is_new = true;
                     tracing::error!(
                         partition = %name, from = %path.display(), to = %to.display(),
-                        "partition metadata cannot be read, the log is set aside and a new one is made"
+                        "partition metadata cannot be read, the log is set aside and a new one is created"
                     );
                 }
                 // Its maker did not get further.

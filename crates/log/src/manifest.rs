@@ -84,7 +84,7 @@ impl Manifest {
                     }
                     tracing::warn!(
                         error = one_line(&error),
-                        "a copy of the checkpoint is unreadable, and is written again"
+                        "a copy of the checkpoint is unreadable, rewriting it"
                     );
                     continue;
                 }
@@ -96,7 +96,7 @@ impl Manifest {
                     return Err(StorageError::invalid("read", &path, why));
                 }
                 None => {
-                    tracing::warn!(path = %path.display(), "a copy of the checkpoint is damaged, and is written again")
+                    tracing::warn!(path = %path.display(), "a copy of the checkpoint is damaged, rewriting it")
                 }
             }
         }

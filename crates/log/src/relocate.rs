@@ -139,7 +139,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
             return Err(StorageError::invalid("move a log to", &path, "the name is too long"));
         }
         if self.has("")? {
-            return Err(StorageError::invalid("move a log to", &path, "another log is there"));
+            return Err(StorageError::invalid("move a log to", &path, "another log already exists there"));
         }
         Ok(())
     }
@@ -225,7 +225,7 @@ impl<'a, D: Disk> Relocation<'a, D> {
         };
         let (mut log, _) = PartitionLog::open(self.to.disk().clone(), path, old.config.clone(), known, now)?;
         if log.log_end_offset() != end {
-            return Err(StorageError::invalid("open", &log.dir, "the copy ends elsewhere").into());
+            return Err(StorageError::invalid("open", &log.dir, "the copy has a different end offset").into());
         }
         if let Some(keys) = old.keys() {
             keys.move_to(&log.dir)?;

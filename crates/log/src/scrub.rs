@@ -327,7 +327,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         let is_damaged = |at: &Offset| self.read_snapshot(*at).is_none();
         if self.snapshots.last().is_some_and(is_damaged) {
-            tracing::warn!(log = %self.dir.display(), "replacing a damaged snapshot of the producers' table");
+            tracing::warn!(log = %self.dir.display(), "replacing a damaged producer state snapshot");
             self.snapshot_producers(&producers())?;
         }
         self.repair_snapshot_copy();

@@ -58,7 +58,7 @@ impl Survey {
             StorageError::invalid(
                 "use",
                 path,
-                "it has no meta.properties, so it is no log directory; that of `semel dev` is DATA/log",
+                "it has no meta.properties, so it is not a log directory; `semel dev` keeps its logs in DATA/log",
             )
         })?;
         let has = |name: &str| entries.iter().any(|entry| entry.name == name);
@@ -187,7 +187,7 @@ impl Tail {
     /// that Kafka has not finished.
     pub fn of<D: Disk>(disk: &D, dir: &Path) -> Result<Self, StorageError> {
         if files(disk, dir)?.any(|name| name.ends_with(".swap")) {
-            let why = "Kafka ended in the middle of a compaction: start it, and stop it in order";
+            let why = "Kafka stopped in the middle of a compaction: start it, then shut it down cleanly";
             return Err(StorageError::invalid("use", dir, why));
         }
         let (epochs, names) =
@@ -228,7 +228,7 @@ impl Tail {
                 return Err(StorageError::invalid(
                     "use",
                     path,
-                    "its messages are of a format before Kafka 0.11",
+                    "its messages use a format older than Kafka 0.11",
                 ));
             }
 

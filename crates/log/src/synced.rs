@@ -146,7 +146,7 @@ impl<D: Disk> SyncedEnds<D> {
 
     fn warn(&self, table: &mut Table<D>, cause: &io::Error) {
         if !std::mem::replace(&mut table.has_warned, true) {
-            tracing::warn!(path = %self.path.display(), %cause, "cannot note what was synced; only checkpoints will show a loss after a crash");
+            tracing::warn!(path = %self.path.display(), %cause, "cannot record the synced offsets; after a crash, lost records can be detected only up to the last checkpoint");
         }
     }
 

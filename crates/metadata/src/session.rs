@@ -24,7 +24,7 @@ pub enum Message {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// The sender is a deposed or lagging controller.
-    #[error("controller epoch {received} is older than {applied}, which this node has obeyed")]
+    #[error("controller epoch {received} is older than {applied}, which this node has already applied")]
     StaleControllerEpoch {
         /// In the message.
         received: ControllerEpoch,

@@ -15,7 +15,7 @@ pub enum WaitError {
     #[error("the log directory failed before the append was acknowledged")]
     Storage,
     /// What was appended is in the leader's log, and too few others are in sync to make it safe.
-    #[error("the in-sync replicas became fewer than min.insync.replicas before the append was acknowledged")]
+    #[error("the ISR shrank below min.insync.replicas before the append was acknowledged")]
     TooFewInSync,
 }
 

@@ -47,13 +47,13 @@ impl Default for Config {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// No record would ever be kept by enough replicas, or by any.
-    #[error("min.insync.replicas is 0, it must be 1 at least")]
+    #[error("min.insync.replicas is 0, it must be at least 1")]
     MinInsyncReplicas,
     /// Producers would be forgotten at once.
-    #[error("producer.id.expiration.ms is {0}, it must be 1 at least")]
+    #[error("producer.id.expiration.ms is {0}, it must be at least 1")]
     ProducerIdExpiration(Millis),
     /// No producer could be remembered.
-    #[error("the number of remembered producers is 0, it must be 1 at least")]
+    #[error("the number of tracked producers is 0, it must be at least 1")]
     ProducersMax,
 }
 

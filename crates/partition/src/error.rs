@@ -70,7 +70,7 @@ pub enum Error {
         expected: Sequence,
     },
     /// A zombie's batch or marker.
-    #[error("epoch {given} of producer {producer_id} is older than or ended by {current}")]
+    #[error("epoch {given} of producer {producer_id} is older than or fenced by {current}")]
     InvalidProducerEpoch {
         /// Of the batch.
         producer_id: ProducerId,

@@ -210,14 +210,14 @@ fn reused(records: &[(i32, Option<Offset>)]) -> String {
         }
         None => "a record has a stored idempotency key".to_owned(),
     };
-    first + ", but another key or value"
+    first + ", but a different key or value"
 }
 
 fn expected(placement: Placement) -> String {
     match placement {
-        Placement::At(offset) => format!("the batch must land at offset {offset}"),
+        Placement::At(offset) => format!("the batch must be appended at offset {offset}"),
         Placement::Anywhere | Placement::Nowhere => {
-            "the records of the batch name offsets that do not follow from their places in it".to_owned()
+            "the expected offsets of the records do not match their positions in the batch".to_owned()
         }
     }
 }

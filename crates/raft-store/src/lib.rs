@@ -58,8 +58,9 @@ pub enum Error {
     },
     /// Bytes that had been synced are wrong or missing.
     #[error(
-        "{} is damaged at byte {position}; if a majority of the other controllers is intact, empty this one's data directory \
-         and start it again with --join: they refill it; otherwise keep this file, and go on from the best copy with --recover",
+        "{} is damaged at byte {position}; if a majority of the other controllers is intact, empty this controller's data \
+         directory and start it again with --join: the log is copied from them; otherwise keep this file, and continue from the \
+         best copy with --recover",
         path.display()
     )]
     Damaged {
@@ -137,7 +138,7 @@ impl<D: Disk> RaftStore<D> {
             return Err(Error::Damaged { path, position: end as u64 });
         }
         if end < bytes.len() {
-            tracing::info!(path = %path.display(), bytes = bytes.len() - end, "dropping a torn tail of the Raft log");
+            tracing::info!(path = %path.display(), bytes = bytes.len() - end, "truncating an incomplete write at the end of the Raft log");
         }
         // Written anew, not only synced: after a sync that failed, the page cache serves bytes that no later sync writes.
         Self::of_values(disk, dir, owned(values), number, mark)
@@ -176,7 +177,7 @@ impl<D: Disk> RaftStore<D> {
         if let Err(cause) = self.check_next_part() {
             tracing::error!(
                 path = %self.dir.join(FILE_NAME).display(), error = %cause,
-                "the Raft log is damaged on disk, and is written anew from memory"
+                "the Raft log is damaged on disk, rewriting it from memory"
             );
             self.has_failed = true;
             self.rewrite()?;
@@ -193,12 +194,12 @@ impl<D: Disk> RaftStore<D> {
         // By name: appends go on to a file that was deleted or replaced.
         let file = self.disk.open(&self.dir.join(FILE_NAME), Open::Read)?;
         if file.len()? != self.written.end {
-            return Err(io::Error::other("it has another length than was written"));
+            return Err(io::Error::other("its length differs from what was written"));
         }
         let length = (self.written.end - self.scrubbed.end).min(SCRUB_BYTES);
         self.scrubbed.extend(&file.read_vec_at(usize::try_from(length).unwrap_or(0), self.scrubbed.end)?);
         if self.scrubbed.end == self.written.end && self.scrubbed != self.written {
-            return Err(io::Error::other("it has other bytes than were written"));
+            return Err(io::Error::other("its contents differ from what was written"));
         }
         Ok(())
     }
@@ -269,7 +270,7 @@ impl<D: Disk> LogStore for RaftStore<D> {
             if self.rewrite().is_err() {
                 return Err(failed("append to", &path)(cause));
             }
-            tracing::error!(path = %path.display(), error = %cause, "cannot append to the Raft log: it was written anew");
+            tracing::error!(path = %path.display(), error = %cause, "cannot append to the Raft log, so it was rewritten");
         }
         self.has_failed = false;
         Ok(())

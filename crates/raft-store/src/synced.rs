@@ -61,7 +61,7 @@ impl<D: Disk> SyncedMark<D> {
         if let Err(error) = &written
             && !self.is_failing
         {
-            tracing::warn!(path = %self.dir.join(FILE_NAME).display(), %error, "cannot note how far the Raft log is synced");
+            tracing::warn!(path = %self.dir.join(FILE_NAME).display(), %error, "cannot record how far the Raft log is synced");
         }
         self.is_failing = written.is_err();
     }

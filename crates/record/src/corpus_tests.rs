@@ -132,10 +132,10 @@ fn null_and_empty_and_repeated_headers_are_kept_apart() {
 #[test]
 fn headers_that_a_producer_may_not_write_are_refused() {
     check(golden(), expect!["1 records, max timestamp 1000"]);
-    check(Bytes::new(), expect!["INVALID_RECORD: expected exactly one batch, found 0 bytes beside it"]);
+    check(Bytes::new(), expect!["INVALID_RECORD: expected exactly one batch, found 0 extra bytes"]);
     check(
         [golden(), golden()].concat().into(),
-        expect!["INVALID_RECORD: expected exactly one batch, found 70 bytes beside it"],
+        expect!["INVALID_RECORD: expected exactly one batch, found 70 extra bytes"],
     );
     check(patched(16, &[1]), expect!["INVALID_RECORD: record batch magic 1 is not supported, only 2 is"]);
     check(patched(16, &[0xff]), expect!["INVALID_RECORD: record batch magic -1 is not supported, only 2 is"]);
@@ -180,11 +180,11 @@ fn headers_that_a_producer_may_not_write_are_refused() {
     );
     check(
         patched(43, &5_i64.to_be_bytes()),
-        expect!["INVALID_RECORD: producer id 5, epoch -1 and sequence -1 do not belong together"],
+        expect!["INVALID_RECORD: producer id 5, epoch -1 and sequence -1 are not a valid combination"],
     );
     check(
         patched(43, &(-2_i64).to_be_bytes()),
-        expect!["INVALID_RECORD: producer id -2, epoch -1 and sequence -1 do not belong together"],
+        expect!["INVALID_RECORD: producer id -2, epoch -1 and sequence -1 are not a valid combination"],
     );
     check(
         patched(35, &999_i64.to_be_bytes()),
@@ -216,7 +216,7 @@ fn lengths_and_sums_that_do_not_fit_are_refused() {
     check(raw(8, &59_i32.to_be_bytes()), expect!["CORRUPT_MESSAGE: batch needs 71 bytes, only 70 are there"]);
     check(
         raw(8, &57_i32.to_be_bytes()),
-        expect!["INVALID_RECORD: expected exactly one batch, found 1 bytes beside it"],
+        expect!["INVALID_RECORD: expected exactly one batch, found 1 extra bytes"],
     );
     check(raw(69, &[1]), expect!["CORRUPT_MESSAGE: batch CRC is 0x716a6189 but its bytes give 0x8301e28a"]);
     // Base offset and leader epoch may be anything, for the leader stamps its own.
@@ -255,22 +255,22 @@ fn records_that_break_the_format_are_refused() {
     check(
         1,
         "00 00 00 00 00 00 00",
-        expect!["INVALID_RECORD: record 0 is malformed: its attributes are cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: its attributes are truncated"],
     );
     check(
         1,
         "02 00 00 00 00 00 00",
-        expect!["INVALID_RECORD: record 0 is malformed: its timestamp delta is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: its timestamp delta is truncated"],
     );
     check(
         1,
         "04 00 80 00 00 00 00",
-        expect!["INVALID_RECORD: record 0 is malformed: its timestamp delta is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: its timestamp delta is truncated"],
     );
     check(
         1,
         "04 00 00 00 00 00 00",
-        expect!["INVALID_RECORD: record 0 is malformed: its offset delta is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: its offset delta is truncated"],
     );
     // Negative and endless numbers.
     check(
@@ -278,9 +278,17 @@ fn records_that_break_the_format_are_refused() {
         "01 00 00 00 00 00 00",
         expect!["INVALID_RECORD: record 0 is malformed: its length is negative"],
     );
-    check(1, "80 80 80 80 80 80 80", expect!["INVALID_RECORD: record 0 is malformed: its length is cut off"]);
-    check(1, "0c 00 00 00 03 00 00", expect!["INVALID_RECORD: record 0 is malformed: its key is cut off"]);
-    check(1, "0c 00 00 00 01 03 00", expect!["INVALID_RECORD: record 0 is malformed: its value is cut off"]);
+    check(
+        1,
+        "80 80 80 80 80 80 80",
+        expect!["INVALID_RECORD: record 0 is malformed: its length is truncated"],
+    );
+    check(1, "0c 00 00 00 03 00 00", expect!["INVALID_RECORD: record 0 is malformed: its key is truncated"]);
+    check(
+        1,
+        "0c 00 00 00 01 03 00",
+        expect!["INVALID_RECORD: record 0 is malformed: its value is truncated"],
+    );
     check(
         1,
         "0c 00 00 00 01 01 01",
@@ -291,12 +299,12 @@ fn records_that_break_the_format_are_refused() {
     check(
         1,
         "14 00 00 00 fe ff ff ff 0f 01 00",
-        expect!["INVALID_RECORD: record 0 is malformed: its key is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: its key is truncated"],
     );
     check(
         1,
         "14 00 00 00 01 01 fe ff ff ff 0f",
-        expect!["INVALID_RECORD: record 0 is malformed: a header's key is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: a header's key is truncated"],
     );
     check(
         1,
@@ -306,7 +314,7 @@ fn records_that_break_the_format_are_refused() {
     check(
         1,
         "0e 00 00 00 01 01 02 00",
-        expect!["INVALID_RECORD: record 0 is malformed: a header's value is cut off"],
+        expect!["INVALID_RECORD: record 0 is malformed: a header's value is truncated"],
     );
     // Offset deltas other than 0, 1, 2.
     check(

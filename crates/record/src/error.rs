@@ -10,7 +10,7 @@ use crate::Codec;
 #[derive(Debug, thiserror::Error)]
 pub enum BatchError {
     /// The bytes end before the batch does.
-    #[error("batch needs {needed} bytes, only {available} are there")]
+    #[error("batch needs {needed} bytes, only {available} are available")]
     Truncated {
         /// From the batch's first byte.
         needed: usize,
@@ -76,7 +76,7 @@ pub enum BatchError {
         cause: io::Error,
     },
     /// A produce request carries exactly one batch per partition.
-    #[error("expected exactly one batch, found {extra_bytes} bytes beside it")]
+    #[error("expected exactly one batch, found {extra_bytes} extra bytes")]
     NotOneBatch {
         /// Bytes after the first batch; 0 if there was no batch at all.
         extra_bytes: usize,
@@ -124,7 +124,7 @@ pub enum BatchError {
     },
     /// The producer's fields contradict each other.
     #[error(
-        "producer id {producer_id}, epoch {producer_epoch} and sequence {base_sequence} do not belong together"
+        "producer id {producer_id}, epoch {producer_epoch} and sequence {base_sequence} are not a valid combination"
     )]
     BadProducer {
         /// As it stands in the header.

@@ -64,7 +64,7 @@ pub enum HeaderError {
     #[error("the header {IDEMPOTENCY_KEY} has no value")]
     EmptyKey,
     /// The idempotency key has so many bytes.
-    #[error("the header {IDEMPOTENCY_KEY} has {0} bytes, and may have {KEY_BYTES_MAX}")]
+    #[error("the header {IDEMPOTENCY_KEY} has {0} bytes, but the limit is {KEY_BYTES_MAX}")]
     KeyTooLong(usize),
     /// The record has two idempotency keys.
     #[error("the header {IDEMPOTENCY_KEY} is given twice")]

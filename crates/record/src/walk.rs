@@ -159,20 +159,20 @@ impl Cursor {
     #[inline(always)]
     fn take<'a>(&self, rest: &'a [u8]) -> Result<RecordView<'a>, &'static str> {
         let mut behind = rest;
-        let length = varint::take_i32(&mut behind).ok_or("its length is cut off")?;
+        let length = varint::take_i32(&mut behind).ok_or("its length is truncated")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
         let (mut body, behind) = behind.split_at_checked(length).ok_or("it is longer than its batch")?;
         let raw = &rest[..rest.len() - behind.len()];
         // Record attributes have no meaning yet, and a reader has to pass over those of the future.
-        body = body.get(1..).ok_or("its attributes are cut off")?;
-        let timestamp_delta = varint::take_i64(&mut body).ok_or("its timestamp delta is cut off")?;
-        let offset_delta = varint::take_i32(&mut body).ok_or("its offset delta is cut off")?;
+        body = body.get(1..).ok_or("its attributes are truncated")?;
+        let timestamp_delta = varint::take_i64(&mut body).ok_or("its timestamp delta is truncated")?;
+        let offset_delta = varint::take_i32(&mut body).ok_or("its offset delta is truncated")?;
         if offset_delta < self.offset_delta_min || offset_delta > self.last_offset_delta {
             return Err("its offset delta is out of order");
         }
         let tail = body;
-        let key = take_nullable(&mut body).ok_or("its key is cut off")?;
-        let value = take_nullable(&mut body).ok_or("its value is cut off")?;
+        let key = take_nullable(&mut body).ok_or("its key is truncated")?;
+        let value = take_nullable(&mut body).ok_or("its value is truncated")?;
         let headers = take_headers(body)?;
         let timestamp = match self.append_time {
             Some(append_time) => append_time,
@@ -184,7 +184,7 @@ impl Cursor {
 
 #[inline(always)]
 fn take_headers(mut body: &[u8]) -> Result<HeaderViews<'_>, &'static str> {
-    let count = varint::take_i32(&mut body).ok_or("its header count is cut off")?;
+    let count = varint::take_i32(&mut body).ok_or("its header count is truncated")?;
     let count = usize::try_from(count).map_err(|_| "its header count is negative")?;
     let rest = body;
     // Each takes two bytes at least, so a huge count ends soon, at the end of the bytes.
@@ -199,8 +199,8 @@ fn take_headers(mut body: &[u8]) -> Result<HeaderViews<'_>, &'static str> {
 
 #[inline(always)]
 fn take_header<'a>(body: &mut &'a [u8]) -> Result<(&'a [u8], Option<&'a [u8]>), &'static str> {
-    let key = take_nullable(body).ok_or("a header's key is cut off")?.ok_or("a header's key is null")?;
-    let value = take_nullable(body).ok_or("a header's value is cut off")?;
+    let key = take_nullable(body).ok_or("a header's key is truncated")?.ok_or("a header's key is null")?;
+    let value = take_nullable(body).ok_or("a header's value is truncated")?;
     Ok((key, value))
 }
 

@@ -38,7 +38,8 @@ pub fn until<F: Future>(
     work: F,
 ) -> impl Future<Output = F::Output> + use<F> {
     let stop = stop.clone();
-    task(name, work).map(move |output| if stop.is_cancelled() { output } else { exit(name, "it has ended") })
+    task(name, work)
+        .map(move |output| if stop.is_cancelled() { output } else { exit(name, "it stopped unexpectedly") })
 }
 
 /// As [`until`], for a server, whose error is logged as the cause.

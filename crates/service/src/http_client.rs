@@ -40,10 +40,10 @@ pub enum InvalidUrl {
     #[error("expected https://HOST/PATH or http://HOST/PATH")]
     Form,
     /// It has `USER@`.
-    #[error("it must hold no user name or password")]
+    #[error("it must not contain a user name or password")]
     Credentials,
     /// Something else follows the host.
-    #[error("its port is no number")]
+    #[error("its port is not a number")]
     Port,
 }
 

@@ -59,7 +59,7 @@ impl LogLimit {
             tracing::warn!(
                 lines,
                 source = source.trim_start_matches("event "),
-                "repeated log lines were left out"
+                "repeated log lines were suppressed"
             );
         };
         if std::thread::Builder::new().name("log-limit".to_owned()).spawn(report).is_err() {

@@ -27,7 +27,7 @@ pub(crate) enum Written {
 
 /// The role broke the contract of [`Stored`]: its decision can't be one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the records of one decision do not fit one batch")]
+#[error("the records of one change do not fit in one batch")]
 pub(crate) struct NotAlike;
 
 /// What the log has that can't be read.

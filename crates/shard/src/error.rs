@@ -20,7 +20,7 @@ pub enum CallError<E> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
     /// This coordinator does not hold the shard, or is handing it over: nothing happened. NOT_COORDINATOR.
-    #[error("this coordinator does not hold the shard")]
+    #[error("this coordinator does not own the shard")]
     NotCoordinator,
     /// It reads the shard's log: nothing happened. COORDINATOR_LOAD_IN_PROGRESS.
     #[error("the shard is being loaded")]
@@ -90,7 +90,7 @@ impl AppendError {
     /// No answer came within [`TIMEOUT`](Self::TIMEOUT).
     #[must_use]
     pub fn timed_out(leader: BrokerId) -> Self {
-        Self::new(ErrorCode::RequestTimedOut, format!("broker {leader} does not answer"))
+        Self::new(ErrorCode::RequestTimedOut, format!("broker {leader} does not respond"))
     }
 
     /// With a text for people.

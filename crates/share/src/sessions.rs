@@ -25,7 +25,7 @@ pub struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// The member is to open one.
-    #[error("the member has no share session here")]
+    #[error("the member has no share session on this broker")]
     ShareSessionNotFound,
     /// Likewise.
     #[error("the share session's epoch is not the next one")]

@@ -19,7 +19,7 @@ use sqlx::{error::DatabaseError, sqlite::SqliteError};
 #[non_exhaustive]
 pub enum Error {
     /// A sink's handler failed, and there are no dead letters.
-    #[error("the records of {partition} from offset {offset} on could not be handled")]
+    #[error("the records of {partition} from offset {offset} onwards could not be handled")]
     Handler {
         /// Where they lie.
         partition: TopicPartition,
@@ -30,9 +30,7 @@ pub enum Error {
         cause: Box<dyn StdError + Send + Sync>,
     },
     /// The database or the cluster was away for longer than `task_timeout`.
-    #[error(
-        "nothing went through in {waited:?}: see whether the database and the cluster are well, then run this again"
-    )]
+    #[error("no progress for {waited:?}: check the health of the database and the cluster, then try again")]
     Stalled {
         /// Since the first failure.
         waited: Duration,
@@ -42,8 +40,8 @@ pub enum Error {
     },
     /// Records were deleted before the sink had them, or the log is shorter than the database remembers.
     #[error(
-        "the database stands at offset {offset} of {partition}, and the log has {start} to {end}: to do without what is gone, \
-         set next_offset in semel_sink_positions"
+        "the database is at offset {offset} of {partition}, but the log has offsets {start} to {end}: to skip the missing \
+         records, set next_offset in semel_sink_positions"
     )]
     OutOfRange {
         /// Which.
@@ -71,14 +69,15 @@ pub enum Error {
         sink: String,
     },
     /// Relays of two names would not fence each other.
-    #[error("this database's outbox is relayed under the name {name}: use that one")]
+    #[error("this database's outbox is relayed under the name {name}: use that name")]
     OutboxNamedOtherwise {
         /// Which it has.
         name: String,
     },
     /// Two outboxes of one name would take each other's receipts for their own.
     #[error(
-        "{receipts} has the receipts of another database: choose another name, or delete that topic if the other is gone"
+        "{receipts} has the receipts of another database: choose another name, or delete that topic if the other database no \
+         longer exists"
     )]
     OutboxNameTaken {
         /// The topic.

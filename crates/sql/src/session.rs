@@ -107,7 +107,7 @@ impl<DB: Database> TimedPool<DB> {
         loop {
             match self.query(sql, values).await {
                 Err(error) if is_passing(&error) && began.elapsed() < limit => {
-                    tracing::info!(error = &error as &dyn std::error::Error, "a query is tried again");
+                    tracing::info!(error = &error as &dyn std::error::Error, "query failed, retrying");
                 }
                 result => return result,
             }
@@ -251,7 +251,7 @@ pub(crate) fn check_timeout(timeout: Duration) -> Result<(), Error> {
 }
 
 pub(crate) fn no_answer(waited: Duration) -> sqlx::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {waited:?}")).into()
+    io::Error::new(io::ErrorKind::TimedOut, format!("no response within {waited:?}")).into()
 }
 
 /// As PostgreSQL takes it, to which 0 is no limit.
@@ -286,7 +286,7 @@ pub(crate) mod tests {
         let _only = pool.acquire().await.unwrap();
         let hasty = TimedPool::new(pool.pool.clone(), Duration::from_millis(10)).unwrap();
         let error = hasty.acquire().await.err().unwrap();
-        assert!(is_passing(&error) && error.to_string().ends_with("no answer within 10ms"), "{error}");
+        assert!(is_passing(&error) && error.to_string().ends_with("no response within 10ms"), "{error}");
         assert!(matches!(TimedPool::new(pool.pool.clone(), Duration::ZERO), Err(Error::Config(_))));
     }
 }

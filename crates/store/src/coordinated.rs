@@ -62,10 +62,10 @@ pub enum Refusal {
     #[error("only the marker that begins a lease has no expected offset")]
     NotABeginning,
     /// The owner is wrong about the log's end. OFFSET_OUT_OF_RANGE.
-    #[error("another batch stands at offset {0}")]
+    #[error("another batch is already stored at offset {0}")]
     PlaceTaken(Offset),
     /// Too many batches of a producer wait for its transaction's coordinator. NOT_ENOUGH_REPLICAS, which clients repeat.
-    #[error("too many batches of this producer wait for its transaction's coordinator")]
+    #[error("too many batches of this producer are waiting for its transaction coordinator")]
     TooManyWait,
 }
 

@@ -43,7 +43,7 @@ pub enum FollowError {
     #[error("cannot truncate the log fully")]
     StartOver(#[source] StorageError),
     /// What the leader has deleted could not be deleted here.
-    #[error("cannot delete what the leader has deleted")]
+    #[error("cannot delete the records that the leader has deleted")]
     Delete(#[from] RetentionError),
     /// A snapshot of idempotency keys could not be written.
     #[error("cannot store the leader's idempotency keys")]

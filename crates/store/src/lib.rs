@@ -105,7 +105,7 @@ pub enum WriteError {
     Append(#[from] AppendError),
     /// An abort marker is in the log, but readers would take its transaction for a committed one: the replica is offline
     /// until the log is opened again, which builds the index from the marker.
-    #[error("cannot note an aborted transaction")]
+    #[error("cannot record an aborted transaction")]
     Aborted(#[source] StorageError),
 }
 

@@ -51,7 +51,7 @@ pub enum FetchError {
     Refused(#[from] Error),
     /// OFFSET_OUT_OF_RANGE would make the reader give up its position, and a deposed leader must not say that. The shell waits for
     /// a read index, at most [`READ_INDEX_TIMEOUT`](semel_metadata::read_index::READ_INDEX_TIMEOUT), and reads once more.
-    #[error("offset {0} is beyond this log, and another broker may lead by now")]
+    #[error("offset {0} is beyond this log, and another broker may be the leader by now")]
     NeedsReadIndex(Offset),
     /// The log can't be read there.
     #[error(transparent)]

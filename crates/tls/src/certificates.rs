@@ -224,7 +224,7 @@ impl Material {
             for authority in files::certificates(dir, authorities)? {
                 material.roots.add(authority).map_err(|_| Error::Unusable {
                     dir: dir.to_owned(),
-                    cause: "ca.crt is damaged: one of its sections is no X.509 certificate".into(),
+                    cause: "ca.crt is damaged: one of its sections is not an X.509 certificate".into(),
                 })?;
             }
         }

@@ -12,7 +12,7 @@ use rustls::{
 use crate::certificates::{Error, Material, Purpose, Settings, Tls, provider};
 
 const BOTH_USAGES: &str =
-    "a node is server and client, so issue it with extendedKeyUsage=serverAuth,clientAuth";
+    "a node is both a server and a client, so issue it with extendedKeyUsage=serverAuth,clientAuth";
 
 /// A reason for which peers will refuse a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ fn flaws(dir: &Path, purpose: Purpose, name: Option<&str>) -> Result<Vec<Flaw>, 
         let remedy = if purpose == Purpose::Listener {
             "add it as a subjectAltName"
         } else {
-            "add it as a subjectAltName, or set tls.server-name to a name that is one"
+            "add it as a subjectAltName, or set tls.server-name to one of the certificate's subjectAltNames"
         };
         add(format!("tls.crt is not valid for {name}: {remedy}"), false);
     }
@@ -96,7 +96,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
     let is = |name: &str| format!("{error:?}").contains(name);
     match error {
         rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
-            "tls.key is not the key of the first certificate in tls.crt: the own certificate comes first, then its issuers"
+            "tls.key is not the key of the first certificate in tls.crt: the key's certificate must come first, then its issuers"
         }
         rustls::Error::General(_) if is("private key") => {
             "tls.key is of a kind that is not supported: use RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519"
@@ -116,7 +116,7 @@ pub(crate) fn explain(error: &rustls::Error) -> String {
         rustls::Error::InvalidCertificate(Is::UnknownIssuer | Is::BadSignature) => {
             "tls.crt is not signed by a CA in ca.crt: add the root to ca.crt, and intermediate CAs to tls.crt"
         }
-        rustls::Error::InvalidCertificate(Is::BadEncoding) => "tls.crt is damaged: it is no X.509 certificate",
+        rustls::Error::InvalidCertificate(Is::BadEncoding) => "tls.crt is damaged: it is not an X.509 certificate",
         other => return format!("tls.crt is refused: {other}"),
     }
     .to_owned()

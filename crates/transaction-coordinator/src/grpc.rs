@@ -82,7 +82,8 @@ fn invalid(why: impl Into<String>) -> Status {
 
 fn unexpected(reply: &Reply) -> Status {
     tracing::error!(?reply, "internal error: the response does not match the request");
-    v1::Error::new(ErrorCode::UnknownServerError, "the coordinator answered another question").into_status()
+    v1::Error::new(ErrorCode::UnknownServerError, "the coordinator's response does not match the request")
+        .into_status()
 }
 
 fn producer_of(producer: Option<v1::Producer>) -> Result<Producer, Status> {
@@ -172,7 +173,7 @@ impl<S: Shards> TransactionService for Transactions<S> {
             if rights.is_limited() && CoordinatorKind::of_topic(&topic.name).is_some() {
                 return Err(v1::Error::new(
                     ErrorCode::TopicAuthorizationFailed,
-                    "no client writes to an internal topic",
+                    "clients cannot write to an internal topic",
                 )
                 .into_status());
             }

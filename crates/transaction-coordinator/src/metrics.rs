@@ -24,17 +24,21 @@ pub(crate) struct Metrics {
 impl Metrics {
     pub(crate) fn new(registry: &Registry) -> Self {
         Self {
-            ids: registry.gauge("transactional_ids", "Transactional ids of the shards held here"),
-            open: registry.gauge("transactions_open", "Transactions that are open or still owe markers"),
+            ids: registry
+                .gauge("transactional_ids", "Transactional ids in the shards that this coordinator owns"),
+            open: registry.gauge(
+                "transactions_open",
+                "Transactions that are open or whose markers have not all been written",
+            ),
             committed: registry.counter("transactions_committed_total", "Transactions committed"),
-            aborted: registry.counter("transactions_aborted_total", "Transactions aborted, by whomever"),
+            aborted: registry.counter("transactions_aborted_total", "Transactions aborted for any reason"),
             timed_out: registry.counter(
                 "transactions_timed_out_total",
                 "Transactions aborted because they were open for too long",
             ),
             marker_seconds: registry.histogram(
                 "transaction_marker_seconds",
-                "One request for markers to one node, until they are replicated",
+                "Time from sending transaction markers to a node until they are replicated",
                 LATENCY_BUCKETS,
             ),
             seen: Arc::default(),

@@ -57,7 +57,7 @@ fn ids_of(block: &AllocateProducerIdsResponse) -> Result<Range<i64>, Error> {
     match first.checked_add(i64::from(count)) {
         Some(end) if first >= 0 && count > 0 => Ok(first..end),
         _ => {
-            let text = format!("a block of {count} producer ids from {first} on makes no sense");
+            let text = format!("invalid block of {count} producer ids starting at {first}");
             Err(Error::new(ErrorCode::UnknownServerError, text))
         }
     }

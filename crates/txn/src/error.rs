@@ -38,7 +38,7 @@ pub enum Error {
         current: Producer,
     },
     /// The last transaction's markers are being written: ask again shortly.
-    #[error("the last transaction of '{0}' is still being ended")]
+    #[error("the last transaction of '{0}' is still completing")]
     ConcurrentTransactions(TransactionalId),
     /// There is no transaction to be ended this way.
     #[error("'{transactional_id}' has no transaction to {}: it is in {state}", if *.commit { "commit" } else { "abort" })]
@@ -57,7 +57,7 @@ pub enum Error {
     #[error("transaction.two.phase.commit.enable is off: '{0}' may not take part in a two-phase commit")]
     TwoPhaseCommitDisabled(TransactionalId),
     /// Not served: UNSUPPORTED_VERSION.
-    #[error("a prepared transaction can't be kept over InitProducerId")]
+    #[error("a prepared transaction can't be kept across InitProducerId")]
     KeepPreparedUnsupported,
     /// The request needs a new producer id and brought none: bring one. Never leaves the coordinator.
     #[error("a new producer id is needed")]

@@ -55,7 +55,7 @@ fn semel_says_why_it_refuses_a_level_and_changes_none() -> Result<()> {
     for (resource, change, code, why) in [
         (LOGGERS, (SET, "kafka.request.logger", "DEBUG"), E::InvalidConfig, "such as semel_kafka_gateway"),
         (LOGGERS, (SET, "root", "LOUD"), E::InvalidConfig, "use FATAL, ERROR"),
-        (LOGGERS, (SET, "semel::audit", "FATAL"), E::InvalidConfig, "at the start only"),
+        (LOGGERS, (SET, "semel::audit", "FATAL"), E::InvalidConfig, "only at startup"),
         (LOGGERS, (DELETE, "root", ""), E::InvalidRequest, "cannot be removed"),
         (LOGGERS, (APPEND, "root", "INFO"), E::InvalidRequest, "no list"),
         (LOGGERS, (SET, GATEWAY, "WARN"), E::InvalidRequest, "twice"),

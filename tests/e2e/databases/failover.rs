@@ -128,7 +128,7 @@ fn long_postgresql_that_never_answers_ends_each_command() -> Result<()> {
     proxy.silence_at(&["FROM semel_sink_positions"], Lost::Request, mute.local_addr()?.port());
     let began = clock::now();
     for command in [&VERIFY[..], &RELAY] {
-        stage.refuses(command, "no answer within 1s")?;
+        stage.refuses(command, "no response within 1s")?;
     }
     ensure!(began.elapsed() < 20 * TIMEOUT);
     Ok(())

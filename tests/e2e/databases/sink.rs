@@ -104,7 +104,7 @@ fn nothing_is_passed_over(stage: &mut Stage) -> Result<()> {
     drop(sink);
     stage.write([8])?;
     stage.runtime.block_on(stage.client.delete_records("in", PartitionIndex(0), None))?;
-    ends_with(stage.worker("sink")?, "of in-0, and the log has")?;
+    ends_with(stage.worker("sink")?, "of in-0, but the log has")?;
     stage.runtime.block_on(stage.client.admin().delete_topic("in"))?;
     stage.semel(&["topic", "create", "in", "--partitions", "2"])?.ok()?;
     ends_with(stage.worker("sink")?, "another topic named in")?;

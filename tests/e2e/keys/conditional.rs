@@ -25,7 +25,7 @@ fn semel_stores_a_batch_where_it_says_or_tells_the_end() -> Result<()> {
         assert_eq!(kafka.send("=3@2")?, REFUSED);
         assert_eq!(
             kafka.message,
-            "UNEXPECTED_OFFSET: the batch must land at offset 2, and the log ends at 3"
+            "UNEXPECTED_OFFSET: the batch must be appended at offset 2, and the log ends at 3"
         );
         assert_eq!(kafka.send("=4@3 =5@3")?, REFUSED);
         assert_eq!(grpc.send_at(3, "=4@4")?, "FailedPrecondition UNEXPECTED_OFFSET end 3");

@@ -57,7 +57,7 @@ impl Jwks {
     /// Begins to fetch, and does not wait for it: a broker starts though its issuer is down.
     pub(crate) fn start(listener: &str, source: Source, refresh: Duration, metrics: Metrics) -> Self {
         if source.is_exposed() {
-            tracing::warn!(listener, url = %source, "the issuer's keys are fetched without TLS: whoever can change them on the way can log in as anybody");
+            tracing::warn!(listener, url = %source, "the issuer's keys are fetched without TLS: an attacker who can modify them in transit can log in as any user");
         }
         let ((sender, fetched), wanted) = (watch::channel(Fetched::default()), Arc::new(Notify::new()));
         let listener = listener.to_owned();
@@ -95,7 +95,7 @@ impl Metrics {
             ),
             keys: registry.gauge_vec(
                 "oauthbearer_jwks_keys",
-                "Keys by which tokens are verified, by listener; at 0 nobody can log in by OAUTHBEARER.",
+                "Keys available to verify tokens, by listener; at 0 every OAUTHBEARER login fails.",
                 &["listener"],
             ),
         }

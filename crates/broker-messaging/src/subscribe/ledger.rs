@@ -65,10 +65,10 @@ pub(super) struct Change {
 pub(super) enum AckError {
     #[error("an acknowledgement needs a position")]
     Empty,
-    #[error("position {0} of the acknowledgement is no record that this stream has delivered")]
+    #[error("position {0} of the acknowledgement is not a record that this stream has delivered")]
     NotDelivered(usize),
     #[error(
-        "position {0} of the acknowledgement was acknowledged before, so its outputs cannot count with it"
+        "position {0} of the acknowledgement was already acknowledged, so its outputs cannot be committed with it"
     )]
     Repeated(usize),
 }

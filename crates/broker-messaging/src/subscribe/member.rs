@@ -119,9 +119,10 @@ impl Member {
                     self.subscription.read_metadata(of.topic, &committed.metadata, &call.node.image());
                     Ok(Some(Offset(committed.offset)))
                 }
-                None => {
-                    Err(Error::new(ErrorCode::UnknownServerError, "the coordinator left a partition out"))
-                }
+                None => Err(Error::new(
+                    ErrorCode::UnknownServerError,
+                    "a partition is missing from the coordinator's response",
+                )),
             }
         };
         retry(Instant::now() + TRANSACTION_TIMEOUT + REQUEST_TIMEOUT, attempt).await
@@ -144,7 +145,7 @@ impl Member {
         }
         // Arriving between this transaction's offsets and its marker, it would win over them. It cannot once the member has left.
         if self.has_stray_commit.load(Ordering::Relaxed) {
-            let why = "an earlier commit of this stream may still be on its way";
+            let why = "an earlier commit of this stream may still be in flight";
             return Err(Error::new(ErrorCode::StaleMemberEpoch, why));
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;

@@ -198,7 +198,7 @@ impl Reader {
             let attempt = || member.call.at_leader(self.partition, fetch);
             match retry(Instant::now() + 2 * REQUEST_TIMEOUT, attempt).await {
                 Err(error) if is_transient(&error) => {
-                    tracing::info!(%error, topic = request.topic, request.partition, "a subscription waits");
+                    tracing::info!(%error, topic = request.topic, request.partition, "a subscription is waiting");
                 }
                 result => return result,
             }
@@ -266,7 +266,10 @@ impl Reader {
             match response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop() {
                 Some(v1::list_offsets_response::Answer { error: Some(error), .. }) => Err(error),
                 Some(found) => Ok(Offset(found.offset)),
-                None => Err(Error::new(ErrorCode::UnknownServerError, "the leader left a partition out")),
+                None => Err(Error::new(
+                    ErrorCode::UnknownServerError,
+                    "a partition is missing from the leader's response",
+                )),
             }
         };
         retry(Instant::now() + REQUEST_TIMEOUT, || call.at_leader(self.partition, list)).await

@@ -49,7 +49,7 @@ impl Subscription {
         let start = match Start::try_from(request.start) {
             Ok(Start::Unspecified | Start::Earliest) => Position::Earliest,
             Ok(Start::Latest) => Position::Latest,
-            Err(_) => return Err(invalid(format!("there is no start {}", request.start))),
+            Err(_) => return Err(invalid(format!("unknown start position {}", request.start))),
         };
         let max_in_flight = bounded("max_in_flight", request.max_in_flight, IN_FLIGHT, &IN_FLIGHT_RANGE)?;
         let ack_timeout =

@@ -115,7 +115,7 @@ impl Partition {
             self.metrics.unverified_bytes.of(principal.clone()).try_acquire(bytes).ok_or_else(|| {
                 Failure::new(
                     ErrorCode::NotEnoughReplicas,
-                    "too many batches of this user wait for their transactions' coordinators",
+                    "too many batches of this user are waiting for a transaction coordinator",
                 )
             })?;
         // A slice would keep its whole request in memory.

@@ -122,7 +122,10 @@ impl From<Refusal> for NotAppended {
 /// The end of [`Append::Waiting`].
 pub async fn appended(outcome: oneshot::Receiver<Result<Appended, Failure>>) -> Result<Appended, Failure> {
     outcome.await.unwrap_or_else(|_| {
-        Err(Failure::new(ErrorCode::NotLeaderOrFollower, "the partition left this broker before the append"))
+        Err(Failure::new(
+            ErrorCode::NotLeaderOrFollower,
+            "the partition was removed from this broker before the append",
+        ))
     })
 }
 
@@ -153,8 +156,12 @@ impl Drop for Asked {
         if self.answered {
             return;
         }
-        let gone =
-            || Failure::new(ErrorCode::NotEnoughReplicas, "the transaction's coordinator was not asked");
+        let gone = || {
+            Failure::new(
+                ErrorCode::NotEnoughReplicas,
+                "the transaction was not verified with its coordinator",
+            )
+        };
         let mut next = self.partition.settle(self, Err(gone()));
         while let Some(asked) = next {
             next = asked.answer(Err(gone()));
@@ -224,7 +231,7 @@ impl Partition {
                 || refused.was_early(principal, producer_id);
             if may_lack_batches && verifications.may_have_overtaken(&batch.header) {
                 let why = format!(
-                    "producer {producer_id} is new here: it must send its first unacknowledged batch again"
+                    "producer {producer_id} is unknown to this partition: it must send its first unacknowledged batch again"
                 );
                 return Err(Failure::new(ErrorCode::NotEnoughReplicas, why));
             }
@@ -345,7 +352,8 @@ impl Partition {
         } else if failure.code == ErrorCode::OutOfOrderSequenceNumber
             && state.disk_refused_at.is_some_and(|at| now < at + IN_FLIGHT)
         {
-            failure = Failure::new(ErrorCode::KafkaStorageError, "the disk has refused an earlier batch");
+            failure =
+                Failure::new(ErrorCode::KafkaStorageError, "an earlier batch could not be written to disk");
         }
         if let Some(error) = unread {
             self.read_failed(&error);

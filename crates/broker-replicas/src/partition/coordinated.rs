@@ -125,7 +125,8 @@ impl Partition {
             if to.marker != Some(&ending.marker) {
                 tracing::error!(
                     partition = self.name(), producer_id = %ending.producer_id, offset = %to.base_offset,
-                    "a commit is written as an abort: the open transaction is an earlier one that has lost its marker"
+                    "writing an abort marker instead of a commit marker: the open transaction is an earlier transaction whose \
+                     marker was lost"
                 );
             }
             Ok(())

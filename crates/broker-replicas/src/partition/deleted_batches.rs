@@ -24,7 +24,10 @@ impl Partition {
         now: Timestamp,
     ) -> Result<bool, Failure> {
         let rows = decode_snapshot(rows).map_err(|error| {
-            Failure::new(ErrorCode::CorruptMessage, format!("the leader's producers cannot be read: {error}"))
+            Failure::new(
+                ErrorCode::CorruptMessage,
+                format!("the leader's producer state cannot be read: {error}"),
+            )
         })?;
         let mut state = self.lock();
         self.check_follows(&state.store.replica, leader_epoch)?;

@@ -68,7 +68,7 @@ impl MovedKeys {
         }
         let why = || {
             format!(
-                "{IDEMPOTENCY_KEY_MOVED}: partitions were added, and the key belongs to another; send the record again"
+                "{IDEMPOTENCY_KEY_MOVED}: partitions were added, and the key belongs to another partition; send the record again"
             )
         };
         let among = hashed_among(&to.batch.header).unwrap_or(0);

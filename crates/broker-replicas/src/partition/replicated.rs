@@ -291,7 +291,8 @@ impl Partition {
         self.change_log(leader_epoch, |store| store.copy_again(now))?;
         tracing::warn!(
             partition = self.name(),
-            "the metadata was restored and the leader has compacted what this replica lacks, so its log is set aside and copied again"
+            "the metadata was restored and the leader has compacted records that this replica does not have, so this replica's \
+             log is set aside and copied again"
         );
         Ok(())
     }
@@ -315,7 +316,7 @@ impl Partition {
         if dropped.map_err(|error| self.follow_failed(&error))? {
             tracing::warn!(
                 partition = self.name(),
-                "what is damaged is dropped, and copied from the leader again"
+                "dropping the damaged part of the log and copying it from the leader again"
             );
         }
         Ok(())
@@ -362,7 +363,8 @@ impl Partition {
             } else {
                 tracing::warn!(
                     partition, from = %objection.truncate_to, to = %from, %leader_epoch,
-                    "the leader was elected without a comparison with this replica, which has more, so a new election is asked for"
+                    "the leader was elected without comparing its log with this replica's, which has more records; requesting a \
+                     new election"
                 );
             }
         }

@@ -150,7 +150,7 @@ impl Partitions {
             let rules = TruncationRules::of(id, self.me, image);
             partition.with_store(|store| store.replica.truncation_rules = rules);
             if let Err(error) = partition.drop_damage(state, self.clock.now()) {
-                tracing::warn!(partition = partition.name(), %error, "cannot drop what is damaged");
+                tracing::warn!(partition = partition.name(), %error, "cannot drop the damaged part of the log");
             }
         }
         partition.with_store(|store| store.note_lost_markers(id, image));

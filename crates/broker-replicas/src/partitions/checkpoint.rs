@@ -107,7 +107,11 @@ impl Partitions {
         if may_name() {
             self.checkpoint(directory);
         }
-        anyhow::ensure!(!may_name(), "the checkpoints of {} still name it", directory.dir.path().display());
+        anyhow::ensure!(
+            !may_name(),
+            "the checkpoints of {} still list the log",
+            directory.dir.path().display()
+        );
         Ok(())
     }
 

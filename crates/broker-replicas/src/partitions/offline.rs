@@ -36,7 +36,7 @@ impl Partitions {
                     partition.keys().inspect(|keys| keys.release());
                 }
                 Some(Health::Failed) => {
-                    tracing::warn!(partition = partition.name(), "log has failed and is opened again");
+                    tracing::warn!(partition = partition.name(), "log has failed, reopening it");
                     self.give_up(&partition);
                 }
                 Some(Health::Sound) if self.is_to_step_out(&partition, image) => self.give_up(&partition),

@@ -49,7 +49,7 @@ impl Partitions {
             if let Err(error) = &opened {
                 tracing::error!(
                     partition = %format_args!("{topic}-{}", id.partition), error = format!("{error:#}"),
-                    "cannot open log, tried again"
+                    "cannot open log, will retry"
                 );
             }
             opened.ok()
@@ -66,7 +66,7 @@ impl Partitions {
                     .collect();
                 let joined = threads.into_iter().map(|thread| {
                     thread.join().unwrap_or_else(|_| {
-                        tracing::error!("a recovery thread had panicked, its logs are tried again");
+                        tracing::error!("a recovery thread panicked, retrying its logs");
                         Vec::new()
                     })
                 });
@@ -139,7 +139,7 @@ impl Partitions {
                 if unlisted.is_none() {
                     anyhow::ensure!(
                         !self.may_be_missing(id),
-                        "it may lie in a log directory that could not be opened"
+                        "it may be in a log directory that could not be opened"
                     );
                     self.forget_name(&directory, &name)?;
                 }
@@ -191,7 +191,7 @@ impl Partitions {
             );
         }
         if let Some(lost) = recovery.lost {
-            tracing::error!(partition = %name, from = %lost.start, to = %lost.end, "offsets that were on stable storage are gone");
+            tracing::error!(partition = %name, from = %lost.start, to = %lost.end, "offsets that were on stable storage are missing");
         }
         if recovery.rebuilt_indexes > 0 {
             tracing::info!(partition = %name, segments = recovery.rebuilt_indexes, "rebuilt indexes");
@@ -220,7 +220,8 @@ impl Partitions {
         if let Completeness::Incomplete { high_watermark, .. } = store.replica.completeness {
             tracing::error!(
                 partition = %name, log_end_offset = %store.log.log_end_offset(), known_committed = %high_watermark,
-                "this replica may have lost records, and does not lead before it has been compared with the others"
+                "this replica may have lost records, and will not become leader until its log has been compared with the other \
+                 replicas"
             );
             self.given_up.failed.lock().insert_incomplete(id, (self.me, self.registration.epoch()), image);
             self.given_up.look();

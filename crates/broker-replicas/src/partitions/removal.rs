@@ -60,7 +60,8 @@ impl Partitions {
             let path = reserve.cover(|| dir.keep_partition(name, id.topic, self.clock.now()))?;
             tracing::warn!(
                 partition = %name, path = %path.display(),
-                "partition has left this broker, whose log may have records that an election gave up, so it is set aside"
+                "partition was removed from this broker; its log is set aside because it may have records that were lost in an \
+                 election"
             );
             return Ok(());
         }
@@ -75,7 +76,7 @@ impl Partitions {
         }
         // A full disk is a reason to delete a topic.
         if let Err(error) = reserve.cover(|| dir.note_known(name, known)) {
-            tracing::warn!(partition = %name, error = one_line(&error), "if this log comes back, deleted records may come with it");
+            tracing::warn!(partition = %name, error = one_line(&error), "cannot save the log's state; deleted records may reappear if this log is restored");
         }
         if let Some(topic) = topic.filter(|topic| image.trashed(*topic).is_some()) {
             return Ok(reserve.cover(|| dir.trash_partition(name, topic))?);
@@ -133,7 +134,7 @@ impl Partitions {
             if directory.dir.can_take_partition_back(name, topic)? {
                 // First: they may speak of another topic's log that had the name meanwhile.
                 self.forget_name(directory, name)?;
-                tracing::info!(partition = %name, "the metadata has a log again that was set aside or deleted");
+                tracing::info!(partition = %name, "a log that was set aside or deleted is in the metadata again");
                 return Ok(directory.reserve().cover(|| directory.dir.take_partition_back(name, topic))?);
             }
         }
@@ -258,11 +259,11 @@ impl Partitions {
         };
         let Some(topic) = topic.filter(has_left) else {
             let path = directory.dir.path().join(name.to_string());
-            return tracing::warn!(partition = %name, path = %path.display(), "log is not in use, left alone");
+            return tracing::warn!(partition = %name, path = %path.display(), "log is not in use, leaving it unchanged");
         };
         match directory.reserve().cover(|| directory.dir.keep_partition(name, topic, self.clock.now())) {
             Ok(path) => {
-                tracing::info!(partition = %name, path = %path.display(), "partition has left this broker, its log is set aside")
+                tracing::info!(partition = %name, path = %path.display(), "partition was removed from this broker, its log is set aside")
             }
             Err(error) => tracing::warn!(partition = %name, error = one_line(&error), "cannot remove log"),
         }
@@ -286,7 +287,7 @@ impl Partitions {
             if let Err(error) = directory.reserve().cover(|| directory.dir.remove_doomed(&path)) {
                 tracing::warn!(
                     error = one_line(&error),
-                    "cannot remove a deleted partition, the next start will"
+                    "cannot remove a deleted partition, will retry at the next start"
                 );
             }
         }
@@ -297,13 +298,14 @@ fn tell_of_stray(id: TopicPartition, path: &std::path::Path, image: &ClusterImag
     if image.topic(id.topic).is_some() {
         return tracing::warn!(
             partition = %id, path = %path.display(),
-            "restored metadata does not have this log on this broker, so it is set aside and kept; the partition may be found here; if it \
-             has a leader already, read this log with `semel log read`, and then delete it by hand"
+            "restored metadata does not have this log on this broker, so it is set aside and kept; the partition may still be \
+             recovered from this log; if it has a leader already, read this log with `semel log read`, and then delete it by \
+             hand"
         );
     }
     let why = match image.was_deleted(id.topic) {
-        true => "restored metadata has this log's topic as deleted, and may be wrong",
-        false => "the metadata has neither this log nor its deletion",
+        true => "the restored metadata lists this log's topic as deleted, which may be wrong",
+        false => "the metadata has no record of this log or of its deletion",
     };
     tracing::error!(
         topic_id = %id.topic, path = %path.display(),

@@ -19,27 +19,25 @@ pub enum CommitError {
     /// The partition went to another consumer first. That one begins at the last committed position: what was done with later
     /// records is done again. Undo it if it can be, and go on with the next poll.
     #[error(
-        "{partition} was given to another consumer before the commit, which may handle its last records again; \
-         go on with the next poll, and if this happens often handle fewer records in a poll or allow more time for them"
+        "{partition} was reassigned before the commit, so another consumer may process its last records again; continue \
+         polling, and if this happens often, process fewer records per poll or allow more time between polls"
     )]
     Lost {
         /// The first that is lost.
         partition: TopicPartition,
     },
     /// No answer came in time: the positions may be committed or not. Committing again does no harm.
-    #[error(
-        "nobody answered within the time for a commit; the positions may be committed all the same, commit again"
-    )]
+    #[error("the commit timed out and may or may not have succeeded; commit again")]
     Unanswered {
         /// The last attempt's.
         #[source]
         last: Option<Refused>,
     },
     /// Trying again won't help.
-    #[error("the group's coordinator refuses the positions")]
+    #[error("the group coordinator rejected the offset commit")]
     Refused(#[source] Refused),
     /// A partition that this consumer does not have.
-    #[error("{partition} is not assigned to this consumer, commit only positions of partitions that are")]
+    #[error("{partition} is not assigned to this consumer; commit offsets only for assigned partitions")]
     NotAssigned {
         /// Which.
         partition: TopicPartition,
@@ -57,10 +55,10 @@ pub enum CommitError {
         position: Offset,
     },
     /// There is no group to commit to.
-    #[error("this consumer has no group, so nobody keeps its positions; give it a group_id")]
+    #[error("this consumer has no group, so it cannot commit offsets; set a group_id")]
     NoGroup,
     /// [`CommitId`]s without an answer are bounded.
-    #[error("{WAITING_MAX} commits wait for their answers; wait for some before the next")]
+    #[error("{WAITING_MAX} commits are already in flight; wait for some to complete before committing again")]
     TooMany,
 }
 

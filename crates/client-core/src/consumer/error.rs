@@ -20,14 +20,16 @@ pub enum Error {
         cause: Refused,
     },
     /// Another process took this static member's place. Stop: whatever this one does, it does twice.
-    #[error("another consumer uses the instance id {instance_id}; stop this one, or give each its own")]
+    #[error(
+        "another consumer uses the instance id {instance_id}; stop this consumer, or give each consumer a unique instance id"
+    )]
     Replaced {
         /// As configured.
         instance_id: Arc<str>,
     },
     /// Nothing is committed in a partition, and the consumer is not to choose where to begin.
     #[error(
-        "the group has no position in {partition}; seek to where to begin, or configure another reset than Fail"
+        "the group has no committed offset for {partition}; seek to an offset, or configure a reset policy other than Fail"
     )]
     NoPosition {
         /// Which.
@@ -35,8 +37,8 @@ pub enum Error {
     },
     /// The records at the position were deleted, and the consumer is not to choose where to go on.
     #[error(
-        "offset {offset} of {partition} is not in the log any more; seek to where to go on, or configure another reset than \
-         Fail"
+        "offset {offset} of {partition} is not in the log any more; seek to a valid offset, or configure a reset policy other \
+         than Fail"
     )]
     Gone {
         /// Which.
@@ -45,7 +47,7 @@ pub enum Error {
         offset: Offset,
     },
     /// A partition that was assigned by hand is not there.
-    #[error("there is no partition {partition}; create the topic, or assign partitions that it has")]
+    #[error("there is no partition {partition}; create the topic, or assign partitions that exist")]
     NoPartition {
         /// Which.
         partition: TopicPartition,
@@ -60,7 +62,9 @@ pub enum Error {
         cause: Refused,
     },
     /// Records were damaged on their way, or lie damaged in the log. They are read again with the next poll.
-    #[error("cannot decode the records of {partition} at offset {offset}; if this stays, seek past them")]
+    #[error(
+        "cannot decode the records of {partition} at offset {offset}; if the error persists, seek past them"
+    )]
     Corrupt {
         /// Which.
         partition: TopicPartition,
@@ -78,7 +82,7 @@ pub enum Error {
     },
     /// Only members of a group can subscribe.
     #[error(
-        "this consumer has no group that would assign it partitions; give it a group_id, or assign partitions by hand"
+        "this consumer has no group to assign it partitions; set a group_id, or assign partitions manually"
     )]
     NoGroup,
     /// The subscription's expression.
@@ -91,8 +95,8 @@ pub enum Error {
     },
     /// A consumer was closed, and its group has not confirmed that.
     #[error(
-        "the group did not answer while the consumer was closed: its last positions may not be committed, and others get its \
-         partitions when its session has ended"
+        "the group coordinator did not respond while the consumer was closing: its last offsets may not be committed, and its \
+         partitions will be reassigned when its session times out"
     )]
     NotHeard,
     /// It was closed.

@@ -351,7 +351,8 @@ impl<T: Clone> Lane<T> {
         let Some((_, batch)) = self.in_flight.pop_front() else { return };
         let culprits: BTreeSet<u32> = culprits.iter().copied().collect();
         if culprits.len() > 1 {
-            trouble.message = format!("{}; likewise {} more", trouble.message, culprits.len() - 1).into();
+            trouble.message =
+                format!("{}; and {} more with the same error", trouble.message, culprits.len() - 1).into();
         }
         let is_edge = |at: &u32| culprits.contains(at) != culprits.contains(&(at - 1));
         let cuts: Vec<u32> = (1..batch.count).filter(is_edge).collect();

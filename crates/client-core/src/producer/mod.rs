@@ -400,7 +400,7 @@ impl<T: Clone> Producer<T> {
             let trouble = Trouble {
                 code: 13,
                 retriable: true,
-                message: "the broker answered out of order".into(),
+                message: "the broker responded out of order".into(),
                 address: Arc::clone(address),
                 fate: Fate::Unknown,
             };
@@ -619,7 +619,7 @@ impl<T: Clone> Producer<T> {
             let trouble = Trouble {
                 code: 7,
                 retriable: true,
-                message: format!("no answer within {} ms", quiet.as_millis()).into(),
+                message: format!("no response within {} ms", quiet.as_millis()).into(),
                 address: Arc::clone(address),
                 fate: Fate::Unknown,
             };

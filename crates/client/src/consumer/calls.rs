@@ -44,7 +44,7 @@ pub(super) fn refused(failed: &Failed) -> Refused {
         _ if failed.may_retry(Safety::Repeatable) => Reason::Unavailable,
         _ => Reason::Final,
     };
-    Refused { reason, message: format!("{} says {}", failed.address, failed.error).into() }
+    Refused { reason, message: format!("{} returned {}", failed.address, failed.error).into() }
 }
 
 pub(super) fn by_topic(partitions: &Partitions) -> Vec<GroupPartitions> {
@@ -218,7 +218,7 @@ impl Calls {
             request => match &self.coordinator {
                 Some(coordinator) => self.ask_group(coordinator, request, timeout).await,
                 // The core asks a group only if there is one.
-                None => Err(self.wrong("there is no group to ask")),
+                None => Err(self.wrong("the consumer has no group")),
             },
         }
     }
@@ -306,7 +306,7 @@ impl Calls {
                 Ok(Response::Positions(positions))
             }
             Request::Topics | Request::Find { .. } | Request::Fetch { .. } => {
-                Err(self.wrong("this is not for a coordinator"))
+                Err(self.wrong("this is not a coordinator request"))
             }
         }
     }
@@ -348,7 +348,7 @@ impl Calls {
             Some(answer) => Ok(Response::Found((answer.offset >= 0).then_some(Offset(answer.offset)))),
             None => {
                 let error =
-                    v1::Error::new(ErrorCode::UnknownServerError, "the broker answered without a result");
+                    v1::Error::new(ErrorCode::UnknownServerError, "the broker's response has no result");
                 Err(Failed::answered(&route.address, error))
             }
         });

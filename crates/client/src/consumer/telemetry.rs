@@ -60,12 +60,12 @@ mod on {
                 group: group.unwrap_or_default().to_owned(),
                 messages: meter
                     .u64_counter("messaging.client.consumed.messages")
-                    .with_description("Records that were handed out")
+                    .with_description("Records returned to the application")
                     .build(),
                 bytes: meter
                     .u64_counter("semel.client.consumed.bytes")
                     .with_unit("By")
-                    .with_description("Bytes of the keys and values that were handed out")
+                    .with_description("Bytes of keys and values returned to the application")
                     .build(),
                 lag: meter
                     .u64_gauge("semel.client.consumer.lag")
@@ -73,7 +73,7 @@ mod on {
                     .build(),
                 rebalances: meter
                     .u64_counter("semel.client.consumer.rebalances")
-                    .with_description("Times that partitions came, were given up, or were lost")
+                    .with_description("Times that partitions were assigned, revoked or lost")
                     .build(),
                 dead_letters: meter
                     .u64_counter("semel.client.consumer.dead_letters")

@@ -352,7 +352,7 @@ impl Run {
         if is_refused {
             tracing::warn!(
                 error = &why as &dyn std::error::Error,
-                "a record of the failure log is refused again"
+                "a record from the failure log was rejected again"
             );
             self.done.refused += 1;
         } else {

@@ -67,7 +67,7 @@ async fn keep(producer: &OnceCell<Producer>, mut lost: Lost) {
 }
 
 fn unreadable(cause: &BatchError, error: &Undelivered) {
-    tracing::error!(%cause, %error, "a batch that failed can't be read, so it isn't kept");
+    tracing::error!(%cause, %error, "cannot decode a failed batch, so its records are not saved");
 }
 
 /// Writes records to the failure log, if there is one, without leaving the thread: for when nothing else runs any more.
@@ -89,7 +89,7 @@ fn written(
     match result {
         Ok(()) => Some(Kept::File(log.path().to_owned())),
         Err(cause) => {
-            tracing::error!(cause = &cause as &dyn std::error::Error, %error, records, "records could not be kept");
+            tracing::error!(cause = &cause as &dyn std::error::Error, %error, records, "cannot save failed records");
             None
         }
     }
@@ -117,11 +117,11 @@ async fn put(
         };
         match sent {
             Ok(()) => return Some(Kept::Topic(topic.into())),
-            Err(cause) => tracing::warn!(%cause, topic, "records can't go to the dead-letter topic"),
+            Err(cause) => tracing::warn!(%cause, topic, "cannot write records to the dead-letter topic"),
         }
     }
     let Some(log) = log else {
-        tracing::error!(%error, records = letters.len(), "records could not be kept");
+        tracing::error!(%error, records = letters.len(), "cannot save failed records");
         return None;
     };
     written(log, log.append(letters).await, error, letters.len())

@@ -75,7 +75,7 @@ async fn carry(
                 let culprits: Vec<u32> = error.record_indexes.iter().map(|at| at.cast_unsigned()).collect();
                 state.core.refused(inner.now(), link, number, refused(address, error), &culprits);
             }
-            None => return ended("the broker sent an answer without an outcome"),
+            None => return ended("the broker's response has no result"),
         }
         inner.wake.notify_one();
     }

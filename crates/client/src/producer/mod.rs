@@ -117,7 +117,7 @@ impl Cluster {
             }
             _ => {
                 let text = format!(
-                    "the broker gave producer id {} epoch {}",
+                    "the broker returned producer id {} epoch {}",
                     response.producer_id, response.producer_epoch
                 );
                 Err(Failed::answered(&address, v1::Error::new(v1::ErrorCode::UnknownServerError, text)))

@@ -287,7 +287,7 @@ pub(super) fn tell(
 pub(super) fn guarded(whose: &str, run: impl FnOnce()) {
     // It has nothing of ours that a panic could leave half done.
     if catch_unwind(AssertUnwindSafe(run)).is_err() {
-        tracing::error!("{whose} panicked, and the producer goes on");
+        tracing::error!("{whose} panicked; the producer continues");
     }
 }
 

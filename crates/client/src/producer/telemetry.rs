@@ -61,7 +61,7 @@ mod on {
                 duration: meter
                     .f64_histogram("messaging.client.operation.duration")
                     .with_unit("s")
-                    .with_description("From a batch's first record to its acknowledgement or failure")
+                    .with_description("Time from a batch's first record to its acknowledgement or failure")
                     .build(),
             }
         }

@@ -267,7 +267,7 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     assert_eq!(
         error.to_string(),
         format!(
-            "cannot append to t-0: given up after 3 attempts, the last at {at}; see whether that broker is well, or allow \
+            "cannot append to t-0: gave up after 3 attempts, the last at {at}; check that broker's health, or allow \
              more retries"
         )
     );
@@ -279,8 +279,8 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     assert_eq!(
         error.to_string(),
         format!(
-            "cannot append to t-0 within 300ms, the last attempt was at {at}: see whether that broker is well and the \
-             partition has enough replicas in sync; it may be there all the same, so look before sending it again"
+            "cannot append to t-0 within 300ms, the last attempt was at {at}: check that the broker is healthy and the \
+             partition has enough replicas in sync; it may still have been written, so check before sending it again"
         )
     );
     fake.heal("t", 0);
@@ -290,7 +290,7 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     assert_eq!((undelivered(&error).reason, error.is_uncertain()), (Reason::Refused, false));
     assert_eq!(
         error.to_string(),
-        format!("cannot append to t-0: {at} refuses it, and trying again won't help")
+        format!("cannot append to t-0: {at} rejected it, and the error is not retriable")
     );
 
     // The second broker leads this partition, and this client has no connection to it.
@@ -301,7 +301,7 @@ async fn each_failure_has_a_name_and_says_what_to_do() {
     let error = producer.send(record).await.unwrap().await.unwrap_err();
     assert_eq!((undelivered(&error).reason, error.is_uncertain()), (Reason::Unreachable, false), "{error:?}");
     assert!(
-        error.to_string().ends_with("see whether the broker runs and this machine reaches it"),
+        error.to_string().ends_with("check that the broker is running and reachable from this machine"),
         "{error}"
     );
 }
@@ -320,8 +320,8 @@ async fn a_full_buffer_fails_the_sender_after_the_time_allowed() {
     };
     assert_eq!(
         error.to_string(),
-        "the producer's buffer of 100 bytes was full for 50ms: records come faster than the cluster takes them; send \
-         fewer, or see whether its brokers are well"
+        "the producer's buffer of 100 bytes was full for 50ms: records are produced faster than the cluster accepts them; \
+         reduce the rate, or check the brokers' health"
     );
     assert!(producer.buffered_bytes() <= 100);
     fake.heal("t", 0);
@@ -342,7 +342,7 @@ async fn closing_delivers_what_there_is_or_says_that_it_could_not() {
         receipt.await.unwrap();
     }
     let error = other.send(ProducerRecord::to("t").value("v")).await.unwrap_err();
-    assert_eq!(error.to_string(), "the producer is closed: make a new one");
+    assert_eq!(error.to_string(), "the producer is closed: create a new one");
 
     (0..100_000).for_each(|_| fake.fault("t", 0, Fault::Refuse(ErrorCode::NotEnoughReplicas)));
     let producer = cluster.producer(small()).await.unwrap();

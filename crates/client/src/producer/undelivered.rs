@@ -89,38 +89,37 @@ impl fmt::Display for Undelivered {
             Reason::Refused
                 if self.cause.as_ref().is_some_and(|cause| cause.reason == Refusal::KeyMoved.name()) =>
             {
-                write!(f, ": {address} refuses it")?;
+                write!(f, ": {address} rejected it")?;
             }
-            Reason::Refused => write!(f, ": {address} refuses it, and trying again won't help")?,
+            Reason::Refused => write!(f, ": {address} rejected it, and the error is not retriable")?,
             Reason::RetriesExhausted => {
                 write!(
                     f,
-                    ": given up after {attempts} attempts, the last at {address}; see whether that broker is well, or allow more retries"
+                    ": gave up after {attempts} attempts, the last at {address}; check that broker's health, or allow more retries"
                 )?;
             }
             Reason::TimedOut if self.cause.is_none() => {
-                write!(
-                    f,
-                    " within {timeout:?}: see whether the cluster keeps up, or allow a longer delivery_timeout"
-                )?;
+                write!(f, " within {timeout:?}: check that the cluster keeps up, or raise delivery_timeout")?;
             }
             Reason::TimedOut => {
                 write!(
                     f,
-                    " within {timeout:?}, the last attempt was at {address}: see whether that broker is well and the partition has enough replicas in sync"
+                    " within {timeout:?}, the last attempt was at {address}: check that the broker is healthy and the partition \
+                     has enough replicas in sync"
                 )?;
             }
             Reason::Unreachable => {
                 write!(
                     f,
-                    " within {timeout:?}: no connection to {address}; see whether the broker runs and this machine reaches it"
+                    " within {timeout:?}: no connection to {address}; check that the broker is running and reachable from this \
+                     machine"
                 )?;
             }
             Reason::Aborted => f.write_str(": its transaction was aborted")?,
             Reason::Closed => f.write_str(": the producer was closed before the record was acknowledged")?,
         }
         if self.uncertain {
-            f.write_str("; it may be there all the same, so look before sending it again")?;
+            f.write_str("; it may still have been written, so check before sending it again")?;
         }
         match &self.kept {
             None => Ok(()),

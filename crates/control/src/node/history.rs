@@ -40,7 +40,10 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             let epoch = seen.epoch_max.saturating_add(EPOCH_LEAP).min(i32::MAX - EPOCH_LEAP);
             let term = u64::from(epoch.unsigned_abs());
             if term > self.raw.raft.term {
-                tracing::info!(epoch, "a node has seen epochs beyond the recovered ones: they leap again");
+                tracing::info!(
+                    epoch,
+                    "a node has seen higher epochs than the recovered metadata has; raising the epochs again"
+                );
                 self.raw.raft.become_follower(term, raft::INVALID_ID);
                 self.notice_role();
                 self.raw.campaign().map_err(NodeError::Raft)?;

@@ -38,8 +38,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
                 leader = message.from,
                 commit = claimed,
                 log_end = self.raw.raft.raft_log.last_index(),
-                "this controller's log ends before what it acknowledged: its disk was lost or replaced; it votes again once \
-                 a majority of the others has refilled it"
+                "this controller's log is missing entries that it acknowledged: its disk was lost or replaced; it will vote \
+                 again once it has caught up with a majority of the other controllers"
             );
             self.readmission = Some(Readmission::new(&self.raw.raft, true));
             self.store_admission(false);

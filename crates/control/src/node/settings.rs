@@ -99,7 +99,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             .filter(|name| !file.settings.contains_key(*name))
         {
             tracing::warn!(
-                "{name} is no longer in the file of {}: another file's value or the default acts",
+                "{name} is no longer in the file of {}: another file's value or the default takes effect",
                 file.owner
             );
         }

@@ -136,7 +136,8 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
             // One that has lost its disk joins again, perhaps elsewhere. Another process by the same mistaken id must not
             // take a living one's place.
             if known.grpc_address != *grpc_address && self.is_alive(id.0) {
-                let text = format!("controller {id} is another one, at {}", known.grpc_address);
+                let text =
+                    format!("controller id {id} is already used by the controller at {}", known.grpc_address);
                 self.hold(Token::Caller(token), Ended::Answered(Err(Error::DuplicateVoter(text))));
                 return Ok(());
             }
@@ -161,7 +162,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
     fn check_change(&self, change: &VoterChange) -> Result<(), Error> {
         let members = self.raw.store().members();
         if self.change.is_some() {
-            let text = "another change of the controllers is under way".to_owned();
+            let text = "another change of the controllers is in progress".to_owned();
             return Err(Error::VoterChangeTimedOut(text));
         }
         match change {
@@ -195,10 +196,12 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         if moment.monotonic >= pending.deadline {
             let text = match &pending.change {
                 VoterChange::Add { id, .. } => format!(
-                    "controller {id} has not caught up within {CHANGE_WITHIN:?}: it remains an observer: add it again \
-                     when it has, or remove it"
+                    "controller {id} has not caught up within {CHANGE_WITHIN:?} and remains an observer: add it again when it \
+                     has caught up, or remove it"
                 ),
-                _ => format!("the change was not in force within {CHANGE_WITHIN:?}: it may still come"),
+                _ => {
+                    format!("the change did not take effect within {CHANGE_WITHIN:?}: it may still complete")
+                }
             };
             self.end_change(Err(Error::VoterChangeTimedOut(text)));
             return Ok(());
@@ -297,7 +300,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let error = match &pending.change {
             // Handed over, as it should be: nothing was changed, and the next leader is to be asked.
             VoterChange::Remove(id) if *id == self.config.id => Error::NotController(
-                "this controller does not lead any more: its successor can remove it".to_owned(),
+                "this controller is no longer the leader: the new leader can remove it".to_owned(),
             ),
             _ => Error::RequestTimedOut,
         };
@@ -327,7 +330,7 @@ impl<S: LogStore, C: Codec, T> Node<S, C, T> {
         let is_known = is_voter || members.learners.contains(&own);
         tracing::info!(voters = ?members.voters, observers = ?members.learners, "the voters have changed");
         if !is_known && change.node_id == own {
-            tracing::warn!("this controller was removed from the cluster: it may be switched off");
+            tracing::warn!("this controller was removed from the cluster: it can be shut down");
         }
         self.raw.mut_store().set_members(members, entry.index);
         let raft = &mut self.raw.raft;

@@ -60,7 +60,7 @@ impl Control {
             .map_err(|why| Error::InvalidRequest(why.to_string()))?;
         if request.delete.iter().filter(|filter| filter.exact_name().is_none()).count() > WIDE_FILTERS_MAX {
             return Err(Error::InvalidRequest(format!(
-                "more than {WIDE_FILTERS_MAX} filters name no single resource"
+                "more than {WIDE_FILTERS_MAX} filters can match multiple resources"
             )));
         }
         let (acls, wanted) = (self.image.acls(), BTreeSet::from_iter(&request.create));

@@ -172,7 +172,7 @@ fn check_new_subscription(image: &ClusterImage) -> Result<(), Error> {
     let count = image.client_metrics_subscriptions().len();
     if count >= client_metrics::SUBSCRIPTIONS_MAX {
         return Err(Error::InvalidRequest(format!(
-            "the cluster has {count} subscriptions to client metrics, and takes no more: delete one"
+            "the cluster has {count} subscriptions to client metrics, which is the limit: delete one"
         )));
     }
     Ok(())
@@ -223,7 +223,7 @@ fn find(changes: &Changes<'_>, resource: &ResourceRef) -> Result<ConfigResource,
         ResourceRef::ClientMetrics(name) => Ok(ConfigResource::ClientMetrics(name.as_str().into())),
         ResourceRef::User(name) => Ok(ConfigResource::User(name.as_str().into())),
         ResourceRef::Quota(text) if let Some(address) = quota::Address::parse(text) => {
-            super::alter_acls::require_level(changes.image(), "quotas of addresses")?;
+            super::alter_acls::require_level(changes.image(), "IP address quotas")?;
             Ok(ConfigResource::AddressQuota(address))
         }
         ResourceRef::Quota(text) => quota::Entity::parse(text).map(ConfigResource::Quota).ok_or_else(|| {

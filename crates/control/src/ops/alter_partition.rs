@@ -73,16 +73,16 @@ fn alter(changes: &mut Changes<'_>, from: BrokerId, change: &IsrChange) -> Resul
     }
     let new_isr: Vec<BrokerId> = change.new_isr.iter().map(|(broker, _)| *broker).collect();
     if let Some(broker) = repeated(new_isr.iter()) {
-        return Err(Error::InvalidRequest(format!("the ISR of {id} names broker {broker} twice")));
+        return Err(Error::InvalidRequest(format!("the ISR of {id} lists broker {broker} twice")));
     }
     if !new_isr.contains(&from) {
         return Err(Error::InvalidRequest(format!(
-            "the ISR of {id} does not have its leader, broker {from}"
+            "the ISR of {id} does not include its leader, broker {from}"
         )));
     }
     if let Some(broker) = new_isr.iter().find(|broker| !current.replicas.contains(broker)) {
         return Err(Error::InvalidRequest(format!(
-            "the ISR of {id} names broker {broker}, which does not hold it"
+            "the ISR of {id} lists broker {broker}, which is not a replica"
         )));
     }
     // Who is in it already is not asked: a leader that is about to stop goes on until another leads.
@@ -116,13 +116,13 @@ fn check_epochs(change: &IsrChange, current: &Partition) -> Result<(), Error> {
     let id = change.partition;
     if change.leader_epoch < current.leader_epoch {
         return Err(Error::FencedLeaderEpoch(format!(
-            "leader epoch {} of {id} is over, it is at {}",
+            "leader epoch {} of {id} is stale; the current epoch is {}",
             change.leader_epoch, current.leader_epoch
         )));
     }
     if change.partition_epoch < current.partition_epoch {
         return Err(Error::InvalidUpdateVersion(format!(
-            "partition epoch {} of {id} is over, it is at {}",
+            "partition epoch {} of {id} is stale; the current epoch is {}",
             change.partition_epoch, current.partition_epoch
         )));
     }

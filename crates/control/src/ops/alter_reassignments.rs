@@ -65,7 +65,7 @@ fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -
         let factor = staying.count();
         if !any_factor && asked.replicas.len() != factor {
             return Err(Error::InvalidReplicationFactor(format!(
-                "{id} has {factor} replicas and shall keep as many, not get {}",
+                "{id} has {factor} replicas, and the request does not allow changing the replication factor to {}",
                 asked.replicas.len()
             )));
         }
@@ -77,7 +77,8 @@ fn reassign(changes: &mut Changes<'_>, asked: &Reassignment, any_factor: bool) -
                 .is_some_and(|recovery| recovery.objections.contains_key(&needed));
             return Err(Error::InvalidReplicaAssignment(if objects {
                 format!(
-                    "broker {needed} alone has committed records of {id}: keep it, or give them up by an unclean election first"
+                    "only broker {needed} has some committed records of {id}: keep that replica, or first run an unclean \
+                     election, which loses those records"
                 )
             } else {
                 format!(

@@ -102,7 +102,7 @@ impl Control {
             |what: &str| Err(Error::InvalidRegistration(format!("coordinator {}: {what}", request.id)));
         match self.image.coordinator(request.id) {
             Some(known) if known.kind != request.kind => {
-                return refuse("its id is of a coordinator of another kind");
+                return refuse("its id belongs to a coordinator of another kind");
             }
             None if self.image.coordinators(request.kind).count() >= COORDINATORS_MAX => {
                 return Err(Error::PolicyViolation(format!(
@@ -112,7 +112,7 @@ impl Control {
             Some(_) | None => {}
         }
         if !(1..=ADDRESS_LENGTH_MAX).contains(&request.grpc_address.len()) {
-            return refuse("it names no gRPC address");
+            return refuse("it has no gRPC address");
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ fn widen(
         return Err(Error::InvalidPartitions(if wanted == now {
             format!("topic '{name}' already has {now} partitions")
         } else {
-            format!("topic '{name}' has {now} partitions, more than the {} asked for", request.count)
+            format!("topic '{name}' has {now} partitions, more than the {} requested", request.count)
         }));
     }
     inventory::check_partitions_are_known(changes.image(), name, factor)?;

@@ -235,13 +235,13 @@ pub(crate) fn assigned(
             ));
         }
         if let Some(broker) = repeated(assignment.brokers.iter()) {
-            return refuse(format!("partition {partition} names broker {broker} twice"));
+            return refuse(format!("partition {partition} lists broker {broker} twice"));
         }
         if let Some(broker) = assignment.brokers.iter().find(|id| changes.image().broker(**id).is_none()) {
-            return refuse(format!("partition {partition} names broker {broker}, which is not registered"));
+            return refuse(format!("partition {partition} lists broker {broker}, which is not registered"));
         }
         if !assignment.brokers.iter().any(|id| is_eligible(changes.image(), *id)) {
-            return refuse(format!("every broker named for partition {partition} is fenced or stopping"));
+            return refuse(format!("every broker assigned to partition {partition} is fenced or stopping"));
         }
     }
     Ok(sorted.into_iter().map(|assignment| assignment.brokers.clone()).collect())

@@ -106,7 +106,7 @@ fn elect(changes: &mut Changes<'_>, id: TopicPartition, election: Election) -> R
         return Ok(());
     }
     if !needs(current, election) {
-        return Err(Error::ElectionNotNeeded(format!("{id} has the leader it shall have")));
+        return Err(Error::ElectionNotNeeded(format!("{id} does not need an election")));
     }
     let is_damaged = current.replicas.first().is_some_and(|first| changes.image().is_damaged(id, *first));
     let draft = Draft { election, ..Draft::of(current.clone()) };

@@ -152,11 +152,11 @@ pub(crate) fn check_partitions_are_known(
     let Some(restore) = image.history().restore() else { return Ok(()) };
     let partial: BTreeSet<BrokerId> = restore.absent.values().copied().collect();
     let (broker, lacks, remedy) = match (restore.unreported().next(), partial.first()) {
-        (Some(broker), _) => (broker, "has not reported yet", "start it, or if it is gone"),
+        (Some(broker), _) => (broker, "has not reported yet", "start it, or if it is permanently lost"),
         (None, Some(broker)) if factor <= partial.len() => (
             *broker,
             "has started without one of its log directories",
-            "bring that back, or if it is gone, stop the broker for a moment",
+            "restore that directory, or if it is permanently lost, stop the broker and run",
         ),
         (None, _) => return Ok(()),
     };

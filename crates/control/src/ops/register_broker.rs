@@ -63,8 +63,8 @@ impl Control {
             .to_owned();
         if let Some(theirs) = request.cluster_id.as_ref().filter(|theirs| **theirs != cluster_id) {
             return Err(Error::InconsistentClusterId(format!(
-                "broker {id} has directories of cluster {theirs}, this is cluster {cluster_id}; if every controller of that one is \
-                 lost, see `semel import --help`"
+                "broker {id} has directories of cluster {theirs}, but this is cluster {cluster_id}; if every controller of that \
+                 cluster is lost, see `semel import --help`"
             )));
         }
         check(&request.broker)?;
@@ -181,23 +181,23 @@ fn check(broker: &metadata::RegisterBroker) -> Result<(), Error> {
     }
     let is_name = |text: &str| (1..=NAME_LENGTH_MAX).contains(&text.len());
     if !is_name(&broker.kafka_host) || broker.kafka_port == 0 {
-        return refuse("it names no address for Kafka clients");
+        return refuse("it has no address for Kafka clients");
     }
     if !is_name(&broker.grpc_address) {
-        return refuse("it names no gRPC address");
+        return refuse("it has no gRPC address");
     }
     if broker.rack.as_ref().is_some_and(|rack| !is_name(rack)) {
         return refuse("its rack is empty or longer than 255 bytes");
     }
     if broker.directories.len() > DIRECTORIES_MAX {
-        return refuse("it names more than 256 log directories");
+        return refuse("it has more than 256 log directories");
     }
     // One that is no directory's would be shared by whoever has none.
     if broker.directories.iter().any(|id| id.is_reserved()) {
-        return refuse("it names a reserved directory id");
+        return refuse("it uses a reserved directory id");
     }
     if repeated(broker.directories.iter()).is_some() {
-        return refuse("it names a log directory twice");
+        return refuse("it lists a log directory twice");
     }
     Ok(())
 }

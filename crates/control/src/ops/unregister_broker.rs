@@ -55,7 +55,8 @@ impl Control {
         }
         if self.image.access_control().is_some() && changes.image().access_control().is_none() {
             return Err(Error::InvalidRequest(format!(
-                "only the file of broker {id} has authorizer.class.name, so ACLs would end with it: set it on the controllers first"
+                "only the file of broker {id} has authorizer.class.name, so unregistering it would turn ACLs off: set it on the \
+                 controllers first"
             )));
         }
         let index = changes.index();

@@ -101,7 +101,7 @@ impl Control {
         let level = i16::try_from(update.level).ok().filter(|level| known.levels.contains(level));
         let Some(level) = level else {
             let hint = if name == METADATA_VERSION && update.level > i32::from(*known.levels.end()) {
-                ": the levels are Semel's own, and `semel cluster upgrade` goes to the newest"
+                ": the levels are Semel's own, and `semel cluster upgrade` selects the newest"
             } else {
                 ""
             };
@@ -123,7 +123,7 @@ impl Control {
         let now = self.image.feature(name);
         if level < now && !update.allow_downgrade {
             return refuse(format!(
-                "feature {name} is at level {now}: a downgrade to {level} must be asked for as one"
+                "feature {name} is at level {now}: a downgrade to {level} must be requested explicitly"
             ));
         }
         Ok(level)

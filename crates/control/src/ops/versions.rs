@@ -54,7 +54,7 @@ pub(crate) fn check_level(image: &ClusterImage, level: i16) -> Result<(), Error>
     let now = image.metadata_version();
     if level < now {
         let text = format!(
-            "metadata.version is at level {now}, and never falls: records of that level may be stored"
+            "metadata.version is at level {now} and cannot be downgraded: records of that level may already be stored"
         );
         return Err(Error::InvalidUpdateVersion(text));
     }

@@ -357,7 +357,7 @@ fn only_a_cluster_that_nobody_has_joined_is_given_up() {
     let ours = cluster.image(0).cluster_id().unwrap().to_owned();
     assert!(claimed(&cluster, &ours).is_none());
     let error = claimed(&cluster, "theirs").unwrap().to_string();
-    assert!(error.starts_with("controllers of cluster theirs count this one among theirs"), "{error}");
+    assert!(error.starts_with("this controller is a member of cluster theirs"), "{error}");
     bring_up_broker(&mut cluster, 0);
     assert!(claimed(&cluster, "theirs").is_none());
 }

@@ -77,7 +77,7 @@ fn features_change_together_or_not_at_all() {
         &told.join("\n"),
         &expect![[r#"
             eligible.leader.replicas.version=1 group.version=1 metadata.version=30 semel.open.listener.check=1 share.version=2 streams.version=1 transaction.version=2
-            group.version: InvalidUpdateVersion: feature group.version is at level 1: a downgrade to 0 must be asked for as one
+            group.version: InvalidUpdateVersion: feature group.version is at level 1: a downgrade to 0 must be requested explicitly
             transaction.version: FeatureUpdateFailed: another feature of the request was refused: none was changed
             x: InvalidUpdateVersion: there is no feature x
             metadata.version: InvalidUpdateVersion: feature metadata.version has levels 25 to 30, not 0

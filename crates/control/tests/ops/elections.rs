@@ -74,9 +74,9 @@ fn the_preferred_replica_leads_when_asked_for() {
     check(
         &told.join("\n"),
         &expect![[r#"
-        ElectionNotNeeded: uwgCxBLTRMuT618HeeZidw-0 has the leader it shall have
+        ElectionNotNeeded: uwgCxBLTRMuT618HeeZidw-0 does not need an election
         PreferredLeaderNotAvailable: the preferred replica of uwgCxBLTRMuT618HeeZidw-0 is not in sync
-        ElectionNotNeeded: NgV0E4UPSjGwz6O7WrWEFg-0 has the leader it shall have
+        ElectionNotNeeded: NgV0E4UPSjGwz6O7WrWEFg-0 does not need an election
         PreferredLeaderNotAvailable: the preferred replica of uwgCxBLTRMuT618HeeZidw-0 is not in sync
         2 1 [1, 2]
         ok
@@ -100,7 +100,7 @@ fn an_unclean_election_is_only_for_what_nobody_leads() {
     check(
         &told.join("\n"),
         &expect![[r#"
-        ElectionNotNeeded: uwgCxBLTRMuT618HeeZidw-0 has the leader it shall have
+        ElectionNotNeeded: uwgCxBLTRMuT618HeeZidw-0 does not need an election
         EligibleLeadersNotAvailable: no replica of uwgCxBLTRMuT618HeeZidw-0 is online
         - 1 [1] of [1, 2]
         ok

@@ -108,9 +108,9 @@ fn directories_are_checked() {
     check(
         &told.join("\n"),
         &expect![[r#"
-            InvalidRegistration: broker 1: it names a reserved directory id
-            InvalidRegistration: broker 1: it names a log directory twice
-            InvalidRegistration: broker 1: it names more than 256 log directories
+            InvalidRegistration: broker 1: it uses a reserved directory id
+            InvalidRegistration: broker 1: it lists a log directory twice
+            InvalidRegistration: broker 1: it has more than 256 log directories
             ok"#]],
     );
 }
@@ -443,7 +443,7 @@ fn configurations_change_entry_by_entry_or_as_a_whole() {
             InvalidConfig: configuration retention.ms is not a list
             InvalidConfig: invalid value -9 for configuration retention.ms: must be at least -1
             InvalidRequest: configuration retention.ms is given twice
-            InvalidConfig: configurations min.compaction.lag.ms and max.compaction.lag.ms disagree: the smallest lag exceeds the largest
+            InvalidConfig: configurations min.compaction.lag.ms and max.compaction.lag.ms disagree: the minimum lag exceeds the maximum
             UnknownTopicOrPartition: there is no topic 'x'
             ok
             ok

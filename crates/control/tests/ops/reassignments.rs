@@ -301,7 +301,7 @@ fn moves_are_checked() {
         InvalidReplicaAssignment: uwgCxBLTRMuT618HeeZidw-0 would have broker 2 twice
         InvalidReplicaAssignment: uwgCxBLTRMuT618HeeZidw-0 would go to broker 9, which is not registered
         InvalidReplicaAssignment: uwgCxBLTRMuT618HeeZidw-0 would go to broker -1, which is not registered
-        InvalidReplicationFactor: uwgCxBLTRMuT618HeeZidw-0 has 2 replicas and shall keep as many, not get 1
+        InvalidReplicationFactor: uwgCxBLTRMuT618HeeZidw-0 has 2 replicas, and the request does not allow changing the replication factor to 1
         ok
         InvalidRequest: uwgCxBLTRMuT618HeeZidw-0 is in the request twice
         InvalidRequest: uwgCxBLTRMuT618HeeZidw-0 is in the request twice

@@ -70,7 +70,7 @@ fn the_level_waits_for_every_node_and_never_falls() {
     bench.topic_on("t", &[1]);
     delete(&mut bench, "t");
     assert_eq!(bench.image().trash().count(), 1);
-    assert!(set_level(&mut bench, FIRST).contains("never falls"));
+    assert!(set_level(&mut bench, FIRST).contains("cannot be downgraded"));
 }
 
 #[test]

@@ -61,7 +61,7 @@ impl Group {
         };
         if turn.group().member(member_id).is_some_and(never_knew) {
             turn.remove(member_id);
-            turn.members_went(&format!("{member_id} went before it had joined"));
+            turn.members_went(&format!("{member_id} left before it finished joining"));
         }
         turn.finish(Answer::Now(Reply::Done))
     }

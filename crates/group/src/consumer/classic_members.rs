@@ -42,7 +42,7 @@ impl Group {
             let mut turn = self.consumer_turn(ctx, &request.group_id, (**group).clone());
             turn.remove(holder);
             let left =
-                self.members_went(turn, format!("{holder} is now of the classic protocol"), Reply::Done);
+                self.members_went(turn, format!("{holder} now uses the classic protocol"), Reply::Done);
             return self.and_then(left, |after| after.join(ctx, request));
         }
         let fits = &*request.protocol_type == "consumer" && group.has_common_protocol(&request);

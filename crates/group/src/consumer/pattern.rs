@@ -34,7 +34,7 @@ impl<'a> TopicMatcher<'a> {
         let invalid = |why: String| Error::InvalidRegularExpression(format!("{expression:.100}: {why}"));
         let too_costly = || {
             invalid(
-                "the group's expressions take too long to match: simplify them, or subscribe by names"
+                "the group's regular expressions take too long to match: simplify them, or subscribe by topic name"
                     .to_owned(),
             )
         };

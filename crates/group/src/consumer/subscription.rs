@@ -91,7 +91,7 @@ impl Turn<'_> {
             }
         }
         if let Some(error) = failure {
-            tracing::warn!(group = %self.id, %error, "a subscription keeps its topics and gets no new ones");
+            tracing::warn!(group = %self.id, %error, "a pattern subscription keeps its current topics, but will not match new topics");
         }
         Ok(())
     }

@@ -80,7 +80,7 @@ impl Group {
                 let (member, instance) = (&committer.member_id, committer.instance_id.as_ref());
                 if !request.knows_epochs && group.goes_by_epochs(member) {
                     return Err(Error::UnsupportedVersion(
-                        "members of the consumer protocol commit by version 9 or later".to_owned(),
+                        "members of the consumer protocol must commit with version 9 or later".to_owned(),
                     ));
                 }
                 group.check_commit(member, instance, committer.epoch, &request.offsets)?;

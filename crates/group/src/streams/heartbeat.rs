@@ -226,13 +226,14 @@ impl Turn<'_> {
         }
         if self.group.topology != request.topology {
             if self.group.members.keys().any(|other| other != id) {
-                let why = "the group's members run another topology: stop them all before this one starts";
+                let why =
+                    "the group's members run a different topology: stop them all before this member starts";
                 return Err(Error::StreamsInvalidTopologyEpoch(why.to_owned()));
             }
             self.push(Change::Topology(request.topology.clone()));
             // A newcomer raises the epoch anyway.
             if self.group.members.contains_key(id) {
-                self.bump(format!("{id} brought a topology"));
+                self.bump(format!("{id} provided a topology"));
             }
         }
         match self.group.holder(request).filter(|earlier| *earlier != id).cloned() {
@@ -289,7 +290,7 @@ impl Turn<'_> {
             Some(earlier)
                 if self.rack_tags().iter().any(|tag| earlier.tags.get(*tag) != member.tags.get(*tag)) =>
             {
-                Some(format!("{id} has other tags"))
+                Some(format!("{id} changed its tags"))
             }
             Some(earlier) if earlier.process_id == member.process_id => None,
             Some(_) => Some(format!("{id} runs in another process")),
@@ -304,7 +305,7 @@ impl Turn<'_> {
         tags.retain(|tag| !member.tags.contains_key(*tag));
         let why = || {
             format!(
-                "Standby tasks are spread by tags that this client lacks: set client.tag.{}.",
+                "Standby tasks are spread by tags that this client does not have: set client.tag.{}.",
                 tags.join(", client.tag.")
             )
         };
@@ -341,10 +342,13 @@ impl StreamsGroup {
     fn statuses(&self) -> Vec<(Status, String)> {
         let trouble = self.soft.layout.as_ref().and_then(|layout| layout.trouble.clone());
         let shutdown = self.soft.shutdown_by.as_ref().map(|id| {
-            (Status::ShutdownApplication, format!("Member {id} has asked that the whole application stop."))
+            (
+                Status::ShutdownApplication,
+                format!("Member {id} has requested that the application shut down."),
+            )
         });
         let delay = (self.epoch.epoch > self.target_epoch)
-            .then(|| (Status::AssignmentDelayed, "More members are waited for.".to_owned()));
+            .then(|| (Status::AssignmentDelayed, "Waiting for more members to join.".to_owned()));
         trouble.into_iter().chain(shutdown).chain(delay).collect()
     }
 

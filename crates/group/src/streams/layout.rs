@@ -139,12 +139,12 @@ pub(super) fn check(topology: &Topology) -> Result<(), Error> {
         let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
         for name in inputs(part).chain(internal.map(|topic| &*topic.name)) {
             if !TopicName::new(name).is_ok_and(|name| !name.is_internal()) {
-                return invalid(format!("{name:?} is no name for a topic of an application"));
+                return invalid(format!("{name:?} is not a valid name for an application's topic"));
             }
         }
         if let Some(topic) = part.state_changelog_topics.iter().find(|topic| topic.partitions != 0) {
             return invalid(format!(
-                "changelog topic {} must leave its number of partitions open",
+                "changelog topic {} must not specify a number of partitions",
                 topic.name
             ));
         }
@@ -157,13 +157,17 @@ pub(super) fn check(topology: &Topology) -> Result<(), Error> {
             within(&group.source_topics, part.source_topics.len())
                 && within(&group.repartition_source_topics, part.repartition_source_topics.len())
         }) {
-            return invalid(format!("a copartition group of subtopology {id} names a topic that it lacks"));
+            return invalid(format!(
+                "a copartition group of subtopology {id} refers to a topic that is not in the subtopology"
+            ));
         }
     }
     let mut counts = parts.iter().flat_map(|part| &part.source_topics).map(|name| (&**name, 1)).collect();
     derive_repartitions(parts, &mut counts);
     match parts.iter().flat_map(inputs).find(|name| !counts.contains_key(name)) {
-        Some(name) => invalid(format!("nothing says how many partitions repartition topic {name} must have")),
+        Some(name) => {
+            invalid(format!("cannot determine the number of partitions of repartition topic {name}"))
+        }
         None => Ok(()),
     }
 }

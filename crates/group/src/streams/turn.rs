@@ -43,7 +43,7 @@ impl Group {
         let group = self.streams_group(group_id).ok();
         let why = match (group.and_then(|group| group.currents.get(id)), late) {
             (Some(_), Late::Session) => "sent no heartbeat within its session timeout",
-            (Some(current), Late::Rebalance) if current.is_revoking() => "did not give its tasks up in time",
+            (Some(current), Late::Rebalance) if current.is_revoking() => "did not revoke its tasks in time",
             // It may have gone, or acknowledged, while this was on its way.
             (Some(_) | None, _) => return Outcome::read(Reply::Done),
         };

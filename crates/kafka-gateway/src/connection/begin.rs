@@ -68,7 +68,9 @@ impl<B: Backend> Connection<B> {
         let key = header.key;
         self.gate.admit(key, now).map_err(Closed::Unauthenticated)?;
         if self.gate.awaits_first_login() && self.requests > STRANGER_REQUESTS {
-            return Err(Closed::Unauthenticated("too many requests came before SASL was done".to_owned()));
+            return Err(Closed::Unauthenticated(
+                "too many requests arrived before SASL authentication completed".to_owned(),
+            ));
         }
         if let Some(id) = header.client_id.as_deref().filter(|id| **id != *self.client.id) {
             self.client.id = id.into();

@@ -25,13 +25,13 @@ pub(crate) enum Closed {
     Unauthenticated(String),
     #[error("I/O error")]
     Io(#[source] io::Error),
-    #[error("cannot encode answer to {key} version {version}")]
+    #[error("cannot encode response to {key} version {version}")]
     Encode { key: ApiKey, version: i16, cause: EncodeError },
-    #[error("answer to {key} is inconsistent")]
+    #[error("response to {key} is inconsistent")]
     BadAnswer { key: ApiKey, cause: BadAnswer },
     #[error("server is stopping")]
     Stopped,
-    #[error("server has stopped, or needed its place")]
+    #[error("server has stopped, or closed the connection to admit another client")]
     Cut,
 }
 
@@ -67,7 +67,7 @@ impl Closed {
             }
             Self::Io(cause) if cause.kind() == io::ErrorKind::UnexpectedEof => {
                 // Not the peer's end, which is no error of writing: a file was shorter than its range.
-                tracing::error!(connection, %peer, listener, %cause, "connection closed, answer cannot be finished");
+                tracing::error!(connection, %peer, listener, %cause, "connection closed, response cannot be completed");
             }
             Self::Io(cause) => tracing::info!(connection, %peer, listener, %cause, "connection lost"),
             Self::Encode { cause, .. } => {

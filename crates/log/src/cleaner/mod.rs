@@ -63,7 +63,7 @@ pub enum CleanError {
         cause: BatchError,
     },
     /// One batch has more keys than the map can hold.
-    #[error("the keys of the batch at offset {offset} do not fit {map_bytes_max} bytes")]
+    #[error("the keys of the batch at offset {offset} do not fit in {map_bytes_max} bytes")]
     MapTooSmall {
         /// Its base offset.
         offset: Offset,

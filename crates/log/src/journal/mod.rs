@@ -141,7 +141,7 @@ impl<D: Disk> Journal<D> {
             return Err(StorageError::new(
                 "use the journal in",
                 &self.dir,
-                io::Error::other("a sync has failed there"),
+                io::Error::other("an earlier sync failed"),
             ));
         }
         Ok(())

@@ -17,7 +17,7 @@ pub struct KeyLimits {
 /// The node's keys have reached their bound on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the idempotency keys of this broker take its semel.idempotency.disk.bytes of {limit_bytes}: new ones are refused until \
+    "the idempotency keys of this broker have reached semel.idempotency.disk.bytes of {limit_bytes}: new keys are refused until \
      others expire"
 )]
 pub struct KeysFull {

@@ -144,7 +144,7 @@ impl<D: Disk> PartitionLog<D> {
         if !std::mem::replace(&mut keys.state().holds_records_back, true) {
             tracing::warn!(
                 log = %self.dir.display(), error = one_line(&error),
-                "cannot seal idempotency keys, their records are not deleted"
+                "cannot persist idempotency keys, so their records are not deleted"
             );
         }
         wanted.min(keys.sealed_end())

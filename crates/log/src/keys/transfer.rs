@@ -180,7 +180,7 @@ impl<D: Disk> KeyImport<D> {
     }
 
     fn refused(&self) -> StorageError {
-        let why = "a chunk of the leader's keys is damaged or out of place";
+        let why = "a chunk of the leader's keys is damaged or out of order";
         StorageError::invalid("copy idempotency keys into", &self.index.folder().dir, why)
     }
 }

@@ -147,7 +147,7 @@ impl<D: Disk> LogDir<D> {
     pub fn scrub_manifest(&self) {
         let mut state = self.manifest();
         if state.is_stored && !state.manifest.is_intact(&self.disk, &self.path) {
-            tracing::warn!(directory = %self.path.display(), "a copy of the checkpoint is damaged, and is written again");
+            tracing::warn!(directory = %self.path.display(), "a copy of the checkpoint is damaged, rewriting it");
             state.is_stored = false;
         }
     }
@@ -162,7 +162,7 @@ pub(super) fn repair_meta<D: Disk>(disk: &D, dir: &Path, manifest: &Manifest) ->
     let path = dir.join(META);
     let found = checkpoint::read_text(disk, &path).ok().flatten();
     if found.and_then(|text| super::MetaProperties::parse(&text).ok()).as_ref() != Some(&manifest.meta) {
-        tracing::warn!(path = %path.display(), "the file differs from the checkpoint, and is written again");
+        tracing::warn!(path = %path.display(), "the file differs from the checkpoint, rewriting it");
         disk.write_atomic(&path, manifest.meta.render().as_bytes()).doing("write", &path)?;
     }
     Ok(())
@@ -185,7 +185,7 @@ pub(super) fn open_by_manifest<D: Disk>(
                 let to = crate::aside::set_foreign_aside(disk, dir, name, found)?;
                 tracing::error!(
                     partition = %name, %found, expected = %topic_id, to = %to.display(),
-                    "partition.metadata names another topic, so the directory is set aside"
+                    "partition.metadata refers to another topic, so the directory is set aside"
                 );
                 has_new_loss |= !log.completeness.is_incomplete();
                 log.mark_incomplete(opened.clean);
@@ -197,7 +197,7 @@ pub(super) fn open_by_manifest<D: Disk>(
                 log.mark_incomplete(opened.clean);
             }
             _ => {
-                tracing::warn!(partition = %name, "partition.metadata differs from the checkpoint, and is written again");
+                tracing::warn!(partition = %name, "partition.metadata differs from the checkpoint, rewriting it");
                 write_topic_id(disk, &path, topic_id)?;
             }
         }

@@ -16,7 +16,7 @@ settings! {
 
     /// How often a client pushes its metrics.
     INTERVAL_MS: i32 = millis("interval.ms", "300000").within(100, 3_600_000).live();
-    /// Which clients push, as SELECTOR=REGEX, all of which must match; empty means every client.
+    /// Selects the clients that push metrics. Every SELECTOR=REGEX entry must match; empty means every client.
     MATCH: Vec<String> = plain("match", UNSET).live();
     /// Prefixes of the names of the metrics that are pushed, or * for all.
     METRICS: Vec<String> = plain("metrics", UNSET).live();

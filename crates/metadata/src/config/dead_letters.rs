@@ -53,7 +53,7 @@ pub fn check_topic(settings: &Effective) -> Result<(), String> {
     }
     // Compaction refuses letters without a key, and removes those whose key comes again.
     if settings.value(CLEANUP_POLICY).iter().any(|policy| policy == "compact") {
-        return Err("is compacted, and would lose letters".to_owned());
+        return Err("is compacted, and would lose dead-letter records".to_owned());
     }
     Ok(())
 }

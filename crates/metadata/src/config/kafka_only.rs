@@ -30,7 +30,7 @@ pub(super) static KAFKA_ONLY: LazyLock<BTreeMap<&'static str, Setting>> = LazyLo
 const FAMILIES: &[Family] = &[
     Family {
         support: Support::Critical,
-        doc: "Not supported by Semel: it runs no Java classes, so what this one guards would be unguarded.",
+        doc: "Not supported by Semel: it runs no Java classes, so the checks of this class would not be enforced.",
         names: "\
             alter.config.policy.class.name config.providers create.topic.policy.class.name \
             principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder \
@@ -50,7 +50,7 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Critical,
-        doc: "Not supported by Semel: users are made by `semel user`.",
+        doc: "Not supported by Semel: users are created with `semel user`.",
         names: "sasl.jaas.config",
     },
     Family {
@@ -134,7 +134,7 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::Unsupported,
-        doc: "Not supported by Semel: it runs no Java classes, and has Kafka's built-in assignors and dead letters.",
+        doc: "Not supported by Semel: it runs no Java classes, and has Kafka's built-in assignors and dead-letter handling.",
         names: "\
             group.share.assignors=simple group.share.dlq.manager.class.name=org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager \
             group.streams.assignors=sticky group.streams.topology.description.plugin.class",
@@ -176,7 +176,8 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::NoEffect,
-        doc: "Has no effect in Semel: addresses and directories have keys of their own, which a server.properties is mapped to.",
+        doc: "Has no effect in Semel: addresses and directories have their own configuration keys, to which a server.properties \
+            file is mapped.",
         names: "\
             controller.listener.names controller.quorum.bootstrap.servers controller.quorum.voters early.start.listeners \
             inter.broker.listener.name log.dir metadata.log.dir",
@@ -191,7 +192,7 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::NoEffect,
-        doc: "Has no effect in Semel: its controllers have keys of their own for Raft and snapshots.",
+        doc: "Has no effect in Semel: its controllers have their own configuration keys for Raft and snapshots.",
         names: "\
             controller.performance.always.log.threshold.ms controller.performance.sample.period.ms \
             controller.quorum.append.linger.ms controller.quorum.auto.join.enable controller.quorum.election.backoff.max.ms \
@@ -223,7 +224,7 @@ const FAMILIES: &[Family] = &[
     },
     Family {
         support: Support::NoEffect,
-        doc: "Has no effect in Semel: it times this by itself.",
+        doc: "Has no effect in Semel: it manages this timing internally.",
         names: "\
             add.partitions.to.txn.retry.backoff.max.ms add.partitions.to.txn.retry.backoff.ms initial.broker.registration.timeout.ms \
             log.flush.offset.checkpoint.interval.ms log.flush.start.offset.checkpoint.interval.ms log.initial.task.delay.ms \

@@ -168,14 +168,14 @@ pub enum InvalidConfig {
         name: &'static str,
     },
     /// The setting is one broker's own.
-    #[error("cannot update configuration {name} for all brokers: name one")]
+    #[error("cannot update configuration {name} for all brokers: specify a broker")]
     PerBrokerOnly {
         /// Of the setting.
         name: &'static str,
     },
     /// The setting is not a broker's to decide.
     #[error(
-        "cannot update configuration {name} for one broker: the {role} decides by it, so set it for all brokers"
+        "cannot update configuration {name} for one broker: the {role} uses it, so set it for all brokers"
     )]
     ClusterWideOnly {
         /// Of the setting.
@@ -184,7 +184,7 @@ pub enum InvalidConfig {
         role: Role,
     },
     /// Safety or security rests on a setting that Semel does not support.
-    #[error("{name} cannot be passed over. {why} Remove it to start without it")]
+    #[error("{name} cannot be ignored. {why} Remove it to start without it")]
     Critical {
         /// As given.
         name: String,

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::listeners::Override;
 
-const OF_BROKERS: &str = "Acts only in a broker's own file.";
+const OF_BROKERS: &str = "Takes effect only in a broker's own file.";
 
 /// How a process secures its gRPC: these act in the own file of every role, and in no other.
 const OF_EVERY_NODE: [&str; 4] = [
@@ -113,7 +113,7 @@ fn find(name: &str) -> Result<&'static Setting, InvalidConfig> {
         {
             return Err(InvalidConfig::UnknownName { what: "broker", name: own.to_owned() });
         }
-        let why = "Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir.";
+        let why = "Not supported by Semel for one listener: users are created with `semel user`, and certificates are in semel.tls.dir.";
         return Err(InvalidConfig::Critical { name: name.to_owned(), why });
     }
     Err(InvalidConfig::UnknownName { what: "broker", name: name.to_owned() })
@@ -129,7 +129,7 @@ impl Reviewed {
             Err(error) if is_coordinator || role == Role::Broker && setting.is_lenient => {
                 let safe = setting.safe_value();
                 let outcome = if safe.is_some() {
-                    "nothing is deleted by it until it is corrected"
+                    "this setting deletes no data until it is corrected"
                 } else {
                     "it is ignored"
                 };
@@ -186,7 +186,7 @@ mod tests {
             broker.heartbeat.interval.ms=2000
             log.retention.hours=720
             log.retention.ms=-1
-            invalid value soon for configuration log.retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; nothing is deleted by it until it is corrected
+            invalid value soon for configuration log.retention.ms: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; this setting deletes no data until it is corrected
             invalid value 0 for configuration log.roll.ms: must be at least 1; it is ignored
             ignored: ssl.key.password. Has no effect in Semel: TLS is set up by PEM files in tls.dir.
             ignored: num.io.threads, num.network.threads. Has no effect in Semel: it sizes its threads, queues and buffers itself.
@@ -207,8 +207,8 @@ mod tests {
             refused: unknown broker config name: min.insync.replica; did you mean min.insync.replicas?
             refused: invalid value 0 for configuration num.partitions: must be at least 1
             refused: invalid value -1 for configuration connections.max.reauth.ms: must be at least 0
-            refused: log.cleaner.enable cannot be passed over. Not supported by Semel: compacted topics are always compacted. Remove it to start without it
-            refused: listener.name.a.sasl.jaas.config cannot be passed over. Not supported by Semel for one listener: users are made by `semel user`, and certificates are in semel.tls.dir. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
+            refused: log.cleaner.enable cannot be ignored. Not supported by Semel: compacted topics are always compacted. Remove it to start without it
+            refused: listener.name.a.sasl.jaas.config cannot be ignored. Not supported by Semel for one listener: users are created with `semel user`, and certificates are in semel.tls.dir. Remove it to start without it"#]].assert_eq(&files.map(|file| said(Role::Broker, file)).join("\n"));
     }
 
     #[test]
@@ -238,11 +238,11 @@ mod tests {
             log.retention.hours=-1
             offsets.retention.minutes=20160
             semel.tls.mode=prefer
-            invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; nothing is deleted by it until it is corrected
+            invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; this setting deletes no data until it is corrected
             invalid value 0 for configuration num.partitions: must be at least 1; it is ignored
             ofsets.retention.minutes is ignored: there is no such setting; did you mean offsets.retention.minutes?
-            ignored: node.id. Acts only in a broker's own file.
-            ignored: sasl.jaas.config. Not supported by Semel: users are made by `semel user`."#]].assert_eq(&said(Role::GroupCoordinator, file));
+            ignored: node.id. Takes effect only in a broker's own file.
+            ignored: sasl.jaas.config. Not supported by Semel: users are created with `semel user`."#]].assert_eq(&said(Role::GroupCoordinator, file));
         assert!(said(Role::GroupCoordinator, "group.max.size=many").starts_with("refused"));
     }
 }

@@ -99,7 +99,7 @@ pub fn validate_topic_together<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Res
         return Err(InvalidConfig::Conflict {
             first: "min.compaction.lag.ms",
             second: "max.compaction.lag.ms",
-            reason: "the smallest lag exceeds the largest",
+            reason: "the minimum lag exceeds the maximum",
         });
     }
     Ok(())

@@ -20,7 +20,7 @@ pub struct KeySet {
 pub enum InvalidKeySet {
     /// It is not JSON, or has no list `keys`.
     #[error(
-        "it is no JSON Web Key Set; the issuer's /.well-known/openid-configuration names one as jwks_uri"
+        "it is not a JSON Web Key Set; the issuer's /.well-known/openid-configuration gives the correct URL as jwks_uri"
     )]
     Malformed,
     /// Every key is for encryption, or of an unsupported kind.

@@ -46,19 +46,19 @@ pub struct Verified {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
     /// It is opaque, encrypted, damaged or too large, or has a critical extension.
-    #[error("the token is no signed JWT")]
+    #[error("the token is not a signed JWT")]
     Malformed,
     /// It is unsigned, or signed by a shared secret or an unknown algorithm.
     #[error("the token is not signed by RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA")]
     Algorithm,
     /// All else is in order, so a newer key set may accept it.
-    #[error("the token is signed by no key of the issuer")]
+    #[error("the token is not signed by any of the issuer's keys")]
     UnknownKey,
     /// The key that it names has not signed it.
     #[error("the token's signature is invalid")]
     Signature,
     /// `iss` is missing or another.
-    #[error("the token is not of the expected issuer")]
+    #[error("the token is not from the expected issuer")]
     Issuer,
     /// `aud` is missing or names others.
     #[error("the token is not for the expected audience")]
@@ -73,7 +73,7 @@ pub enum InvalidToken {
     #[error("the token is not valid yet")]
     NotYetValid,
     /// The subject's claim is missing, or no fit name.
-    #[error("the token names no user in the claim of sasl.oauthbearer.sub.claim.name")]
+    #[error("the token has no user name in the claim set by sasl.oauthbearer.sub.claim.name")]
     Subject,
 }
 

@@ -172,11 +172,7 @@ impl Table {
 
     fn close(&mut self, principal: &Principal, number: u64) {
         if let Some(open) = self.remove(principal, number) {
-            tracing::info!(
-                ?principal,
-                limit = self.limit,
-                "closing a connection to make room for another client's"
-            );
+            tracing::info!(?principal, limit = self.limit, "closing a connection to admit another client");
             open.close.cancel();
         }
     }

@@ -57,11 +57,14 @@ pub(super) fn exhausted(name: &str) {
 }
 
 pub(crate) fn register(registry: &Registry) {
-    let limit =
-        registry.gauge_vec("budget_limit", "What one user alone can take of a shared resource.", &["budget"]);
+    let limit = registry.gauge_vec(
+        "budget_limit",
+        "The maximum amount of a shared resource that one user can use.",
+        &["budget"],
+    );
     let used = registry.gauge_vec(
         "budget_used",
-        "What is taken of a shared resource: by all users, the largest user, unauthenticated callers, and nodes.",
+        "Usage of a shared resource: by all users, the largest user, unauthenticated callers, and nodes.",
         &["budget", "holder"],
     );
     let waiting = registry.gauge_vec(

@@ -178,7 +178,7 @@ impl Kind {
                 Ok(address) => address.into(),
                 // Whatever ends with a port has always let a node start.
                 Err(error) if port_of(&text) != 0 && !host_of(&text).is_empty() => {
-                    context.warnings.push(format!("{error}; nobody will be able to connect to it"));
+                    context.warnings.push(format!("{error}; clients will not be able to connect to it"));
                     text.into()
                 }
                 Err(error) => return Err(error),
@@ -259,7 +259,7 @@ fn remote(text: &str, default_port: u16) -> Result<String, String> {
 fn path(text: &str, context: &mut Context<'_>) -> Result<String, String> {
     let exists = Path::new(text).exists();
     if text.starts_with('$') && !exists {
-        context.warnings.push(format!("variables are not expanded: {text} is taken as a relative path"));
+        context.warnings.push(format!("variables are not expanded: {text} is treated as a relative path"));
     }
     let Some(rest) = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with('/')) else {
         return Ok(text.to_owned());

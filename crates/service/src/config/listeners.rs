@@ -88,7 +88,7 @@ impl Listeners {
                 insecure(
                     sources,
                     map,
-                    format!("the default listener asks for {protocol}: {remedy}"),
+                    format!("the default listener requires {protocol}: {remedy}"),
                     has_run,
                 );
             }
@@ -104,23 +104,23 @@ impl Listeners {
         }
         let Some(protocol) = self.protocol(&served.name) else {
             let message =
-                format!("listener.security.protocol.map gives {} none of {PROTOCOLS:?}", served.name);
+                format!("listener.security.protocol.map must map {} to one of {PROTOCOLS:?}", served.name);
             return sources.reject(&served.from, message);
         };
         if let Some(remedy) = lacking(sources, protocol) {
-            let message = format!("listener {} asks for {protocol}: {remedy}", served.name);
+            let message = format!("listener {} requires {protocol}: {remedy}", served.name);
             return insecure(sources, &served.from, message, has_run);
         }
         let spoken = PROTOCOLS[usize::from(has_tls(sources)) + 2 * usize::from(has_sasl(sources))];
         if spoken != protocol {
             sources.warn(format!(
-                "listener {} asks for {protocol} and speaks {spoken}: tls.dir and sasl.enabled.mechanisms decide",
+                "listener {} is declared as {protocol} but uses {spoken}: tls.dir and sasl.enabled.mechanisms determine the protocol",
                 served.name
             ));
         }
         for other in candidates().filter(|one| !std::ptr::eq(*one, served)) {
             sources.warn(format!(
-                "listener {}://{} is not opened, only {}: several need listeners and listener.security.protocol.map",
+                "listener {}://{} is not opened, only {}: to open several, set listeners and listener.security.protocol.map",
                 other.name, other.address, served.name
             ));
         }
@@ -175,11 +175,11 @@ impl Listeners {
             return Err(format!("a listener cannot be named {name:?}"));
         }
         if earlier.iter().any(|one| one.name == name) {
-            return Err(format!("it names {name} twice"));
+            return Err(format!("it lists {name} twice"));
         }
-        let protocol = self
-            .protocol(name)
-            .ok_or_else(|| format!("listener.security.protocol.map gives {name} none of {PROTOCOLS:?}"))?;
+        let protocol = self.protocol(name).ok_or_else(|| {
+            format!("listener.security.protocol.map must map {name} to one of {PROTOCOLS:?}")
+        })?;
         let own = |setting: &str| {
             let is_own = |one: &&Setting| {
                 Override::parse(&one.name).is_some_and(|own| own.setting == setting && own.is_for(name))
@@ -189,7 +189,7 @@ impl Listeners {
         let has_tls = own(TLS_DIR) == Some(true) || has_tls(sources);
         let has_sasl = own(SASL_ENABLED_MECHANISMS.name()).unwrap_or_else(|| has_sasl(sources));
         remedy(protocol, has_tls, has_sasl)
-            .map_or(Ok(protocol), |remedy| Err(format!("listener {name} asks for {protocol}: {remedy}")))
+            .map_or(Ok(protocol), |remedy| Err(format!("listener {name} requires {protocol}: {remedy}")))
     }
 
     /// Offers the controller's listener to `grpc.listen` and `grpc.advertised`.
@@ -205,7 +205,7 @@ impl Listeners {
         };
         for other in own {
             sources.warn(format!(
-                "listener {} is not opened: a controller has one, here {}",
+                "listener {} is not opened: a controller has only one listener, which is {}",
                 other.name, served.name
             ));
         }
@@ -253,12 +253,13 @@ impl Listeners {
                     continue;
                 }
                 Some("SASL_PLAINTEXT") => format!(
-                    "listener {name} asks for SASL_PLAINTEXT between nodes, which use gRPC and know each other by a secret: set semel.node.secret.file"
+                    "listener {name} requires SASL_PLAINTEXT between nodes, which use gRPC and authenticate with a shared \
+                     secret: set semel.node.secret.file"
                 ),
                 Some(protocol) => format!(
-                    "listener {name} asks for {protocol} between nodes, which use gRPC and secure it by mutual TLS: {SET_TLS}"
+                    "listener {name} requires {protocol} between nodes, which use gRPC and secure it by mutual TLS: {SET_TLS}"
                 ),
-                None => format!("listener.security.protocol.map gives {name} none of {PROTOCOLS:?}"),
+                None => format!("listener.security.protocol.map must map {name} to one of {PROTOCOLS:?}"),
             };
             insecure(sources, from, message, has_run);
         }
@@ -277,11 +278,14 @@ impl Listeners {
     fn advertised(&self, sources: &mut Sources, name: &str) -> Option<(String, &Setting)> {
         match find(&self.advertised, name) {
             Some(told) if host_of(&told.address).is_empty() => {
-                sources.warn(format!("{} has no host, so it is localhost", told.from.as_origin()));
+                sources.warn(format!("{} has no host, so localhost is used", told.from.as_origin()));
                 return Some((format!("localhost{}", told.address), &told.from));
             }
             Some(told) if is_any_host(&told.address) => {
-                let message = format!("nobody can connect to {}: name this host", told.address);
+                let message = format!(
+                    "clients cannot connect to {}: specify this host's name or address",
+                    told.address
+                );
                 sources.reject(&told.from, message);
             }
             Some(told) => return Some((told.address.clone(), &told.from)),
@@ -327,7 +331,9 @@ fn take_list(sources: &mut Sources, name: &str, has_map: bool) -> Vec<Listener> 
     let listener = |entry: &str| {
         let name = entry.split_once("://").map_or("PLAINTEXT", |(name, _)| name).to_uppercase();
         if !name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c)) {
-            return Err(format!("{entry:?} is no listener: expected NAME://HOST:PORT, without quotes"));
+            return Err(format!(
+                "{entry:?} is not a valid listener: expected NAME://HOST:PORT, without quotes"
+            ));
         }
         // The broker fills in its id later.
         let is_template = takes_placeholders && entry.contains(['{', '}']);
@@ -379,7 +385,7 @@ fn remedy(protocol: &str, has_tls: bool, has_sasl: bool) -> Option<String> {
 fn insecure(sources: &mut Sources, from: &Setting, message: String, has_run: bool) {
     if has_run && from.was_once_ignored() {
         sources.warn(format!(
-            "{} is ignored, and this node is NOT secured as it says: {message}",
+            "{} is ignored, and this node is NOT secured as configured: {message}",
             from.as_origin()
         ));
     } else {
@@ -394,10 +400,11 @@ fn check_schemes(sources: &mut Sources, table: &str) {
         let Some(remedy) = lacking(sources, &scheme) else { continue };
         // An advertised address with a protocol has always let a node start.
         if key.ends_with("advertised") && !matches!(origin, Origin::Flag(_) | Origin::Properties(..)) {
-            sources
-                .warn(format!("{key} in {origin} names {scheme}, and this node is NOT secured so: {remedy}"));
+            sources.warn(format!(
+                "{key} in {origin} specifies {scheme}, but this node is NOT secured that way: {remedy}"
+            ));
         } else {
-            sources.refuse(&origin, &key, format!("it asks for {scheme}: {remedy}"));
+            sources.refuse(&origin, &key, format!("it requires {scheme}: {remedy}"));
         }
     }
 }

@@ -68,7 +68,7 @@ impl Report {
         let defaults = defaults.filter(|def| !def.default.is_empty() && !def.name.ends_with(".id"));
         let defaults: String = defaults.map(|def| line(def.name, def.default, &Origin::Default)).collect();
         let text = format!(
-            "{}\n# Unless another node's file or `semel config set` gives them:\n{defaults}",
+            "{}\n# Defaults, unless set in another node's file or by `semel config set`:\n{defaults}",
             self.describe(&settings)
         );
         // A reader that has gone changes nothing about the verdict.

@@ -140,7 +140,7 @@ impl Sources {
             sources.set("telemetry.log-filter", &filter, Origin::Variable("RUST_LOG".to_owned()));
         }
         if has_tools_secret && sources.setting(SEMEL_NODE_SECRET_FILE.name()).is_none() {
-            let warning = "SEMEL_NODE_SECRET_FILE is the command line's: a node takes the setting semel.node.secret.file";
+            let warning = "SEMEL_NODE_SECRET_FILE applies only to the CLI: nodes use the setting semel.node.secret.file";
             sources.warn(warning.to_owned());
         }
         Ok(sources)
@@ -167,7 +167,7 @@ impl Sources {
                         None if entry.name.starts_with("semel.") && !is_setting => {
                             let near = suggestion("broker", &entry.name);
                             self.warn(format!(
-                                "{origin}: {} is no key of this program, and is ignored{near}",
+                                "{origin}: {} is not a configuration key of this program, and is ignored{near}",
                                 entry.name
                             ));
                         }
@@ -186,7 +186,7 @@ impl Sources {
             message: message.to_owned(),
         };
         if words(name).starts_with("tls") {
-            let message = "tls.dir is not set: name a folder with tls.crt, tls.key and ca.crt";
+            let message = "tls.dir is not set: specify a directory with tls.crt, tls.key and ca.crt";
             self.needs_tls.get_or_insert_with(|| problem(message));
         }
         if let Value::Dict(_, table) = value {
@@ -213,7 +213,9 @@ impl Sources {
             if let Origin::Variable(_) = origin {
                 // Other programs use the prefix too: SEMEL_TAG is compose's.
                 let nearest = nearest.unwrap_or_default();
-                return self.warn(format!("{origin} is no key of this program, and is ignored{nearest}"));
+                return self.warn(format!(
+                    "{origin} is not a configuration key of this program, and is ignored{nearest}"
+                ));
             }
             let hint = nearest.unwrap_or_else(|| {
                 let all = names().collect::<Vec<_>>().join(", ");
@@ -317,7 +319,7 @@ impl Sources {
             && std::mem::discriminant(&earlier.origin) == std::mem::discriminant(&origin)
         {
             self.warn(format!(
-                "{name} is given twice, in {} and in {origin}: the last one counts",
+                "{name} is given twice, in {} and in {origin}: the last value is used",
                 earlier.origin
             ));
         }
@@ -352,7 +354,7 @@ impl Sources {
             && offered.is_none_or(|offered| shown(&offered) != own)
         {
             self.warn(format!(
-                "{} is ignored: it says {text}, and {key} in {origin} says {own}",
+                "{} is ignored: it is {text}, but {key} in {origin} is {own}",
                 from.as_origin()
             ));
         }

@@ -77,12 +77,12 @@ fn values_are_read_as_they_are_meant() {
         ("wait-seconds = \"500ms\"", "expected a whole number of seconds"),
         ("kafka.listen = 1", "kafka.listen = 0.0.0.0:1 #"),
         ("kafka.listen = \"PLAINTEXT://:1\"", "kafka.listen = 0.0.0.0:1 #"),
-        ("kafka.listen = \"ssl://:1\"", "it asks for SSL: set semel.tls.dir"),
+        ("kafka.listen = \"ssl://:1\"", "it requires SSL: set semel.tls.dir"),
         ("kafka.advertised = \"PLAINTEXT://h:1\"", "kafka.advertised = h:1 #"),
         ("kafka = {listen = \":7\", advertised = \"h\"}", "kafka.advertised = h:7 #"),
         ("kafka.advertised = \"fd00::1:9092\"", "kafka.advertised = [fd00::1]:9092 #"),
         ("kafka.advertised = \"PLAINTEXT://h{id}:{1+id}\"", "kafka.advertised = h{id}:{1+id} #"),
-        ("kafka.advertised = \"a:1,b:2\"", "nobody will be able to connect"),
+        ("kafka.advertised = \"a:1,b:2\"", "clients will not be able to connect"),
         ("kafka.advertised = 9092", "has no host"),
         ("telemetry.log-format = \"JSON\"", "log-format = json #"),
         ("nod-id = 1", "key 'nod-id': unknown key; did you mean node-id?"),
@@ -130,8 +130,8 @@ fn variables_win_and_foreign_ones_are_only_named() {
         "kafka.listen = [::1]:5 #",
         "grpc.advertised = g:1 #",
         "log.retention.hours = 24 #",
-        "SEMEL_TAG is no key of this program, and is ignored\n",
-        "SEMEL_NOD_ID is no key of this program, and is ignored; did you mean node-id?",
+        "SEMEL_TAG is not a configuration key of this program, and is ignored\n",
+        "SEMEL_NOD_ID is not a configuration key of this program, and is ignored; did you mean node-id?",
     ];
     has(&check("b.toml", text, &variables), &expected);
     has(&check("b.toml", "", &[("SEMEL_TLS__FOLDER", "/tls")]), &["tls.dir is not set"]);
@@ -188,7 +188,7 @@ fn the_own_key_wins_with_a_warning() {
     let expected = [
         "node-id = 1 #",
         "rack = z #",
-        "node.id in b.toml is ignored: it says 2, and node-id in b.toml says 1",
+        "node.id in b.toml is ignored: it is 2, but node-id in b.toml is 1",
         "advertised.listeners in b.toml is ignored: nobody can connect",
         "\nlisteners in b.toml is ignored",
     ];

@@ -70,7 +70,8 @@ impl Topology {
     pub fn expect_role(&self, sources: &mut Sources, role: &str, other: &str) {
         let Some(roles) = &self.roles else { return };
         if !self.has_role(role) {
-            let message = format!("this program is a {role}, and {:?} does not name that role", roles.value);
+            let message =
+                format!("this program is a {role}, but {:?} does not include that role", roles.value);
             let remedy = if self.has_role(other) { format!(": run semel-{other}") } else { String::new() };
             sources.reject(roles, message + &remedy);
         } else if self.has_role(other) {
@@ -105,7 +106,7 @@ impl Topology {
     pub fn refuse_kafkas_metadata(sources: &mut Sources, dirs: &Setting) {
         if sources.paths(dirs).iter().any(|dir| dir.join("__cluster_metadata-0").exists()) {
             let message =
-                "it has Apache Kafka's metadata: run `semel import`, and name its result with --data";
+                "it has Apache Kafka's metadata: run `semel import`, and pass its output directory to --data";
             sources.refuse(&dirs.origin, &dirs.name, message.to_owned());
         }
     }

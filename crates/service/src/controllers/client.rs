@@ -185,7 +185,9 @@ impl ControllerClient {
             self.forget(address);
             return Err(Error::new(
                 ErrorCode::StaleControllerEpoch,
-                format!("controller {address} leads in epoch {epoch}, {newest} is known"),
+                format!(
+                    "controller {address} is the leader of stale epoch {epoch}; the newest known epoch is {newest}"
+                ),
             ));
         }
         self.observe(epoch);
@@ -311,7 +313,7 @@ impl ControllerClient {
                     self.forget(&address);
                     return Err(Error::new(
                         ErrorCode::RequestTimedOut,
-                        format!("controller {address} did not answer within {within:?}"),
+                        format!("controller {address} did not respond within {within:?}"),
                     ));
                 }
             };
@@ -323,7 +325,7 @@ impl ControllerClient {
                 return Err(Error::new(
                     ErrorCode::RequestTimedOut,
                     format!(
-                        "no controller of {:?} led within {within:?}; last answer: {error}",
+                        "no active controller found among {:?} within {within:?}; last response: {error}",
                         self.addresses()
                     ),
                 ));

@@ -64,7 +64,7 @@ impl ControllerClient {
         let why = match self.lineage_at(address).await? {
             Lineage::Continued => return Ok(()),
             Lineage::Behind | Lineage::Unspecified => "is behind the metadata that this node has seen",
-            Lineage::Unrelated => "is of another cluster",
+            Lineage::Unrelated => "belongs to another cluster",
             Lineage::Forked => {
                 let why = "the controllers were started on an older copy of the metadata, and this node does not follow them; \
                            start the controllers that have the newer one, or run `semel-controller --recover` on the best copy";
@@ -131,7 +131,7 @@ impl ControllerClient {
             }
             Err(_) => {
                 self.forget(address);
-                Err(Error::new(ErrorCode::NetworkException, format!("controller {address} does not answer")))
+                Err(Error::new(ErrorCode::NetworkException, format!("controller {address} does not respond")))
             }
         }
     }

@@ -51,7 +51,7 @@ impl MetadataWatcher {
             match self.receive().await {
                 Ok(()) => return self.session.image().clone(),
                 Err(error) if is_refusal(&error) => {
-                    warn!(%error, "a controller does not take this process for a node")
+                    warn!(%error, "a controller refused to authenticate this process as a node")
                 }
                 Err(error) => debug!(%error, "metadata stream ended"),
             }
@@ -73,7 +73,7 @@ impl MetadataWatcher {
             // Any controller serves this, but one that was cut off from the others sends nothing, and does not know
             // that it should: we are where the leader is, once one is known.
             _ = lead.wait_for(|lead| lead.address.as_ref().is_some_and(|leader| leader != address)) => {
-                return Err(ended("another controller leads"));
+                return Err(ended("another controller is the leader"));
             }
             committed = committed_past(&self.controllers, self.session.subscribe_from(), self.silence) => {
                 self.silence = (self.silence * 2).min(SILENCE_MAX);

@@ -130,7 +130,7 @@ impl<Q: Message, A: Message + Default> Calls<Q, A> {
         A::decode(answer).map_err(|cause| {
             CallError::Refused(Error::new(
                 ErrorCode::UnknownServerError,
-                format!("malformed answer: {cause}"),
+                format!("malformed response: {cause}"),
             ))
         })
     }
@@ -175,7 +175,9 @@ async fn receive(mut answers: Streaming<CallsResponse>, unanswered: &Mutex<Unans
             let _ = caller.send(match result {
                 Some(Outcome::Response(response)) => Ok(response),
                 Some(Outcome::Error(error)) => Err(CallError::Refused(error)),
-                None => Err(CallError::Refused(Error::new(ErrorCode::UnknownServerError, "an empty answer"))),
+                None => {
+                    Err(CallError::Refused(Error::new(ErrorCode::UnknownServerError, "an empty response")))
+                }
             });
         }
         if was_full && let Some(waker) = unanswered.waiting.take() {

@@ -62,7 +62,7 @@ impl ObserveLayer {
                 ),
                 seconds: registry.histogram_vec(
                     "grpc_request_seconds",
-                    "Time from a gRPC request to the end of its answer; a stream counts until it ends.",
+                    "Time from a gRPC request to the end of its response; a stream is measured until it ends.",
                     &["method"],
                     LATENCY_BUCKETS,
                 ),

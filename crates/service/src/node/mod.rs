@@ -82,8 +82,8 @@ pub enum IdentityError {
     Conflict(&'static str),
     /// This setting promises what an open gRPC port would break.
     #[error(
-        "{0} needs a node identity, or every gRPC caller could get round it: set semel.node.secret.file \
-         (or semel.node.principals) on every node; docs/how-to/security.md has the steps"
+        "{0} needs a node identity, or every gRPC caller could bypass it: set semel.node.secret.file (or semel.node.principals) \
+         on every node; see docs/how-to/security.md"
     )]
     Required(&'static str),
     /// The certificates cannot be used.
@@ -135,14 +135,15 @@ impl Identity {
     fn conflict(&self, settings: &StaticConfigs) -> Option<&'static str> {
         let has_principals = !self.principals.is_empty();
         if !has_principals && is_given(settings, SEMEL_NODE_PRINCIPALS) {
-            Some("semel.node.principals names no subject")
+            Some("semel.node.principals does not list any subject")
         } else if !self.is_closed() && self.only_logs {
             Some("semel.node.authentication needs semel.node.secret.file or semel.node.principals")
         } else if has_principals && self.transport == Transport::Plain {
             Some("semel.node.principals needs tls.dir")
         } else if has_principals && self.secrets.is_none() && self.transport == Transport::AcceptsTls {
             Some(
-                "with semel.tls.mode=accept this node calls without its certificate: it needs semel.node.secret.file",
+                "with semel.tls.mode=accept this node connects to other nodes without its certificate: it needs \
+                 semel.node.secret.file",
             )
         } else {
             None
@@ -153,17 +154,19 @@ impl Identity {
         let mut warnings = Vec::new();
         if self.only_logs {
             warnings.push(
-                "semel.node.authentication is log: gRPC is NOT closed until that is removed".to_owned(),
+                "semel.node.authentication is log: gRPC authentication is NOT enforced until this setting is removed".to_owned(),
             );
         }
         if matches!(self.transport, Transport::AcceptsTls | Transport::PrefersTls) {
-            warnings.push("gRPC takes plain text too, until semel.tls.mode is removed".to_owned());
+            warnings
+                .push("gRPC also accepts plaintext connections until semel.tls.mode is removed".to_owned());
         }
         if let Some(subject) =
             subject.filter(|own| self.is_closed() && self.secrets.is_none() && !self.is_node(own))
         {
             warnings.push(format!(
-                "semel.node.principals lacks {subject}, the subject of this node's certificate: nodes with the same list refuse its calls"
+                "semel.node.principals does not include {subject}, the subject of this node's certificate: nodes with the same \
+                 list refuse its calls"
             ));
         }
         warnings
@@ -303,7 +306,7 @@ pub(crate) mod tests {
             ("semel.node.secret.fil=/s", "did you mean semel.node.secret.file?"),
             ("semel.node.secret.file=no/such/file", "cannot read semel.node.secret.file no/such/file"),
             ("semel.node.principals=CN=node", "needs tls.dir"),
-            ("semel.node.principals=;User:", "names no subject"),
+            ("semel.node.principals=;User:", "does not list any subject"),
             ("semel.node.authentication=LOG", "needs semel.node.secret.file"),
             ("semel.node.authentication=off", "invalid value off"),
             ("semel.tls.mode=accept", "needs tls.dir"),

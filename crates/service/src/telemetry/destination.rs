@@ -148,7 +148,7 @@ impl Destination {
             }
             Protocol::HttpProtobuf if endpoint.lacked_scheme => {
                 variables.warn(format!(
-                    "{source} lacks the scheme that OTLP/HTTP needs, so it is taken as {endpoint}"
+                    "{source} lacks the scheme that OTLP/HTTP needs, so it is treated as {endpoint}"
                 ));
             }
             Protocol::Grpc | Protocol::HttpProtobuf => {}
@@ -185,7 +185,7 @@ fn address(variables: &mut Variables, signal: Signal, configured: Option<&str>) 
     let Some(text) = configured.map(str::trim) else { return own.or(shared) };
     let (own, overridden) = if signal == Signal::Traces { (None, own) } else { (own, None) };
     for address in [overridden, shared].iter().flatten().filter(|address| address.text != text) {
-        variables.warn(format!("{} is ignored: {ENDPOINT_KEY} wins", address.source));
+        variables.warn(format!("{} is ignored: {ENDPOINT_KEY} takes precedence", address.source));
     }
     own.or_else(|| {
         (!text.is_empty()).then(|| Address {

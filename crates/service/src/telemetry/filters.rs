@@ -22,7 +22,7 @@ fn with_a_level(text: &str) -> (String, Option<String>) {
         Some(word) => (
             format!("info,{text}"),
             Some(format!(
-                "log filter: {word:?} is none of error, warn, info, debug, trace and off, so the level is info"
+                "log filter: {word:?} is not one of error, warn, info, debug, trace and off, so the level is info"
             )),
         ),
         None if directives.is_empty() => ("info".to_owned(), None),

@@ -83,7 +83,7 @@ pub enum LoggerError {
     #[error("the level of the {ROOT} logger cannot be removed: set another")]
     RootRemoved,
     /// Whoever may change levels must not be able to hide what it does next.
-    #[error("the level of the audit log is set at the start only, by telemetry.log-filter")]
+    #[error("the level of the audit log can be set only at startup, with telemetry.log-filter")]
     Audit,
 }
 

@@ -60,7 +60,7 @@ fn has(open: &BTreeSet<(Signal, FailureKind)>, kind: FailureKind) -> bool {
 }
 
 fn log_recovery(destination: &Destination) {
-    tracing::info!(collector = %destination.endpoint, "the OpenTelemetry collector is back");
+    tracing::info!(collector = %destination.endpoint, "the OpenTelemetry collector is reachable again");
 }
 
 /// A collector may quote the token that it refuses, with or without the `Bearer` before it.

@@ -67,7 +67,7 @@ pub(super) fn read(configured: &str, program: &Program, variables: &mut Variable
     if configured != program.name
         && name.replace(configured.to_owned()).is_some_and(|name| name != configured)
     {
-        variables.warn("OTEL_SERVICE_NAME is ignored: telemetry.service-name wins".to_owned());
+        variables.warn("OTEL_SERVICE_NAME is ignored: telemetry.service-name takes precedence".to_owned());
     }
     Resource::builder_empty()
         .with_detector(Box::new(TelemetryResourceDetector))

@@ -164,7 +164,7 @@ fn sampler(configured_ratio: f64, variables: &mut Variables) -> Sampler {
     };
     if configured_ratio < 1.0 {
         if chosen.is_some() {
-            variables.warn(format!("{SAMPLER} is ignored: telemetry.trace-sample-ratio wins"));
+            variables.warn(format!("{SAMPLER} is ignored: telemetry.trace-sample-ratio takes precedence"));
         }
         return Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(configured_ratio)));
     }

@@ -103,7 +103,7 @@ impl SpanBatcher {
                 has_warned = true;
                 tracing::warn!(
                     dropped,
-                    "spans come faster than they are exported: sample fewer, or raise OTEL_BSP_MAX_QUEUE_SIZE"
+                    "spans are created faster than they are exported: sample fewer, or raise OTEL_BSP_MAX_QUEUE_SIZE"
                 );
             }
             // An export that began before the stop has not seen the last spans.

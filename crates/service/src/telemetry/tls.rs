@@ -37,7 +37,7 @@ impl TlsFiles {
         let Some((certificate, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
         builder
             .with_client_auth_cert(certificate.certificates()?, key.private_key()?)
-            .map_err(|error| format!("{} does not go with {}: {error}", key.variable, certificate.variable))
+            .map_err(|error| format!("{} does not match {}: {error}", key.variable, certificate.variable))
     }
 
     fn roots(&self) -> Result<RootCertStore, String> {

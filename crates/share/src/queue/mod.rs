@@ -101,7 +101,7 @@ pub enum Refused {
     #[error("acknowledgements must be in the order of their offsets and must not overlap")]
     InvalidRequest,
     /// `INVALID_RECORD_STATE`.
-    #[error("the record at offset {0} is not this member's: its lock may have run out")]
+    #[error("the record at offset {0} is not acquired by this member: its lock may have expired")]
     InvalidRecordState(Offset),
 }
 

@@ -195,7 +195,7 @@ impl<DB: Database> OutboxRelay<DB> {
                     return Err(Error::Stalled { waited: progress.elapsed(), cause: error.into() });
                 }
                 Err(error) => {
-                    tracing::info!(error = &error as &dyn std::error::Error, "an outbox's relay tries again");
+                    tracing::info!(error = &error as &dyn std::error::Error, "outbox relay failed, retrying");
                     sleep(RETRY).await;
                 }
             }

@@ -91,9 +91,7 @@ impl Entry {
         Ok(Self {
             id,
             topic: required(DB::text(row, 1))?,
-            partition: partition
-                .map_err(|_| wrong("a partition_index that no topic has"))?
-                .map(PartitionIndex),
+            partition: partition.map_err(|_| wrong("an invalid partition_index"))?.map(PartitionIndex),
             record: NewRecord {
                 key: DB::bytes(row, 3)?.map(Into::into),
                 value: DB::bytes(row, 4)?.map(Into::into),

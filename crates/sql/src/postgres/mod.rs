@@ -54,7 +54,7 @@ pub async fn connect_postgres(url: &str, timeout: Duration) -> Result<PgPool, Er
     };
     match (server.connect(first).await, second) {
         (Err(error), Some(second)) if is_about_encryption(&error) => {
-            tracing::warn!(error = &error as &dyn std::error::Error, sslmode = ?second, "another sslmode is tried");
+            tracing::warn!(error = &error as &dyn std::error::Error, sslmode = ?second, "trying another sslmode");
             // A wrong password says more than the way that was refused.
             let telling = |later| if is_about_encryption(&later) { error } else { later };
             Ok(server.connect(second).await.map_err(telling)?)

@@ -72,7 +72,9 @@ impl TlsOptions {
         let mode = in_url(&["sslmode", "ssl-mode"]).or(jdbc).or_else(|| given(&[], "PGSSLMODE"));
         let mode = mode.map(|mode| parse_mode(&mode)).transpose()?;
         if mode.is_none() && given(&["service"], "PGSERVICE").is_some() {
-            return Err(invalid("a service file is not read, and may ask for TLS: give sslmode"));
+            return Err(invalid(
+                "service files are not supported, and this one may require TLS: set sslmode explicitly",
+            ));
         }
         let (mode, root) = match given(&["sslrootcert", "ssl-root-cert", "ssl-ca"], "PGSSLROOTCERT") {
             Some(root) if root == "system" => match mode {
@@ -188,7 +190,7 @@ mod tests {
             ("sslmode=require&sslrootcrt=ca", "", "there is no parameter sslrootcrt"),
             ("SSLMode=require", "", "there is no parameter SSLMode"),
             ("schema=public&sslsni=1", "", "Prefer None"),
-            ("service=shop", "", "give sslmode"),
+            ("service=shop", "", "set sslmode"),
             ("sslmode=require", "PGSERVICE=shop", "Require None"),
             ("", "PGREQUIRESSL=1", "PGREQUIRESSL is supported only as 0"),
             ("sslcrl=revoked", "", "sslcrl is not supported"),

@@ -411,7 +411,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         self.commit(begun, handled).await?;
         tracing::warn!(
             step = "buried", partition = %handled.partition, offset = %handled.first, error,
-            "a record can't be handled and goes to the dead letters, by way of the outbox"
+            "cannot process a record, sending it to the dead-letter topic through the outbox"
         );
         Ok(())
     }
@@ -460,7 +460,7 @@ impl<DB: Database> ExactlyOnceSink<DB> {
         }
         match self.trials.failed(self.now(), handled, Blame::Others) {
             Verdict::Again { after } => {
-                tracing::info!(partition = %handled.partition, error = &error as &dyn StdError, "a sink tries again");
+                tracing::info!(partition = %handled.partition, error = &error as &dyn StdError, "sink failed, retrying");
                 sleep(after.duration()).await;
                 Ok(())
             }

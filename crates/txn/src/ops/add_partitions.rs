@@ -47,7 +47,7 @@ impl Transactions {
         let id = &request.id;
         let known = self.fenced(id, request.producer)?;
         if request.partitions.is_empty() {
-            return Err(Error::InvalidRequest("no partition is named"));
+            return Err(Error::InvalidRequest("the request has no partitions"));
         }
         if known.state.is_prepared() {
             return self.wait(ctx, id, Vec::new());

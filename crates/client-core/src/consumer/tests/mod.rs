@@ -189,7 +189,9 @@ fn without_a_position_and_a_reset_the_user_is_asked() {
     let errors: Vec<String> = member.errors.drain(..).map(|error| error.to_string()).collect();
     assert_eq!(
         errors,
-        ["the group has no position in t-0; seek to where to begin, or configure another reset than Fail"]
+        [
+            "the group has no committed offset for t-0; seek to an offset, or configure a reset policy other than Fail"
+        ]
     );
     member.consumer.seek(&TopicPartition::new("t", 0), Seek::To(At::Beginning)).unwrap();
     world.check_settles();

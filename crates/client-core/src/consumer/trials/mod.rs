@@ -108,7 +108,7 @@ impl Config {
             // One dead letter would go round for ever.
             return Err(ConfigError::OutOfRange {
                 name: "dead_letters.topic",
-                expected: "none of those that are read",
+                expected: "a topic that the consumer does not read",
             });
         }
         let config = Self {

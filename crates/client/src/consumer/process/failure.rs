@@ -28,8 +28,8 @@ pub enum ProcessError<E> {
     /// fault of theirs. Nothing is lost: see whether the cluster is well, then run the process again, by hand or by whatever
     /// restarts it. Until then its readers wait where it stopped.
     #[error(
-        "no transaction with the records of {partition} from offset {offset} on went through in {waited:?} and {attempts} \
-         attempts: see whether the cluster is well, then run this again"
+        "cannot commit a transaction for the records of {partition} from offset {offset} after {waited:?} and {attempts} \
+         attempts: check the cluster's health, then try again"
     )]
     Stalled {
         /// Where the records lie.

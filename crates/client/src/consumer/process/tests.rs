@@ -205,11 +205,11 @@ async fn what_can_never_work_is_said_at_the_start() {
         cluster.process(config).await.map(drop).unwrap_err().to_string()
     };
     let round = refused(DeadLetters::to("in")).await;
-    assert_eq!(round, "dead_letters.topic must be none of those that are read");
+    assert_eq!(round, "dead_letters.topic must be a topic that the consumer does not read");
     assert_eq!(
         refused(DeadLetters { attempts: 0, ..DeadLetters::to("dead") }).await,
         "attempts must be at least 1"
     );
     let absent = refused(DeadLetters::to("absent")).await;
-    assert!(absent.contains("trying again won't help"), "{absent}");
+    assert!(absent.contains("the error is not retriable"), "{absent}");
 }

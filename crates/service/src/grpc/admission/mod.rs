@@ -217,10 +217,10 @@ impl Check for Limits {
         let Some(counter) = &mut self.counter else { return Ok(None) };
         let entries = counter
             .feed(bytes)
-            .ok_or_else(|| invalid("the request is no valid protobuf message".to_owned()))?;
+            .ok_or_else(|| invalid("the request is not a valid protobuf message".to_owned()))?;
         if entries > REQUEST_ENTRIES_MAX {
             return Err(invalid(format!(
-                "a request may have {REQUEST_ENTRIES_MAX} entries, and fewer with long names"
+                "a request may have at most {REQUEST_ENTRIES_MAX} entries, and fewer with long names"
             )));
         }
         let acquire = || {

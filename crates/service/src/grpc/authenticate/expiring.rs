@@ -62,7 +62,7 @@ impl http_body::Body for Expiring {
         }
         this.body = None;
         // UNAVAILABLE, so that clients open the stream again; they do so with a new login.
-        let (status, mut trailers) = (Status::unavailable("the login has ended"), HeaderMap::new());
+        let (status, mut trailers) = (Status::unavailable("the login is no longer valid"), HeaderMap::new());
         if !this.is_response {
             return Poll::Ready(Some(Err(status)));
         }

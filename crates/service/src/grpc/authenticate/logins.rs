@@ -278,7 +278,7 @@ async fn ask(
         Credential::Anonymous => None,
         Credential::Missing => {
             return Ok(Outcome::Refusal(verify_login_response::Refusal {
-                reason: "log in, by a client certificate or by the authorization header".to_owned(),
+                reason: "log in with a client certificate or the authorization header".to_owned(),
                 delay_ms: REFUSAL_DELAY.as_millis().try_into().unwrap_or_default(),
                 user: None,
             }));

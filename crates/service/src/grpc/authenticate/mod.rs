@@ -94,7 +94,8 @@ where
         if shown.node.is_some() && !self.identity.is_closed() && peer.is_first_report() {
             tracing::error!(
                 host = %peer.address(),
-                "a caller has a node identity and this node has none, so its gRPC port is open to everybody: set semel.node.secret.file"
+                "a caller has a node identity but this node has none, so this node's gRPC port accepts unauthenticated clients: \
+                 set semel.node.secret.file"
             );
         }
         let caller = match policy::decide(self.identity, Audience::of(path), &shown, self.verifier.is_some())
@@ -103,7 +104,7 @@ where
             Decision::Anonymous if self.identity.is_closed() => {
                 let Ok(permit) = peer.0.public_calls.clone().try_acquire_owned() else {
                     let why = format!(
-                        "a connection may have {PUBLIC_CALLS_MAX} calls at a time that need no login"
+                        "a connection may have at most {PUBLIC_CALLS_MAX} concurrent calls that need no login"
                     );
                     return Either::Right(Box::pin(async { not_served(Status::resource_exhausted(why)) }));
                 };
@@ -211,7 +212,7 @@ where
 }
 
 fn busy() -> Responding {
-    Box::pin(async { not_served(Status::unavailable("too many calls wait for their logins")) })
+    Box::pin(async { not_served(Status::unavailable("too many calls are waiting for authentication")) })
 }
 
 /// Services see the caller, and none of its credentials.
@@ -247,7 +248,7 @@ fn refuse(
         Refusal::NodesOnly => {
             tracing::warn!(
                 target: audit::TARGET, event = "denied", %host, subject = ?shown.subject, method = ?cut(path),
-                "a client called a service for nodes"
+                "a client called a service that is reserved for nodes"
             );
             Error::new(ErrorCode::ClusterAuthorizationFailed, refusal.to_string()).into_status()
         }

@@ -138,7 +138,7 @@ impl Peer {
                 (self.address(), self.0.handshake.get().and_then(|one| one.subject.as_ref()));
             tracing::warn!(
                 target: audit::TARGET, event = "would_deny", %host, ?subject, method = ?cut(path),
-                "a caller that is no node is served as one, since semel.node.authentication is log"
+                "treating a caller without a node identity as a node, because semel.node.authentication is log"
             );
         }
     }

@@ -22,7 +22,7 @@ impl Audience {
         if path == "/semel.v1.AuthenticationService/Challenge" || OPEN.iter().any(|one| path.starts_with(one))
         {
             Self::Everybody
-        } else if ["/semel.v1.", "/semel.recovery.v1.", "/semel.keys.v1."]
+        } else if ["/semel.v1.", "/semel.recovery.v1.", "/semel.keys.v1.", "/semel.diagnosis.v1."]
             .iter()
             .any(|package| path.starts_with(package))
         {
@@ -62,10 +62,10 @@ pub(super) enum Refusal {
     #[error("this service is for the cluster's nodes, and the caller has no node identity")]
     NoNode,
     #[error(
-        "the node secret is none of semel.node.secret.file, or the clocks differ by more than 15 minutes"
+        "the node secret does not match any secret in semel.node.secret.file, or the clocks differ by more than 15 minutes"
     )]
     WrongProof,
-    #[error("the caller has neither a node secret nor a certificate of semel.node.principals")]
+    #[error("the caller has neither a node secret nor a certificate listed in semel.node.principals")]
     UnknownNode,
 }
 

@@ -167,7 +167,7 @@ async fn a_certificate_that_comes_later_needs_no_restart() {
     fs::write(&renewed, ca.pem()).unwrap();
     fs::rename(renewed, dir.path().join("CERTIFICATE")).unwrap();
     until("metrics", || !collector.received().is_empty()).await;
-    assert_lines(&node.stop().await, &["OTEL_EXPORTER_OTLP_CERTIFICATE is empty", "is back"]);
+    assert_lines(&node.stop().await, &["OTEL_EXPORTER_OTLP_CERTIFICATE is empty", "is reachable again"]);
 }
 
 #[tokio::test]

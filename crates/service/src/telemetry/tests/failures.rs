@@ -35,7 +35,7 @@ async fn an_outage_is_logged_once_for_both_signals_and_so_is_its_end() {
         let collector = Collector::on(socket, None);
         until("both signals", || !collector.spans().is_empty() && !collector.metric_requests().is_empty())
             .await;
-        assert_lines(&node.stop().await, &["Connection refused", "is back"]);
+        assert_lines(&node.stop().await, &["Connection refused", "is reachable again"]);
         assert_eq!(collector.span_names(), ["during"]);
     }
 }
@@ -49,7 +49,7 @@ async fn a_second_outage_is_logged_again() {
         node.span("one");
         until("its end", || node.lines().len() == 2 * outage).await;
     }
-    assert_lines(&node.stop().await, &["503", "is back", "503", "is back"]);
+    assert_lines(&node.stop().await, &["503", "is reachable again", "503", "is reachable again"]);
 }
 
 #[tokio::test]

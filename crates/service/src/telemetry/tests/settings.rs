@@ -78,7 +78,10 @@ fn the_nodes_own_keys_win() {
     let (settings, warnings) =
         read(config("http://k"), &format!("{ENDPOINT} SERVICE_NAME=a TRACES_SAMPLER=always_off"));
     assert_eq!(targets(&settings), "http://k http://k");
-    assert_lines(&warnings, &["otlp-endpoint wins", "service-name wins", "trace-sample-ratio wins"]);
+    assert_lines(
+        &warnings,
+        &["otlp-endpoint wins", "service-name takes precedence", "trace-sample-ratio takes precedence"],
+    );
     assert_eq!(settings.resource.get(&"service.name".into()), Some("mine".into()));
     assert_eq!(format!("{:?}", settings.traces.unwrap().1.sampler), "ParentBased(TraceIdRatioBased(0.5))");
     for (endpoint, variables, expected) in [
