@@ -8,14 +8,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $value }} partitions refuse acks=all: too few replicas are in sync'
-          description: 'Brokers are down or can not keep up. See which: semel cluster brokers; semel topic describe.'
+          description: 'Brokers are down or cannot keep up. For details: semel cluster brokers; semel topic describe.'
           runbook: docs/how-to/runbooks.md#semelpartitionsrefusewrites
       - alert: SemelPartitionsWithoutLeader
         expr: sum by (namespace) (semel_controller_partitions_without_leader) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: '{{ $value }} partitions can be neither written nor read: nobody leads them'
+          summary: '{{ $value }} partitions are offline: they have no leader'
           description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
           runbook: docs/how-to/runbooks.md#semelpartitionswithoutleader
       - alert: SemelBrokerMissing
@@ -24,14 +24,14 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} brokers have been missing for 5 minutes'
-          description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
+          description: 'For details: semel cluster brokers. To remove a broker permanently: semel cluster drain, then unregister.'
           runbook: docs/how-to/runbooks.md#semelbrokermissing
       - alert: SemelPartitionsUnderReplicated
         expr: sum by (namespace) (semel_partitions_under_replicated) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: '{{ $value }} partitions have replicas that are out of sync for 15 minutes'
+          summary: '{{ $value }} partitions have been under-replicated for 15 minutes'
           description: 'One more failure may stop writes. See which brokers lag: semel cluster brokers.'
           runbook: docs/how-to/runbooks.md#semelpartitionsunderreplicated
       - alert: SemelNoController
@@ -39,8 +39,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: No controller leads
-          description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
+          summary: There is no active controller
+          description: 'Reads and writes continue, but failover and topic creation do not work. Start a majority of the controllers.'
           runbook: docs/how-to/runbooks.md#semelnocontroller
       - alert: SemelProcessDown
         expr: up{job=~".*semel.*"} == 0
@@ -48,7 +48,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} has not answered Prometheus for 5 minutes'
-          description: 'It is down, or cut off. See its log.'
+          description: 'The node is down or unreachable. Check its log.'
           runbook: docs/how-to/runbooks.md#semelprocessdown
       - alert: SemelLogDirectoryFailed
         expr: semel_log_directories_failed > 0
@@ -61,23 +61,23 @@ groups:
         expr: semel_logs_set_aside > 0
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} has logs that the metadata does not know'
-          description: 'The controllers may have lost topics. The logs are kept as *-stray in its log directories; its log names them.'
+          summary: '{{ $labels.instance }} has logs that are not in the metadata'
+          description: 'The controllers may have lost topics. The logs are kept as *-stray in the log directories, and the broker''s log lists them.'
           runbook: docs/how-to/runbooks.md#semellogssetaside
       - alert: SemelLogsDamaged
         expr: semel_logs_damaged > 0
         for: 10m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} has damaged logs that were not refilled'
-          description: 'Too few other replicas are in sync to copy them from. Its log names the partitions and offsets. Check its disk.'
+          summary: '{{ $labels.instance }} has damaged logs that have not been repaired'
+          description: 'Too few other replicas are in sync to copy them from. The node''s log lists the partitions and offsets. Check its disk.'
           runbook: docs/how-to/runbooks.md#semellogsdamaged
       - alert: SemelProducerStateFillsUp
         expr: semel_producer_state_entries / semel_producer_state_max_entries > 0.8
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.instance }} will soon refuse new producers'
-          description: 'Find the clients that make a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
+          description: 'Find the clients that create a producer for each write, lower producer.id.expiration.ms, or raise semel.producer.state.max.entries.'
           runbook: docs/how-to/runbooks.md#semelproducerstatefillsup
       - alert: SemelIdempotencyKeysFillUp
         expr: semel_idempotency_disk_bytes / semel_idempotency_disk_max_bytes > 0.8
@@ -92,7 +92,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left'
-          description: 'A full disk refuses writes and nothing else. Grow the volume, add brokers, or shorten retention.'
+          description: 'Writes will be rejected when the disk is full. Grow the volume, add brokers, or shorten retention.'
           runbook: docs/how-to/runbooks.md#semeldiskfillsup
       - alert: SemelTransactionHangs
         expr: |
@@ -101,8 +101,8 @@ groups:
         for: 20m
         labels: {severity: page}
         annotations:
-          summary: 'Consumers with read_committed stand still at {{ $labels.topic }}-{{ $labels.partition }}'
-          description: 'A transaction has been open for 20 minutes. See whose: semel txn list --open-for 1200; end it: semel txn abort.'
+          summary: 'Consumers with read_committed are blocked on {{ $labels.topic }}-{{ $labels.partition }}'
+          description: 'A transaction has been open for 20 minutes. To find it: semel txn list --open-for 1200. To abort it: semel txn abort.'
           runbook: docs/how-to/runbooks.md#semeltransactionhangs
       - alert: SemelShardsNotServed
         expr: |
@@ -112,7 +112,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Shards of a coordinator have not been served for 2 minutes
-          description: 'Their groups or transactions wait. See why: semel cluster health.'
+          description: 'Their groups or transactions are blocked. For the cause: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelshardsnotserved
       - alert: SemelClientsAreRefused
         expr: |
@@ -121,8 +121,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: Brokers turn new clients away
-          description: 'A limit of connections or producers is reached. The brokers'' logs name it.'
+          summary: Brokers are rejecting new clients
+          description: 'A connection or producer limit has been reached. The brokers'' logs report which limit.'
           runbook: docs/how-to/runbooks.md#semelclientsarerefused
       # Causes that only the brokers' health check sees; docs/reference/health.md has the alert of each cause.
       - alert: SemelControllerImpaired
@@ -131,15 +131,15 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: '{{ $value }} controllers do not take part in the quorum: {{ $labels.cause }}'
-          description: 'One more failure may cost the quorum. See which: semel cluster health.'
+          description: 'One more failure may cause the loss of the quorum. For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelcontrollerimpaired
       - alert: SemelMetadataStalled
         expr: max by (namespace, cause) (semel_health_causes{cause=~"quorum_stalled|metadata_stale"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'Changes of the metadata are not committed, or not applied: {{ $labels.cause }}'
-          description: 'Failures are not handled. See which node: semel cluster health.'
+          summary: 'Metadata changes are not being committed or applied: {{ $labels.cause }}'
+          description: 'Failover does not work. See which node: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelmetadatastalled
       - alert: SemelPartitionsNotServed
         expr: semel_health_causes{cause=~"partitions_not_served|partitions_stalled"} > 0
@@ -147,14 +147,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.instance }} leads partitions that cannot be written or read: {{ $labels.cause }}'
-          description: 'See which, and why: semel cluster health.'
+          description: 'For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelpartitionsnotserved
       - alert: SemelElectionNeeded
         expr: max by (namespace) (semel_health_causes{cause="election_needed"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'Partitions of {{ $value }} topics get no leader, as acknowledged records may be lost'
+          summary: 'Partitions of {{ $value }} topics have no leader, because an election could lose acknowledged records'
           description: 'See what each replica has: semel topic elect-leaders --unclean --dry-run.'
           runbook: docs/how-to/runbooks.md#semelelectionneeded
       - alert: SemelTruncationRefused
@@ -169,8 +169,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'Replicas on running brokers do not copy their partitions: {{ $labels.cause }}'
-          description: 'See which, and why: semel cluster health.'
+          summary: 'Replicas on running brokers have stopped replicating: {{ $labels.cause }}'
+          description: 'For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelreplicationfails
       - alert: SemelMetadataRefused
         expr: semel_health_causes{cause="metadata_refused"} > 0
@@ -178,7 +178,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.instance }} does not follow the controllers'
-          description: 'Their metadata is older than its own, or unreadable for it. See why: semel cluster health.'
+          description: 'The controllers'' metadata is older than this node''s, or this node cannot decode it. For the cause: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelmetadatarefused
       - alert: SemelDiskFull
         expr: semel_health_causes{cause="disk_full"} > 0 or semel_controller_disk_full > 0
@@ -192,8 +192,8 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: 'A write or sync of {{ $labels.instance }} does not return'
-          description: 'Producers wait. Check the device; stop the broker to move its leaderships. See: semel cluster health.'
+          summary: 'A disk write or sync on {{ $labels.instance }} has stalled'
+          description: 'Producers are blocked. Check the device; stop the broker to move its leaderships. See: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semeldiskstalled
       - alert: SemelDiskSlow
         expr: avg_over_time(semel_health_causes{cause="disk_slow"}[10m]) > 0.25
@@ -209,14 +209,14 @@ groups:
         labels: {severity: page}
         annotations:
           summary: Groups or transactions have no coordinator that responds
-          description: 'Start a coordinator of that kind. See which: semel cluster health.'
+          description: 'Start a coordinator of that kind. For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelshardswithoutowner
       - alert: SemelTransactionOpenTooLong
         expr: sum by (namespace) (semel_health_causes{cause="transaction_open_too_long"}) > 0
         labels: {severity: ticket}
         annotations:
           summary: 'Transactions have blocked read_committed consumers of {{ $value }} partitions for 5 minutes'
-          description: 'See which: semel cluster health. End one: semel txn abort.'
+          description: 'For details: semel cluster health. To abort one: semel txn abort.'
           runbook: docs/how-to/runbooks.md#semeltransactionopentoolong
       - alert: SemelDeadLettersWait
         expr: |
@@ -225,8 +225,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: 'The dead letters of the share group {{ $labels.group }} cannot be written'
-          description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
+          summary: 'Dead-letter records of share group {{ $labels.group }} cannot be written'
+          description: 'Delivery stops when a partition reaches its limit of in-flight records. The brokers'' logs report the cause.'
           runbook: docs/how-to/runbooks.md#semeldeadletterswait
       - alert: SemelCertificateNeedsRenewal
         expr: max by (namespace, cause) (semel_health_causes{cause=~"certificate_expiring|certificate_unusable"}) > 0
@@ -234,22 +234,22 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'Certificates expire within 7 days, or their files cannot be loaded: {{ $labels.cause }}'
-          description: 'Replace the files; no restart is needed. See which: semel cluster health.'
+          description: 'Replace the files; no restart is needed. For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semelcertificateneedsrenewal
       - alert: SemelCertificateExpired
         expr: semel_health_causes{cause="certificate_expired"} > 0
         labels: {severity: page}
         annotations:
           summary: '{{ $labels.instance }} sees an expired certificate: new TLS connections fail'
-          description: 'Replace the files; no restart is needed. Its log names them.'
+          description: 'Replace the files; no restart is needed. The node''s log lists them.'
           runbook: docs/how-to/runbooks.md#semelcertificateexpired
       - alert: SemelListenerOpen
         expr: max by (namespace) (semel_health_causes{cause="listener_open"}) > 0
         for: 30m
         labels: {severity: ticket}
         annotations:
-          summary: Clients can bypass logins through an open listener
-          description: 'Secure it, or name it in semel.open.listeners. See which: semel cluster health.'
+          summary: Clients can bypass logins through a listener without authentication
+          description: 'Secure it, or list it in semel.open.listeners. For details: semel cluster health.'
           runbook: docs/how-to/runbooks.md#semellisteneropen
       - alert: SemelLoginsFail
         expr: sum by (namespace, listener) (rate(semel_kafka_logins_total{result!="accepted"}[5m])) > 1
@@ -257,7 +257,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: 'More than one login a second fails at the listener {{ $labels.listener }}'
-          description: 'The brokers'' logs have login_failed, with the address and the reason.'
+          description: 'Search the brokers'' logs for login_failed to find the address and the reason.'
           runbook: docs/how-to/runbooks.md#semelloginsfail
       - alert: SemelRequestsAreDenied
         expr: sum by (namespace) (rate(semel_acl_denials_total{enforced="true"}[5m])) > 1
@@ -265,13 +265,13 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: ACLs deny more than one request a second
-          description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
+          description: 'Search the logs for "denied" to find the user and the operation. For the cause: semel acl explain.'
           runbook: docs/how-to/runbooks.md#semelrequestsaredenied
       - alert: SemelIssuerKeysMissing
         expr: semel_oauthbearer_jwks_keys == 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: '{{ $labels.instance }} has no keys to verify tokens: nobody can log in by OAUTHBEARER'
+          summary: '{{ $labels.instance }} has no keys to verify tokens: all OAUTHBEARER logins fail'
           description: 'Its log says why it cannot fetch the issuer''s keys.'
           runbook: docs/how-to/runbooks.md#semelissuerkeysmissing

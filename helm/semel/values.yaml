@@ -1,7 +1,7 @@
-# Every value with its default. values.schema.json refuses what is not here.
+# All values and their defaults. values.schema.json rejects any other value.
 
 image:
-  # Where the images are that scripts/images builds: semel-broker, semel-controller, semel-transaction-coordinator,
+  # The location of the images built by scripts/images: semel-broker, semel-controller, semel-transaction-coordinator,
   # semel-group-coordinator and semel.
   registry: localhost
   # Default: the chart's appVersion.
@@ -10,35 +10,35 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# Of every topic that doesn't say: replicas, and how many of them must have a record before acks=all is answered.
-# Default: 3 and 2, or as many as there are brokers.
+# The default replication factor and min.insync.replicas for topics. Default: 3 and 2, limited to the number of brokers.
 replicationFactor: null
 minInSyncReplicas: null
-# Default: 1. This and replicationFactor come before num.partitions and default.replication.factor in any `settings`.
+# Default: 1. This value and replicationFactor override num.partitions and default.replication.factor in any `settings`.
 numPartitions: null
 
-# Leave it to Helm, which looks. Tools that only render (helm template, Argo CD) can't: there, false for the first installation, and
-# true once that serves. Then no controller can begin a second cluster, and upgrades are prepared as Helm's are.
+# Whether the cluster already exists. Leave this unset with Helm, which detects it. With render-only tools (helm template, Argo CD), set
+# it to false for the first installation and to true once the cluster is running. This prevents a controller from starting a second
+# cluster, and prepares upgrades in the same way as Helm does.
 begun: null
 
-# The revision of the release that gets Helm 4's --force-conflicts, which the chart can't see. Any other upgrade that would end in a field
-# conflict is refused before anything changes, and coordinators keep the number of `kubectl scale`.
+# When you use Helm 4's --force-conflicts, set this to the new release revision, because the chart cannot detect that flag. Otherwise an
+# upgrade with a field conflict is rejected before anything changes, and coordinators keep the replica count set by `kubectl scale`.
 forceConflicts: 0
 
-# Raise the cluster's metadata.version once every pod runs this release. After that no earlier release can join: set it to false for as
-# long as you may want to go back.
+# Raise the cluster's metadata.version once every pod runs this release. Earlier releases cannot join after that, so set it to false for
+# as long as you may need to roll back.
 raiseMetadataVersion: true
 
 controller:
-  # 1, 3 or 5. They keep the metadata by Raft.
+  # 1, 3 or 5. Controllers replicate the metadata with Raft.
   replicas: 3
   storage:
     # May grow, if the storage class allows it; never shrinks.
     size: 2Gi
     # Default: the cluster's default class.
     storageClass: null
-    # The size at the first installation, which Kubernetes makes a lost volume with. Helm looks it up; with tools that only render, set it
-    # when you change `size`.
+    # The size at the first installation, which Kubernetes uses to recreate a lost volume. Helm looks it up. With render-only tools, set
+    # it when you change `size`.
     firstSize: null
   resources:
     requests: {cpu: 100m, memory: 128Mi}
@@ -53,21 +53,22 @@ controller:
   extraVolumeMounts: []
 
 broker:
-  # More: a balance plan runs after the upgrade. Fewer: the brokers that go are emptied before it, or it is refused.
+  # If you add brokers, partitions are rebalanced after the upgrade. If you remove brokers, they are drained first, and the upgrade is
+  # rejected if that fails.
   replicas: 3
-  # Kafka's broker settings by Kafka's names: {log.retention.ms: 30d, num.partitions: 6}. Each reaches the role that acts on it.
+  # Kafka broker settings, such as {log.retention.ms: 30d, num.partitions: 6}. Each setting is passed to the role that uses it.
   settings: {}
-  # Partitions move to new brokers after an upgrade.
+  # Whether to move partitions to new brokers after an upgrade.
   rebalance: true
-  # How many bytes a second each broker may send, and take, while partitions move to new brokers or off those that go. Default: no limit.
+  # The bytes per second that each broker may send and receive while partitions move during scaling. Default: no limit.
   moveRate: null
-  # Which of a pod's fields names its rack; the replicas of a partition go to different ones. Default: the zone of its node, which
-  # Kubernetes tells pods from 1.35 on. Before, something else must, such as an admission webhook:
+  # The pod field that holds the broker's rack. A partition's replicas are spread across racks. Default: the node's zone, which pods can
+  # read in Kubernetes 1.35 or later. On older versions, set a field yourself, for example with an admission webhook:
   # metadata.annotations['example.com/zone'].
   rackFrom: ""
-  # How long a stopping broker waits for replicas elsewhere that are catching up.
+  # How long a stopping broker waits for replicas on other brokers to catch up.
   stopPatienceSeconds: 120
-  # How long a start may take until the process answers at all. Recovery of logs is not limited: a broker that recovers is alive.
+  # How long a starting broker may take to respond to its first probe. Log recovery does not count towards this limit.
   startupSeconds: 1800
   storage:
     # May grow, if the storage class allows it; never shrinks.
@@ -85,25 +86,25 @@ broker:
   extraEnvFrom: []
   extraVolumes: []
   extraVolumeMounts: []
-  # Kafka clients outside of the Kubernetes cluster. They come to the one of `listeners` that is `external`. Without `listeners`, all
-  # Kafka clients are told these addresses, those inside too.
+  # Access for Kafka clients outside the Kubernetes cluster. They connect to the entry in `listeners` that is `external`. Without
+  # `listeners`, these addresses are advertised to all Kafka clients, including those inside the cluster.
   external:
     enabled: false
-    # NodePort or LoadBalancer; one Service leads to any broker, for clients that begin, and each broker has its own.
+    # NodePort or LoadBalancer. The chart creates one bootstrap Service and one Service for each broker.
     type: NodePort
-    # What clients are told; {id} is the broker's number. Default for NodePort: the address of the broker's node.
-    # LoadBalancer needs one, such as kafka-{id}.example.com.
+    # The advertised host name; {id} is the broker's id. Default for NodePort: the address of the broker's node. Required for
+    # LoadBalancer, for example kafka-{id}.example.com.
     host: ""
-    # Where clients begin. For NodePort the brokers have the ports after it, for LoadBalancer the same one.
+    # The bootstrap port. With NodePort, the brokers use the following ports. With LoadBalancer, they use the same port.
     port: 31092
-    # Of each Service; {id} is the broker's number, or "bootstrap" where clients begin. Such as
+    # Annotations for each Service; {id} is the broker's id, or "bootstrap" for the bootstrap Service. For example:
     # external-dns.alpha.kubernetes.io/hostname: kafka-{id}.example.com.
     annotations: {}
 
-# Keeps nothing of its own: add and remove replicas at any time, up to one per shard (50).
+# Coordinators are stateless. You can add and remove replicas at any time, up to one per shard (50).
 transactionCoordinator:
   replicas: 2
-  # Kafka's settings by Kafka's names.
+  # Settings, with the same names as in Kafka.
   settings: {}
   autoscaling: &autoscaling
     enabled: false
@@ -111,12 +112,12 @@ transactionCoordinator:
     maxReplicas: 10
     # Percent of the CPU request.
     targetCPU: 70
-    # How long fewer pods must have been enough before they become fewer.
+    # How long the load must stay low before the autoscaler removes pods.
     scaleDownAfterSeconds: 300
-    # Requests a second to the shards of one pod. Needs an adapter of custom metrics that gives the rate of
+    # Target requests per second for each pod. Needs a custom metrics adapter that exposes the rate of
     # semel_coordinator_requests_total as semel_coordinator_requests, as prometheus-adapter's default rules do.
     targetRequests: null
-    # The same without such an adapter, where KEDA is installed.
+    # Scales on the request rate with KEDA instead of an adapter. KEDA must be installed.
     keda:
       enabled: false
       # Such as http://prometheus-operated.monitoring:9090.
@@ -150,17 +151,17 @@ groupCoordinator:
   extraVolumes: []
   extraVolumeMounts: []
 
-# Where pods of one kind may stand together.
+# How pods of the same role are spread across nodes and zones.
 spread:
-  # required: never on one node. preferred: only if there is no other (for clusters of one node).
+  # required: pods never share a node. preferred: they share a node only if necessary, as in a single-node cluster.
   nodes: required
-  # preferred or required: evenly over zones, as far as nodes have the label topology.kubernetes.io/zone.
+  # preferred or required. Spreads pods evenly across zones, using the node label topology.kubernetes.io/zone.
   zones: preferred
 
-# Who the pods run as.
+# The user and group that the pods run as.
 podUser:
-  # true: pods name no ids, and the cluster must give them a user and an fsGroup, as OpenShift does. Default: true on OpenShift, unless
-  # an id is set here. Tools that only render must be told.
+  # If true, pods specify no ids, and the cluster must assign a user and an fsGroup, as OpenShift does. Default: true on OpenShift, unless
+  # an id is set here. With render-only tools, set it explicitly.
   assigned: null
   # Default: 65532.
   uid: null
@@ -168,8 +169,8 @@ podUser:
   gid: null
   fsGroup: null
 
-# Entries of env, envFrom, volumes and volumeMounts, as Kubernetes has them, for the nodes, the console and the toolbox. Each of these has
-# the same four values for itself; there, an entry replaces one of the same name, or a mount at the same path.
+# Extra Kubernetes env, envFrom, volumes and volumeMounts entries for the nodes, the console and the toolbox. Each component also has its
+# own four values, whose entries replace those with the same name or mount path.
 extraEnv: []
 # - {name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/collector/ca.crt}
 extraEnvFrom: []
@@ -179,84 +180,86 @@ extraVolumes: []
 extraVolumeMounts: []
 # - {name: collector, mountPath: /etc/collector, readOnly: true}
 
-# Made after the installation and kept as written here; partitions and replicas can be raised. What isn't listed is left alone.
+# Topics to create after the installation and to keep in sync with this list. You can increase their partitions and replicas. Topics that
+# are not listed are left unchanged.
 topics: []
 # - name: orders
 #   partitions: 6
 #   replicationFactor: 3
 #   config: {retention.ms: "604800000"}
 
-# The brokers' Kafka listeners. Default: one at port 9092, which has TLS with `tls`, and asks for SCRAM with `users`.
+# The brokers' Kafka listeners. Default: one listener on port 9092, with TLS if `tls` is set and SCRAM if `users` is set.
 listeners: []
 # - name: internal
 #   port: 9092
 #   # PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener with logins needs `nodes`.
 #   protocol: SASL_SSL
-#   # Of SCRAM-SHA-512, SCRAM-SHA-256, PLAIN (with SASL_SSL only) and OAUTHBEARER (see `oidc`).
+#   # Any of SCRAM-SHA-512, SCRAM-SHA-256, PLAIN (with SASL_SSL only) and OAUTHBEARER (see `oidc`).
 #   mechanisms: [SCRAM-SHA-512]
 # - name: external
 #   port: 9094
 #   protocol: SSL
-#   # Whether broker.external leads here.
+#   # Whether broker.external exposes this listener.
 #   external: true
-#   # Whether clients show a certificate: none, requested or required.
+#   # Whether clients present a certificate: none, requested or required.
 #   clientAuth: required
 #   # Kafka's ssl.principal.mapping.rules. Default: the user is the whole subject.
 #   principalMappingRules: RULE:^CN=([^,]+).*$/$1/
-#   # Of a Secret with this listener's own tls.crt, tls.key and ca.crt. Default: that of `tls`.
+#   # A Secret with this listener's own tls.crt, tls.key and ca.crt. Default: the Secret from `tls`.
 #   tlsSecretName: semel-external
 
-# With a Secret or an issuer, gRPC has TLS, and so has the default listener.
+# Setting a Secret or an issuer enables TLS for gRPC and for the default listener.
 tls:
-  # Of a Secret with tls.crt, tls.key and ca.crt. With an issuer: where that puts them, default RELEASE-tls.
+  # A Secret with tls.crt, tls.key and ca.crt. With an issuer, the Secret that it writes to (default: RELEASE-tls).
   secretName: ""
-  # Of cert-manager. Without `nodes`, whoever gets a certificate from it may administer the cluster.
+  # A cert-manager issuer. Without `nodes`, any client with a certificate from this issuer can administer the cluster.
   issuer: {name: "", kind: Issuer, group: cert-manager.io}
-  # Further names that the issuer is asked for: those of broker.external.
+  # Additional names for the issued certificate, such as the host names of broker.external.
   dnsNames: []
-  # A running cluster comes to TLS by three upgrades: accept, prefer, required. The first two need `listeners`.
+  # To enable TLS in a running cluster, upgrade three times: accept, prefer, required. The first two modes need `listeners`.
   mode: required
 
-# How the pods, the chart's hooks and the toolbox prove that they are the cluster's own. With any of the first three, other gRPC callers
-# are clients: they log in, and ACLs apply to them.
+# Node authentication for the pods, the chart's hooks and the toolbox. If generateSecret, secretName or principals is set, all other gRPC
+# callers are treated as clients: they log in, and ACLs apply to them.
 nodes:
-  # Helm makes a secret once, and keeps it in the Secret RELEASE-node. Not with tools that only render.
+  # Helm generates a secret once and stores it in the Secret RELEASE-node. This does not work with render-only tools.
   generateSecret: false
-  # Of your own Secret, whose key `secret` has one secret on each line, of at least 16 bytes. The first is used, and all are accepted.
+  # Your own Secret. Its key `secret` holds one secret per line, each at least 16 bytes long. Nodes authenticate with the first and accept
+  # any of them.
   secretName: ""
-  # The subjects of the certificates that are nodes. That of tls.issuer has CN=RELEASE.
+  # The certificate subjects that identify nodes. The certificate from tls.issuer has CN=RELEASE.
   principals: []
-  # log: a caller without an identity is served as a node, with a warning. Where a cluster serves already, upgrade with that first.
+  # With log, a caller without an identity is treated as a node, and a warning is logged. In a running cluster, upgrade with log first.
   authentication: required
 
 users:
-  # Of a Secret whose keys are users and whose values their passwords. The default listener then asks for them (SCRAM). Set
-  # after the installation and each upgrade; who isn't listed is left alone.
+  # A Secret that maps user names to passwords. The default listener then requires SCRAM. The users are updated after the installation and
+  # each upgrade. Users that are not listed are left unchanged.
   secretName: ""
-  # false: they are made, but the default listener asks nobody. Where a cluster serves already, upgrade with that first.
+  # If false, the users are created, but the default listener requires no login. In a running cluster, upgrade with false first.
   required: true
 
-# The provider whose tokens the listeners with OAUTHBEARER take. The first three are required then.
+# The identity provider for listeners with OAUTHBEARER, which require issuer, audiences and jwksUrl.
 oidc:
   issuer: ""
-  # A token must name one of these.
+  # A token must have one of these audiences.
   audiences: []
-  # Where the provider's keys are.
+  # The URL of the provider's signing keys.
   jwksUrl: ""
-  # The claim that names the user.
+  # The claim that contains the user name.
   userClaim: sub
-  # Of a Secret whose ca.crt has the CAs that an https jwksUrl is trusted by. The images have none of their own.
+  # A Secret whose ca.crt has the CAs to trust for an https jwksUrl. The images include no CA certificates.
   caSecretName: ""
 
-# Kafka's access control lists, on both protocols. They need `nodes`.
+# Kafka ACLs, which apply to both the Kafka protocol and gRPC. They need `nodes`.
 acls:
   enabled: false
-  # log: what they deny is logged, and served. Where a cluster serves already, upgrade with that first.
+  # With log, requests that ACLs deny are logged but still allowed. In a running cluster, upgrade with log first.
   mode: enforce
-  # Principals that may do everything, such as User:admin.
+  # Principals with full access, such as User:admin.
   superUsers: []
-  # All rules of each principal, set after the installation and each upgrade. One that is taken out of here loses its rules; those that
-  # were never here are left alone.
+  # The complete rules of each principal, applied after the installation and each upgrade. Removing a principal from this map deletes its
+  # rules. Principals that were never listed are left unchanged.
   principals: {}
   #   User:billing:
   #     # Each rule has one of topic, group, transactionalId and `cluster: true`, and operations as `semel acl add` takes them.
@@ -267,18 +270,18 @@ acls:
 # The web console, as the Service RELEASE-console at port 9390.
 console:
   enabled: false
-  # How people log in: scram, oidc or both; they need `nodes`. [none]: whoever reaches it may do everything.
+  # Login methods: scram, oidc or both. They need `nodes`. With [none], anyone who can reach the console has full access.
   login: [scram]
-  # Its address in the browser, such as https://semel.example.com behind an Ingress.
+  # The console's public URL, such as https://semel.example.com behind an Ingress.
   url: ""
   readOnly: false
   sessionLifetime: 8h
-  # Of a Secret with tls.crt and tls.key, to serve HTTPS itself.
+  # A Secret with tls.crt and tls.key. If set, the console serves HTTPS.
   httpsSecretName: ""
-  # The console as a client of oidc.issuer. Its redirect URI there is `url` with /auth/callback.
+  # The console's client registration at oidc.issuer. The redirect URI is `url` followed by /auth/callback.
   oidc:
     clientId: ""
-    # Of a Secret whose key `secret` has the client's secret. Default: it is a public client.
+    # A Secret whose key `secret` holds the client secret. If unset, the console is a public client.
     secretName: ""
     scope: openid
   resources:
@@ -293,7 +296,7 @@ console:
   extraVolumes: []
   extraVolumeMounts: []
 
-# A pod for `kubectl exec deploy/semel-toolbox -- semel …`; its log is what happens in the cluster.
+# A pod for `kubectl exec deploy/semel-toolbox -- semel …`. Its log shows cluster events.
 toolbox:
   enabled: true
   extraEnv: []
@@ -301,18 +304,18 @@ toolbox:
   extraVolumes: []
   extraVolumeMounts: []
 
-# Also when the release is uninstalled or brokers are removed. false: with the release goes the data.
+# Keep the volumes when the release is uninstalled or brokers are removed. If false, uninstalling the release deletes the data.
 keepVolumes: true
 
 networkPolicy:
   enabled: true
-  # Who may connect as a Kafka client, as NetworkPolicy peers; nothing named: everybody.
+  # NetworkPolicy peers that may connect as Kafka clients. An empty list allows all.
   clients: []
-  # Who may connect by gRPC beside Semel's own pods: clients and the command line `semel`. Without `acls` they may administer the cluster.
+  # Peers other than Semel's pods that may use gRPC, such as clients and the `semel` CLI. Without `acls`, they can administer the cluster.
   grpcClients: []
-  # Who may read metrics; nothing named: everybody.
+  # Peers that may read metrics. An empty list allows all.
   metrics: []
-  # Who may reach the console; nothing named: everybody if it has logins, else only `kubectl port-forward`.
+  # Peers that may reach the console. An empty list allows all if the console requires a login, and otherwise only `kubectl port-forward`.
   console: []
 
 telemetry:
@@ -328,7 +331,7 @@ monitoring:
   prometheusRule: {enabled: false, labels: {}}
   dashboards: {enabled: false, labels: {grafana_dashboard: "1"}}
 
-# Of the Kubernetes cluster.
+# The Kubernetes cluster's DNS domain.
 clusterDomain: cluster.local
-# Pods listen on IPv6 and IPv4, and Services get each family that the cluster has. Needed where IPv6 is the first or the only one.
+# Pods listen on IPv6 and IPv4, and Services use every IP family of the cluster. Required if IPv6 is the primary or only family.
 ipv6: false

@@ -102,7 +102,7 @@ def short(found):
         said = found.helm("test", "semel", "--logs", "--timeout=5m").strip().splitlines()[-1]
         semel(found, "topic", "create", "kept")
         check_routed(found)
-        refused(found, "pod by pod", *secrets.SETTINGS)
+        refused(found, "in one rolling upgrade", *secrets.SETTINGS)
         orders.check(found)
         # Helm leaves the pod of its test behind.
         found.kubectl("delete", "pod", "semel-exactly-once")

@@ -31,16 +31,16 @@ STEPS = [
 ]
 # What runs, the upgrade, and a part of its refusal.
 REFUSED = [
-    ("", TLS, "TLS can't go from off to required pod by pod"),
+    ("", TLS, "TLS can't go from off to required in one rolling upgrade"),
     ("", NODE, "node identity can't go from off to required"),
     (STEPS[0], f"{PLAIN},{TLS},{NODE}", "TLS can't go from accept to required"),
     (TLS, "", "TLS can't go from required to off"),
     (NODE, "", "node identity can't go from required to off"),
     (NODE, ACLS, "ACLs can't go from off to enforce"),
     (ACLS, NODE, "ACLs can't go from enforce to off"),
-    ("", PLAIN.replace("9092", "9093"), "give that one port 9092"),
+    ("", PLAIN.replace("9092", "9093"), "give that listener port 9092"),
     (PLAIN, "", "keep listeners in the values"),
-    (f"{TLS},users.secretName=users", TLS, "would let everybody in"),
+    (f"{TLS},users.secretName=users", TLS, "would allow unauthenticated access"),
 ]
 
 

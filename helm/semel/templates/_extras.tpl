@@ -22,7 +22,7 @@
 {{- /* These would pass guards.yaml and the locks, or contradict the Services. */}}
 {{- $isTaken := regexMatch (join "|" (list "^(POD_NAME|POD_IP|HOST_IP|SEMEL_(SERVER|RACK|CONTROLLERS|LOG_DIRS|DATA))$" "^SEMEL_(TLS|NODE_|(KAFKA|GRPC|HTTP)_+(LISTEN|ADVERTISED))"
   "^SEMEL_SETTINGS_+(AUTHORIZER_|SUPER_USERS|(ADVERTISED_)?LISTENER|SASL_ENABLED_|SSL_CLIENT_AUTH|SEMEL_(ACL_MODE|TLS_|NODE_))")) (upper .name) }}
-{{- if $isTaken }}{{ fail (printf "extraEnv of the %s must not have %s: the chart sets that by its other values" $.component .name) }}{{ end }}
+{{- if $isTaken }}{{ fail (printf "extraEnv of the %s must not have %s: the chart sets it from other values" $.component .name) }}{{ end }}
 {{- if has .name $seen }}{{ fail (printf "extraEnv of the %s has %s twice" $.component .name) }}{{ end }}
 {{- $seen = append $seen .name }}
 - {{ toJson . }}

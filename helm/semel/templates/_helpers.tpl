@@ -129,7 +129,7 @@ securityContext:
   {{- /* OpenShift gives each namespace a range of ids, and refuses a pod that asks for another. */}}
   {{- $user := .Values.podUser | default dict }}
   {{- $hasIds := without (list $user.uid $user.gid $user.fsGroup) nil | empty | not }}
-  {{- if and $user.assigned $hasIds }}{{ fail "podUser.assigned leaves the ids to the cluster: take out podUser.uid, gid and fsGroup" }}{{ end }}
+  {{- if and $user.assigned $hasIds }}{{ fail "podUser.assigned leaves the ids to the cluster: remove podUser.uid, gid and fsGroup" }}{{ end }}
   {{- if not (kindIs "bool" $user.assigned | ternary $user.assigned (and (not $hasIds) (.Capabilities.APIVersions.Has "security.openshift.io/v1"))) }}
   {{- $uid := $user.uid | default 65532 }}
   runAsUser: {{ int64 $uid }}

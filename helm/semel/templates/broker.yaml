@@ -8,10 +8,10 @@
 {{- fail (printf "replicationFactor is %s, but broker.replicas is %v: a topic can't have more replicas than there are brokers" (include "semel.replicationFactor" .) .Values.broker.replicas) }}
 {{- end }}
 {{- if gt (int (include "semel.minInSyncReplicas" .)) (int (include "semel.replicationFactor" .)) }}
-{{- fail (printf "minInSyncReplicas is %s, but replicationFactor is %s: acks=all would never be answered" (include "semel.minInSyncReplicas" .) (include "semel.replicationFactor" .)) }}
+{{- fail (printf "minInSyncReplicas is %s, but replicationFactor is %s: acks=all writes could never succeed" (include "semel.minInSyncReplicas" .) (include "semel.replicationFactor" .)) }}
 {{- end }}
 {{- if and $external.enabled (eq $external.type "LoadBalancer") (not (contains "{id}" $external.host)) }}
-{{- fail "broker.external.type is LoadBalancer: set broker.external.host to what clients are told of each broker, such as kafka-{id}.example.com" }}
+{{- fail "broker.external.type is LoadBalancer: set broker.external.host to the advertised host name of each broker, such as kafka-{id}.example.com" }}
 {{- end }}
 {{- if and (eq .Values.spread.zones "required") (not (include "semel.knowsZones" .)) }}
 {{- fail (printf "spread.zones is required, but Kubernetes %s doesn't tell pods their zone (1.35 does): replicas would not be spread; set broker.rackFrom" .Capabilities.KubeVersion.Version) }}

@@ -35,6 +35,6 @@
 {{- end }}
 {{- end }}
 {{- with $conflicts }}
-{{- fail (printf "%s. Nothing was changed. To let the values win, upgrade with --force-conflicts --set forceConflicts=%d" (join "; " .) (int $.Release.Revision)) }}
+{{- fail (printf "%s. Nothing was changed. To apply the values anyway, upgrade with --force-conflicts --set forceConflicts=%d" (join "; " .) (int $.Release.Revision)) }}
 {{- end }}
 {{- end }}

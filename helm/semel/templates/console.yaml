@@ -12,19 +12,19 @@
 {{- range include "semel.listeners" . | fromJsonArray }}{{ $mechanisms = concat $mechanisms .mechanisms }}{{ end }}
 
 {{- if and $isOpen (gt (len $values.login) 1) }}
-{{- fail "console.login: none goes with no other method" }}
+{{- fail "console.login: none cannot be combined with another method" }}
 {{- end }}
 {{- if and (not $isOpen) (not $isClosed) }}
-{{- fail "the console would let in anybody, since gRPC asks for no login: set `nodes` and `users`, or say so with console.login={none}" }}
+{{- fail "the console would accept any login, because gRPC has no authentication: set `nodes` and `users`, or allow anonymous access with console.login={none}" }}
 {{- end }}
 {{- if and $isOpen (not .Values.networkPolicy.enabled) }}
-{{- fail "console.login is none, and nothing would keep other pods from the console: set networkPolicy.enabled" }}
+{{- fail "console.login is none, and any pod could reach the console: set networkPolicy.enabled" }}
 {{- end }}
 {{- if and $isOpen $isClosed }}
-{{- fail "console.login is none, but gRPC is closed: use scram or oidc" }}
+{{- fail "console.login is none, but gRPC requires authentication: use scram or oidc" }}
 {{- end }}
 {{- if and (has "scram" $values.login) (not (or (has "SCRAM-SHA-512" $mechanisms) (has "SCRAM-SHA-256" $mechanisms))) }}
-{{- fail "console.login has scram, but no listener asks for SCRAM: set users.secretName, or `listeners`" }}
+{{- fail "console.login has scram, but no listener has SCRAM enabled: set users.secretName, or `listeners`" }}
 {{- end }}
 {{- if and $hasOidc (not (and (has "OAUTHBEARER" $mechanisms) $values.oidc.clientId $values.url)) }}
 {{- fail "console.login has oidc, which needs console.oidc.clientId, console.url and a listener with OAUTHBEARER" }}

@@ -11,33 +11,33 @@
 {{- fail "tls.mode needs a certificate: set tls.secretName or tls.issuer.name" }}
 {{- end }}
 {{- if and (has $tls (list "accept" "prefer")) (not .Values.listeners) }}
-{{- fail (printf "tls.mode is %s, but the default listener would have TLS at once: set listeners, with one for the clients that have none yet" $tls) }}
+{{- fail (printf "tls.mode is %s, but the default listener would require TLS immediately: set listeners, including one for clients that do not use TLS yet" $tls) }}
 {{- end }}
 {{- if and .Values.users.secretName (ne $tls "required") (eq $node "off") }}
-{{- fail (printf "users.secretName needs TLS or a node identity, or gRPC would let in whom passwords keep out: set tls.secretName or tls.issuer.name, with tls.mode=required; or %s" $identify) }}
+{{- fail (printf "users.secretName needs TLS or a node identity, or clients could bypass passwords through gRPC: set tls.secretName or tls.issuer.name, with tls.mode=required; or %s" $identify) }}
 {{- end }}
 
 {{- if and $nodes.generateSecret $nodes.secretName }}
 {{- fail "set nodes.generateSecret or nodes.secretName, not both" }}
 {{- end }}
 {{- if and $nodes.generateSecret (not (kindIs "invalid" .Values.begun)) }}
-{{- fail "nodes.generateSecret would make another secret at each render: with `begun`, set nodes.secretName" }}
+{{- fail "nodes.generateSecret would generate another secret at each render: with `begun`, set nodes.secretName" }}
 {{- end }}
 {{- if and $nodes.principals (eq $tls "off") }}
 {{- fail "nodes.principals needs a certificate: set tls.secretName or tls.issuer.name" }}
 {{- end }}
 {{- if and $nodes.principals (ne $tls "required") (not (include "semel.nodeSecret" .)) }}
-{{- fail "nodes.principals alone needs tls.mode=required: a node that calls in plain text shows no certificate" }}
+{{- fail "nodes.principals alone needs tls.mode=required: a node that connects in plaintext presents no certificate" }}
 {{- end }}
 {{- if and (eq $node "off") (eq ($nodes.authentication | default "required") "log") }}
 {{- fail (printf "nodes.authentication needs a node identity: %s" $identify) }}
 {{- end }}
 
 {{- if and (ne $acl "off") (ne $node "required") }}
-{{- fail (printf "acls.enabled needs nodes.authentication=required and a node identity, or gRPC would be a way round every ACL: %s" $identify) }}
+{{- fail (printf "acls.enabled needs nodes.authentication=required and a node identity, or gRPC clients could bypass every ACL: %s" $identify) }}
 {{- end }}
 {{- if and (eq $acl "off") (or (.Values.acls).principals (.Values.acls).superUsers) }}
-{{- fail "acls.principals and acls.superUsers would protect nothing: set acls.enabled=true, or take them out" }}
+{{- fail "acls.principals and acls.superUsers would protect nothing: set acls.enabled=true, or remove them" }}
 {{- end }}
 
 {{- $ports := list "9190" "9290" }}
@@ -51,12 +51,12 @@
 {{- if has .name $names }}{{ $wrong = "its name is taken" }}
 {{- else if has (print .port) $ports }}{{ $wrong = printf "port %v is taken" .port }}
 {{- else if and (hasPrefix "SASL" .protocol) (not .mechanisms) }}{{ $wrong = printf "%s needs mechanisms" .protocol }}
-{{- else if and .mechanisms (not (hasPrefix "SASL" .protocol)) }}{{ $wrong = printf "%s asks for no mechanisms: use SASL_SSL or SASL_PLAINTEXT" .protocol }}
+{{- else if and .mechanisms (not (hasPrefix "SASL" .protocol)) }}{{ $wrong = printf "%s does not use SASL mechanisms: use SASL_SSL or SASL_PLAINTEXT" .protocol }}
 {{- else if and (has "PLAIN" .mechanisms) (not $hasTls) }}{{ $wrong = "PLAIN sends the password, so it needs SASL_SSL" }}
 {{- else if and (not $hasTls) (or (ne .clientAuth "none") .principalMappingRules .tlsSecretName) }}{{ $wrong = printf "%s has no certificates: use SSL or SASL_SSL" .protocol }}
 {{- else if and $hasTls (eq $tls "off") (not .tlsSecretName) }}{{ $wrong = printf "%s needs a certificate: set tls.secretName, tls.issuer.name or its tlsSecretName" .protocol }}
-{{- else if and (or .mechanisms (ne .clientAuth "none")) (eq $node "off") }}{{ $wrong = printf "gRPC would be a way round its logins: %s" $identify }}
-{{- else if and .hasLogin (not $.Values.users.required) }}{{ $wrong = "it asks for a login, and users.required is false" }}
+{{- else if and (or .mechanisms (ne .clientAuth "none")) (eq $node "off") }}{{ $wrong = printf "gRPC clients could bypass its logins: %s" $identify }}
+{{- else if and .hasLogin (not $.Values.users.required) }}{{ $wrong = "it requires a login, but users.required is false" }}
 {{- else if and .external (not $.Values.broker.external.enabled) }}{{ $wrong = "it is external: set broker.external.enabled=true" }}
 {{- end }}
 {{- if $wrong }}{{ fail (printf "listener %s: %s" .name $wrong) }}{{ end }}
@@ -67,20 +67,20 @@
 {{- if .external }}{{ $outside = add1 $outside }}{{ end }}
 {{- end }}
 {{- if and .Values.listeners .Values.broker.external.enabled (ne (int $outside) 1) }}
-{{- fail (printf "broker.external leads to one listener, and %d have external: true" (int $outside)) }}
+{{- fail (printf "broker.external needs exactly one external listener, and %d have external: true" (int $outside)) }}
 {{- end }}
 {{- if and .Values.listeners (not $isAnyOpen) (not $mechanisms) (ne $tls "required") (not (hasKey .Values.broker.settings "listener.name.grpc.sasl.enabled.mechanisms")) }}
-{{- fail "every listener asks for a certificate, and gRPC would let in anybody without: set tls.secretName or tls.issuer.name, with tls.mode=required" }}
+{{- fail "every listener requires a certificate, but gRPC would accept clients without one: set tls.secretName or tls.issuer.name, with tls.mode=required" }}
 {{- end }}
 {{- if has "OAUTHBEARER" $mechanisms }}
 {{- if not (and $oidc.issuer $oidc.audiences $oidc.jwksUrl) }}
 {{- fail "OAUTHBEARER needs oidc.issuer, oidc.audiences and oidc.jwksUrl" }}
 {{- end }}
 {{- if and (hasPrefix "https:" $oidc.jwksUrl) (not $oidc.caSecretName) }}
-{{- fail "the images have no CAs by which to trust oidc.jwksUrl: set oidc.caSecretName" }}
+{{- fail "the images have no CAs to verify oidc.jwksUrl: set oidc.caSecretName" }}
 {{- end }}
 {{- else if or $oidc.issuer $oidc.audiences $oidc.jwksUrl $oidc.caSecretName }}
-{{- fail "nobody would be asked for a token of oidc: give one of listeners the mechanism OAUTHBEARER" }}
+{{- fail "oidc is set, but no listener accepts tokens: add the mechanism OAUTHBEARER to a listener" }}
 {{- end }}
 
 {{- /* In `settings` these would pass the guards above, or win over what the values say. */}}
@@ -113,7 +113,7 @@
 }}
 {{- $distance := sub (get .steps .to) (get .steps .from) }}
 {{- if or (gt $distance 1) (lt $distance -1) }}
-{{- fail (printf "%s can't go from %s to %s pod by pod: if that is meant, take one step with each upgrade, by %s (%s)" .what .from .to .value .order) }}
+{{- fail (printf "%s can't go from %s to %s in one rolling upgrade: if you intend this change, take one step with each upgrade, using %s (%s)" .what .from .to .value .order) }}
 {{- end }}
 {{- if $distance }}{{ $isChanged = true }}{{ end }}
 {{- end }}
@@ -129,13 +129,13 @@
 
 {{- if .Values.listeners }}
 {{- if and (contains "[kafka]" $file) (ne (int (first .Values.listeners).port) 9092) }}
-{{- fail "while brokers are replaced, the default listener's clients are sent to the first of listeners: give that one port 9092" }}
+{{- fail "while brokers are replaced, the default listener's clients are sent to the first entry in listeners: give that listener port 9092" }}
 {{- end }}
 {{- else }}
 {{- if and (contains "\"listener.security.protocol.map\" =" $file) (not (hasKey .Values.broker.settings "listener.security.protocol.map")) }}
-{{- fail "brokers have listeners, and the default one in their place could let everybody in: keep listeners in the values" }}
+{{- fail "brokers have listeners, and replacing them with the default listener could allow unauthenticated access: keep listeners in the values" }}
 {{- end }}
 {{- if and (contains "SCRAM-SHA" $file) .Values.users.required (not .Values.users.secretName) (not (hasKey .Values.broker.settings "sasl.enabled.mechanisms")) }}
-{{- fail "brokers ask for passwords, and without users.secretName they would let everybody in: if that is meant, set users.required=false" }}
+{{- fail "brokers ask for passwords, and without users.secretName they would allow unauthenticated access: if you intend this, set users.required=false" }}
 {{- end }}
 {{- end }}

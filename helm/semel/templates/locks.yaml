@@ -14,7 +14,7 @@ metadata:
 data:
   # No address, so the node ends with this text.
   SEMEL_HTTP__LISTEN: >-
-    LOCKED: this cluster has {{ .what }}, and the chart's values have none. Put them back; or, if that is meant, first apply {{ .way }}
+    LOCKED: this cluster has {{ .what }}, and the chart's values have none. Restore the values; or, to turn this off, first apply {{ .way }}
   {{- end }}
 {{- end }}
 {{- end }}

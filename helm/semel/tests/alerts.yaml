@@ -14,8 +14,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: No controller leads
-              description: 'Data flows on, but no failure is handled and no topic can be made. A majority of the controllers must run.'
+              summary: There is no active controller
+              description: 'Reads and writes continue, but failover and topic creation do not work. Start a majority of the controllers.'
               runbook: docs/how-to/runbooks.md#semelnocontroller
       - eval_time: 5m
         alertname: SemelProcessDown
@@ -23,7 +23,7 @@ tests:
           - exp_labels: {severity: ticket, job: semel-controller, instance: a}
             exp_annotations:
               summary: a has not answered Prometheus for 5 minutes
-              description: 'It is down, or cut off. See its log.'
+              description: 'The node is down or unreachable. Check its log.'
               runbook: docs/how-to/runbooks.md#semelprocessdown
   - name: both brokers of a partition are gone; the followers among the controllers don't count
     interval: 1m
@@ -38,7 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, namespace: log}
             exp_annotations:
-              summary: '3 partitions can be neither written nor read: nobody leads them'
+              summary: '3 partitions are offline: they have no leader'
               description: 'Every replica that has all records is down. See which brokers: semel cluster brokers; semel topic describe.'
               runbook: docs/how-to/runbooks.md#semelpartitionswithoutleader
       - {eval_time: 5m, alertname: SemelBrokerMissing}
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: ticket, namespace: log}
             exp_annotations:
               summary: 2 brokers have been missing for 5 minutes
-              description: 'See which: semel cluster brokers. One that is gone for good: semel cluster drain, then unregister.'
+              description: 'For details: semel cluster brokers. To remove a broker permanently: semel cluster drain, then unregister.'
               runbook: docs/how-to/runbooks.md#semelbrokermissing
   - name: all brokers see that shards have no owner, which is one alert; a full disk is its broker's
     interval: 1m
@@ -65,7 +65,7 @@ tests:
           - exp_labels: {severity: page, namespace: log}
             exp_annotations:
               summary: Groups or transactions have no coordinator that responds
-              description: 'Start a coordinator of that kind. See which: semel cluster health.'
+              description: 'Start a coordinator of that kind. For details: semel cluster health.'
               runbook: docs/how-to/runbooks.md#semelshardswithoutowner
       - eval_time: 1m
         alertname: SemelDiskFull
@@ -89,7 +89,7 @@ tests:
           - exp_labels: {severity: ticket, namespace: log, listener: EXTERNAL}
             exp_annotations:
               summary: More than one login a second fails at the listener EXTERNAL
-              description: 'The brokers'' logs have login_failed, with the address and the reason.'
+              description: 'Search the brokers'' logs for login_failed to find the address and the reason.'
               runbook: docs/how-to/runbooks.md#semelloginsfail
       - eval_time: 15m
         alertname: SemelRequestsAreDenied
@@ -97,7 +97,7 @@ tests:
           - exp_labels: {severity: ticket, namespace: shop}
             exp_annotations:
               summary: ACLs deny more than one request a second
-              description: 'The logs have denied, with the user and the right. See why: semel acl explain.'
+              description: 'Search the logs for "denied" to find the user and the operation. For the cause: semel acl explain.'
               runbook: docs/how-to/runbooks.md#semelrequestsaredenied
   - name: dead letters that fail count, those that are merely on their way do not
     interval: 1m
@@ -112,6 +112,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, namespace: log, group: stuck}
             exp_annotations:
-              summary: The dead letters of the share group stuck cannot be written
-              description: 'Its partitions stop when their windows are full. The brokers'' logs say why: cannot write dead letters.'
+              summary: Dead-letter records of share group stuck cannot be written
+              description: 'Delivery stops when a partition reaches its limit of in-flight records. The brokers'' logs report the cause.'
               runbook: docs/how-to/runbooks.md#semeldeadletterswait

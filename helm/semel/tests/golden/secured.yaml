@@ -458,7 +458,7 @@ metadata:
 data:
   # No address, so the node ends with this text.
   SEMEL_HTTP__LISTEN: >-
-    LOCKED: this cluster has TLS, and the chart's values have none. Put them back; or, if that is meant, first apply tls.mode=prefer, then accept
+    LOCKED: this cluster has TLS, and the chart's values have none. Restore the values; or, to turn this off, first apply tls.mode=prefer, then accept
 ---
 # Source: semel/templates/locks.yaml
 apiVersion: v1
@@ -478,7 +478,7 @@ metadata:
 data:
   # No address, so the node ends with this text.
   SEMEL_HTTP__LISTEN: >-
-    LOCKED: this cluster has a node identity, and the chart's values have none. Put them back; or, if that is meant, first apply nodes.authentication=log
+    LOCKED: this cluster has a node identity, and the chart's values have none. Restore the values; or, to turn this off, first apply nodes.authentication=log
 ---
 # Source: semel/templates/locks.yaml
 apiVersion: v1
@@ -498,7 +498,7 @@ metadata:
 data:
   # No address, so the node ends with this text.
   SEMEL_HTTP__LISTEN: >-
-    LOCKED: this cluster has ACLs, and the chart's values have none. Put them back; or, if that is meant, first apply acls.mode=log
+    LOCKED: this cluster has ACLs, and the chart's values have none. Restore the values; or, to turn this off, first apply acls.mode=log
 ---
 # Source: semel/templates/locks.yaml
 apiVersion: v1
@@ -518,7 +518,7 @@ metadata:
 data:
   # No address, so the node ends with this text.
   SEMEL_HTTP__LISTEN: >-
-    LOCKED: this cluster has logins, and the chart's values have none. Put them back; or, if that is meant, first apply users.required=false
+    LOCKED: this cluster has logins, and the chart's values have none. Restore the values; or, to turn this off, first apply users.required=false
 ---
 # Source: semel/templates/locks.yaml
 apiVersion: v1
