@@ -27,6 +27,9 @@ macro_rules! scripts {
 
 scripts! {
     the_kcat_tour_and_its_sequels_with_java_tools: "tour.sh",
+    the_quickstart_and_a_python_application_that_is_killed: "first-steps.sh",
+    three_hosts_survive_a_failure_and_replace_brokers: "three-hosts.sh",
+    go_java_python_and_kafkajs_log_in_over_tls: "connect-clients.sh",
     long_the_readmes_bank: "bank.sh",
     long_grpcurl_publishes_once: "grpcurl.sh",
     a_cluster_on_one_machine: "operations.sh",
@@ -59,7 +62,7 @@ const NOT_RUN: &[(&str, &str)] = &[
     ("docs/getting-started/install/", "`scripts/test long install` runs them"),
     ("docs/how-to/kubernetes/", "needs Kubernetes; kubernetes.sh renders each helm install and upgrade"),
     (
-        "docs/contributing/testing/seeds-that-found-faults.",
+        "docs/contributing/testing/regression-seeds.",
         "builds the simulator, whose own tests run each regression",
     ),
     (
@@ -110,8 +113,8 @@ fn every_shell_block_is_run_or_has_a_reason() -> Result<()> {
         let calls = text.lines().map(str::trim).filter_map(|line| line.split_once(' '));
         run.extend(
             calls
-                .filter(|(function, _)| ["run", "run_failing", "run_serving"].contains(function))
-                .map(|(_, id)| id.to_owned()),
+                .filter(|(function, _)| ["run", "run_failing", "run_serving", "run_on"].contains(function))
+                .filter_map(|(_, arguments)| arguments.split(' ').next().map(String::from)),
         );
     }
     let is_shell =
