@@ -4,3 +4,7 @@ printed 'semel cluster ready kafka=127.0.0.1:11092,127.0.0.1:12092,127.0.0.1:130
 run docs/how-to/operations/moving-partitions.sh
 printed $'\nmoved: ' $'\nwould be moved: ' $'\nmoved: '
 test ! -e semel-cluster
+
+run docs/how-to/operations/without-a-checkout.sh
+await semel topic create replicated --replication-factor 3 --if-not-exists
+await semel cluster health

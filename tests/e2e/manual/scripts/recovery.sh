@@ -14,6 +14,7 @@ start_brokers
 semel topic create orders --replication-factor 3
 echo alice:10 | semel produce orders -k :
 
+run docs/how-to/recovery/lengthen-the-restore-window.sh
 semel topic delete orders
 run docs/how-to/recovery/a-topic-was-deleted-by-mistake.sh
 printed orders restored

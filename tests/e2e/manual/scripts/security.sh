@@ -11,3 +11,8 @@ run docs/how-to/acls/enable-acls-on-a-running-cluster.sh
 printed would_deny billing salaries
 holds salaries :42
 if echo 43 | capture semel --user billing --password-file billing.txt produce salaries; then fail "ACLs are not enforced again"; fi
+
+run docs/how-to/read-only-user/1-create-the-user.sh
+run docs/how-to/read-only-user/2-grant-access-and-set-the-quota.sh
+run_failing docs/how-to/read-only-user/check-the-result.sh
+printed analyst $'\n42\n' denied

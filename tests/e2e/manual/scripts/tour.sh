@@ -26,3 +26,9 @@ capture semel config get log.retention.ms
 printed 2592000000
 capture semel quota list
 printed billing
+
+run docs/how-to/retention/change-retention-and-allow-large-records.sh
+run docs/how-to/retention/1-change-the-retention.sh
+run docs/how-to/retention/2-allow-large-records.sh
+run docs/how-to/retention/check-the-result.sh
+printed max.message.bytes retention.bytes retention.ms $'\n5000000\n'
