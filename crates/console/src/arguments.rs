@@ -9,53 +9,53 @@ use crate::{Config, DEFAULT_PORT, Logins, OidcConfig, StartError, Upstream};
 /// Options of `semel console`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
-    /// Where browsers are served; port 0 takes a free one
+    /// The address to listen on; port 0 selects a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9390", value_parser = listen)]
     listen: String,
-    /// The address in the browser, if that has a host name or leads through a proxy: https://semel.example.com
+    /// The URL that users open, if it has a host name or goes through a proxy, such as https://semel.example.com
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Further host names by which it may be reached; localhost and IP addresses always work
+    /// Additional host names to accept; localhost and IP addresses are always accepted
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     allow_host: Vec<String>,
     /// Serve HTTPS, with tls.crt and tls.key in this directory
     #[arg(long, value_name = "DIR")]
     https_dir: Option<PathBuf>,
-    /// Refuse every change
+    /// Reject all changes to the cluster
     #[arg(long)]
     read_only: bool,
-    /// How people log in [default: oidc with --oidc-issuer, else auto]
+    /// How users log in [default: oidc with --oidc-issuer, otherwise auto]
     #[arg(long, value_name = "METHOD,…", value_enum, value_delimiter = ',')]
     login: Vec<Method>,
-    /// How long a login counts: 30m, 8h
+    /// How long a session is valid, such as 30m or 8h
     #[arg(long, value_name = "DURATION", default_value = "8h", value_parser = lifetime)]
     session_lifetime: Duration,
-    /// The OpenID Connect provider whose access tokens the cluster takes
+    /// The OpenID Connect provider whose access tokens the cluster accepts
     #[arg(long, value_name = "URL", requires = "oidc_client_id")]
     oidc_issuer: Option<String>,
-    /// The console's client id at that provider
+    /// The console's client id at the OpenID Connect provider
     #[arg(long, value_name = "ID", requires = "oidc_issuer")]
     oidc_client_id: Option<String>,
-    /// A file with the client's secret, unless it is a public client
+    /// A file that contains the client secret; omit it for a public client
     #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
     oidc_client_secret_file: Option<PathBuf>,
-    /// The scopes to ask for, with spaces between them [default: openid]
+    /// The scopes to request, separated by spaces [default: openid]
     #[arg(long, value_name = "SCOPES", requires = "oidc_issuer")]
     oidc_scope: Option<String>,
-    /// A PEM file with the provider's CAs, in place of the system's
+    /// A PEM file with the provider's CA certificates, used instead of the system's
     #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
     oidc_ca_file: Option<PathBuf>,
 }
 
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 enum Method {
-    /// By password, if the cluster asks for a login
+    /// Ask for a password if the cluster requires authentication
     Auto,
-    /// Always by password
+    /// Always ask for a password
     Scram,
-    /// Always at the provider of --oidc-issuer
+    /// Always log in at the provider given by --oidc-issuer
     Oidc,
-    /// Never: everybody acts as the client certificate of --tls-dir, or anonymously
+    /// No login: all users share the client certificate in --tls-dir, or are anonymous
     None,
 }
 
@@ -86,11 +86,13 @@ fn logins(methods: &[Method], oidc: Option<OidcConfig>) -> Result<Logins, &'stat
     let has = |method| methods.contains(&method);
     match methods {
         [] if oidc.is_some() => Ok(Logins::Required { scram: false, oidc }),
-        _ if has(Method::Oidc) != oidc.is_some() => Err("--login oidc and --oidc-issuer need each other"),
+        _ if has(Method::Oidc) != oidc.is_some() => {
+            Err("--login oidc and --oidc-issuer must be used together")
+        }
         [] | [Method::Auto] => Ok(Logins::Auto),
         [Method::None] => Ok(Logins::None),
         _ if has(Method::Auto) || has(Method::None) => {
-            Err("--login auto and --login none go with no other method")
+            Err("--login auto and --login none cannot be combined with another method")
         }
         _ => Ok(Logins::Required { scram: has(Method::Scram), oidc }),
     }
@@ -104,7 +106,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
     const SECOND: Duration = Duration::from_secs(1);
     let lifetime = semel_input::duration(text, SECOND).map_err(|error| error.to_string())?;
     let is_sane = (SECOND..=30 * 86_400 * SECOND).contains(&lifetime);
-    if is_sane { Ok(lifetime) } else { Err("expected 1s to 30d".to_owned()) }
+    if is_sane { Ok(lifetime) } else { Err("expected a duration from 1s to 30d".to_owned()) }
 }
 
 #[cfg(test)]

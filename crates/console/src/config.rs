@@ -61,7 +61,7 @@ pub struct OidcConfig {
     pub client_id: String,
     /// The file with its secret; `None`: it is a public client.
     pub client_secret_file: Option<PathBuf>,
-    /// The scopes to ask for, with spaces between them.
+    /// The scopes to request, separated by spaces.
     pub scope: String,
     /// The CAs of the provider; `None`: the system's.
     pub ca_file: Option<PathBuf>,

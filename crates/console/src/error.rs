@@ -56,7 +56,7 @@ impl Failure {
     }
 
     pub(crate) fn login_required() -> Self {
-        Self::login_failed("log in to go on")
+        Self::login_failed("log in to continue")
     }
 
     pub(crate) fn read_only() -> Self {
@@ -69,6 +69,10 @@ impl Failure {
 
     pub(crate) fn is_transient(&self) -> bool {
         self.status == StatusCode::SERVICE_UNAVAILABLE
+    }
+
+    pub(crate) fn is_offset_out_of_range(&self) -> bool {
+        self.code == "OFFSET_OUT_OF_RANGE"
     }
 
     fn of_cluster(error: &v1::Error, message: String) -> Self {
@@ -104,7 +108,7 @@ impl From<semel_client::Error> for Failure {
         use semel_client::Error as E;
         let mut message = causes::one_line_without_repeats(&error);
         if error.is_uncertain() {
-            message.push_str("; it may have been done all the same");
+            message.push_str("; the operation may still have succeeded");
         }
         match (error.kafka(), &error) {
             (Some(cause), _) => Self::of_cluster(cause, message),

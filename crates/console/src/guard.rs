@@ -71,7 +71,7 @@ pub(crate) async fn check(State(shared): State<Arc<Shared>>, request: Request, n
             .await
             .unwrap_or_else(|_| {
                 Failure::unavailable(
-                    "the cluster did not respond in time; a change may have been made all the same",
+                    "the cluster did not respond in time; a requested change may still have been applied",
                 )
                 .into_response()
             }),
@@ -120,7 +120,7 @@ fn admit(shared: &Shared, request: &Request) -> Result<()> {
     }
     let token = text(headers, "x-csrf-token").unwrap_or_default();
     if !is_same_secret(token, &site.csrf_token(site.session_id(headers))) {
-        return Err(Failure::forbidden("the CSRF token is missing or out of date: load the page again"));
+        return Err(Failure::forbidden("the CSRF token is missing or out of date: reload the page"));
     }
     if READ_ONLY_POSTS.contains(&path) { Ok(()) } else { shared.allow_change() }
 }
@@ -137,7 +137,9 @@ impl Site {
             if name.is_empty()
                 || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
             {
-                return Err(format!("{name:?} is no host name: give one without scheme, port or wildcard"));
+                return Err(format!(
+                    "{name:?} is not a valid host name: omit the scheme, port and wildcards"
+                ));
             }
             hosts.push(name.to_ascii_lowercase());
         }
@@ -175,9 +177,7 @@ impl Site {
         if self.hosts.contains(&name) || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
             return Ok(host);
         }
-        Err(Failure::forbidden(format!(
-            "the console does not know the host name {name:?}: name it with --allow-host"
-        )))
+        Err(Failure::forbidden(format!("the host name {name:?} is not allowed: add it with --allow-host")))
     }
 
     fn check_origin(&self, headers: &HeaderMap, host: &str) -> Result<()> {
@@ -192,7 +192,7 @@ impl Site {
         if is_own_site && headers.get(header::ORIGIN).is_none_or(is_own) {
             return Ok(());
         }
-        Err(Failure::forbidden("the request comes from another site"))
+        Err(Failure::forbidden("cross-origin requests are not allowed"))
     }
 
     /// Bound to the session, so that one user's token is of no use against another.
@@ -258,7 +258,7 @@ fn public_url(url: &str) -> Result<Endpoint, String> {
         Endpoint::parse(url, None).map_err(|why| format!("the console's URL {shown:?} is invalid: {why}"))?;
     if endpoint.uri().path() != "/" || endpoint.uri().query().is_some() {
         return Err(format!(
-            "the console's URL {shown:?} has a path: it needs a host name or a port of its own"
+            "the console's URL {shown:?} has a path: the console needs its own host name or port"
         ));
     }
     Ok(endpoint)

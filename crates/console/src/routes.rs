@@ -10,7 +10,9 @@ use axum::{
 };
 
 use crate::{
-    api::{cluster, dead_letters, groups, reset, security, topic_changes, topics, traffic, transactions},
+    api::{
+        brokers, cluster, dead_letters, groups, reset, security, topic_changes, topics, traffic, transactions,
+    },
     assets, auth, guard,
     records::{browse, export, follow, produce, search},
     state::Shared,
@@ -29,6 +31,8 @@ pub(crate) fn router(shared: &Arc<Shared>) -> Router {
         .route("/auth/login", get(auth::begin))
         .route(auth::CALLBACK_PATH, get(auth::callback))
         .route("/api/cluster", get(cluster::describe))
+        .route("/api/broker/disks", get(brokers::disks))
+        .route("/api/broker/settings", get(brokers::settings))
         .route("/api/health", get(cluster::health))
         .route("/api/shards", get(cluster::shards))
         .route("/api/explain", get(cluster::explain))

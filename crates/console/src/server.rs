@@ -141,8 +141,8 @@ fn warn_of_exposure(config: &Config, address: SocketAddr, shared: &Shared) {
         return;
     }
     if !matches!(config.logins, Logins::Required { .. }) {
-        tracing::warn!(%address, "unless the cluster asks for logins, whoever reaches the console may use it");
+        tracing::warn!(%address, "anyone who can reach the console can use it, unless the cluster requires authentication");
     } else if !shared.site.is_encrypted() {
-        tracing::warn!(%address, "logins reach the console in plain text: give --https-dir, or the --url of a proxy with TLS");
+        tracing::warn!(%address, "credentials are sent to the console unencrypted: set --https-dir, or set --url to a TLS proxy");
     }
 }

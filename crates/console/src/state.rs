@@ -91,7 +91,9 @@ impl Shared {
         let permit = self.jobs.of(session).try_acquire(1);
         let permit =
             permit.filter(|one| session.principal.is_none() || one.share().held() <= JOBS_OF_USER_MAX);
-        permit.ok_or_else(|| Failure::busy("too many searches, exports and live views are running: stop one"))
+        permit.ok_or_else(|| {
+            Failure::busy("too many searches, exports and live views are running: stop one and try again")
+        })
     }
 
     pub(crate) async fn login_permit(&self, peer: IpAddr) -> Result<Permit> {
@@ -100,7 +102,7 @@ impl Shared {
             self.logins.of(Principal::User(peer.to_string().into())).acquire(1),
         )
         .await;
-        permit.map_err(|_| Failure::busy("too many logins are being checked: try again"))
+        permit.map_err(|_| Failure::busy("too many logins are in progress: try again"))
     }
 
     /// A client that has logged in, and the principal that the cluster takes it for.
@@ -110,7 +112,7 @@ impl Shared {
         // A cluster whose gRPC is open lets in any password.
         if caller.node || caller.principal == "User:ANONYMOUS" {
             return Err(Failure::forbidden(
-                "the cluster does not check logins over gRPC: give its nodes an identity",
+                "the cluster does not authenticate gRPC clients: enable node authentication",
             ));
         }
         Ok((cluster, caller.principal))

@@ -184,6 +184,7 @@ fn pages_searches_and_exports_have_each_record_once() -> Result<()> {
     );
     for (query, failure) in [
         ("records?topic=events&from=soon", "400 BAD_REQUEST"),
+        ("records/search?topic=events&field=a..b", "400 BAD_REQUEST"),
         ("records?topic=events&cursor=x", "400 BAD_REQUEST"),
         ("records?topic=events&partition=3", "404 UNKNOWN_TOPIC_OR_PARTITION"),
         ("records?topic=nothing", "404 UNKNOWN_TOPIC_OR_PARTITION"),
@@ -191,6 +192,46 @@ fn pages_searches_and_exports_have_each_record_once() -> Result<()> {
         ("records/export?topic=events&format=csv&limit=100001", "400 BAD_REQUEST"),
     ] {
         assert_eq!(browser.open(query)?.failure()?, failure, "{query}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_search_from_the_newest_record_merges_partitions_and_resumes() -> Result<()> {
+    const COUNT: i64 = 600;
+    let mut stage = Stage::start(&[])?;
+    stage.create_topic("events", 4)?;
+    let began = stage.client.now().get() - 60_000;
+    stage.runtime.block_on(async {
+        let producer = stage.client.producer(ProducerConfig::default()).await?;
+        for number in 0..COUNT {
+            let value = json!({"n": number, "rare": number % 97 == 0}).to_string();
+            let partition = PartitionIndex([0, 0, 0, 1, 2][number as usize % 5]);
+            let record = ProducerRecord::to("events").value(&value).partition(partition);
+            drop(producer.send(record.timestamp(Timestamp(began + number))).await?);
+            if number % 50 == 0 {
+                producer.flush().await?;
+            }
+        }
+        producer.flush().await
+    })?;
+    for (filter, expected) in [
+        ("field=n&limit=70", (0..COUNT).collect::<Vec<_>>()),
+        ("field=rare%3Dtrue&limit=2", (0..COUNT).step_by(97).collect()),
+        ("field=n%3C30&limit=7", (0..30).collect()),
+    ] {
+        let (mut found, mut next) = (Vec::new(), Some("from=latest".to_owned()));
+        while let Some(start) = next.filter(|_| found.len() <= expected.len()) {
+            let events =
+                stage.browser.open(&format!("records/search?topic=events&{filter}&{start}"))?.lines()?;
+            found.extend(
+                events.iter().filter_map(|event| Some(event["record"]["timestamp"].as_i64()? - began)),
+            );
+            next =
+                events.last().context("an end")?["cursor"].as_str().map(|cursor| format!("cursor={cursor}"));
+        }
+        found.reverse();
+        assert_eq!(found, expected, "{filter}");
     }
     Ok(())
 }

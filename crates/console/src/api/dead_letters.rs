@@ -126,7 +126,7 @@ pub(crate) async fn replay(
     }
     // To the filter no letter means any.
     if request.letters.as_ref().is_some_and(Vec::is_empty) {
-        return Err(Failure::bad_request("no dead letter is chosen"));
+        return Err(Failure::bad_request("no dead-letter record is selected"));
     }
     let place =
         |text: &String| text.parse::<Place>().map_err(|why| Failure::bad_request(format!("{text:?}: {why}")));
@@ -142,8 +142,9 @@ pub(crate) async fn replay(
     };
     let (mut spans, complete) = spans(&session.cluster, &replay.topic).await?;
     if !request.preview {
-        let ends =
-            request.ends.ok_or_else(|| Failure::bad_request("a replay takes the `ends` of its preview"))?;
+        let ends = request
+            .ends
+            .ok_or_else(|| Failure::bad_request("a replay requires the `ends` returned by its preview"))?;
         let ends = ends.parse::<Cursor>()?.offsets;
         for span in &mut spans {
             span.until = span.until.min(Offset(ends.get(&span.partition.get()).copied().unwrap_or(0)));
@@ -161,7 +162,7 @@ pub(crate) async fn replay(
         {
             Ok(None) => Ok((tally, None)),
             Ok(Some(letters)) => {
-                let next = "if you trust them, select them and enter their target under \"To topic\"";
+                let next = "if you trust them, select them and enter a \"Target topic\"";
                 Ok((tally, Some(format!("{letters}; {next}"))))
             }
             Err(error) => Err(failure(error, tally.count())),
@@ -206,7 +207,8 @@ fn failure(error: ReplayError, replayed: i64) -> Failure {
         (_, None) => Failure::new(StatusCode::CONFLICT, "REPLAY_FAILED", message),
     };
     if replayed > 0 {
-        failure.message += &format!("; {replayed} were replayed, and another replay goes on with the rest");
+        failure.message +=
+            &format!("; records replayed so far: {replayed}; replay again to continue with the rest");
     }
     failure
 }

@@ -1,11 +1,13 @@
 //! The handlers of all but records and logins: each calls the cluster as the caller, and shapes one page of the result.
 
+pub(crate) mod brokers;
 pub(crate) mod cluster;
 pub(crate) mod dead_letters;
 pub(crate) mod groups;
 pub(crate) mod lag_history;
 pub(crate) mod reset;
 pub(crate) mod security;
+mod settings;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod traffic;

@@ -50,7 +50,7 @@ pub(crate) async fn offsets(
     let group = inspect(cluster, &reset.id).await?;
     if group.r#type == "share" {
         return Err(Failure::bad_request(
-            "a share group commits no offsets: reset it with kafka-share-groups.sh",
+            "the console cannot reset a share group: use kafka-share-groups.sh",
         ));
     }
     let after = match &reset.to {
@@ -58,7 +58,7 @@ pub(crate) async fn offsets(
         None if !reset.preview && !reset.offsets.is_empty() => apply(cluster, &reset, group.members).await?,
         _ => {
             return Err(Failure::bad_request(
-                "a preview takes `to`, and a reset the `offsets` of its preview",
+                "a preview requires `to`, and a reset requires the `offsets` returned by its preview",
             ));
         }
     };
@@ -87,11 +87,12 @@ async fn preview(cluster: &Cluster, reset: &Reset, to: Position) -> Result<BTree
 
 async fn apply(cluster: &Cluster, reset: &Reset, members: i32) -> Result<BTreeMap<i32, i64>> {
     if members > 0 {
-        let message = format!("group {} has members: stop them before its offsets are reset", reset.id);
+        let message =
+            format!("group {} has active members: stop them before you reset its offsets", reset.id);
         return Err(Failure::new(StatusCode::CONFLICT, "NON_EMPTY_GROUP", message));
     }
     if reset.offsets.iter().any(|target| target.offset < 0) {
-        return Err(Failure::bad_request("an offset is 0 or more"));
+        return Err(Failure::bad_request("an offset must not be negative"));
     }
     let after: BTreeMap<_, _> =
         reset.offsets.iter().map(|target| (target.partition, target.offset)).collect();

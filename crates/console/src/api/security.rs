@@ -157,5 +157,7 @@ fn value<E: Into<i32>>(word: &str, prefix: &str, find: fn(&str) -> Option<E>) ->
     let found = find(&format!("{prefix}{name}")).filter(|_| name != "UNSPECIFIED" && name != "MATCH");
     let kind =
         || prefix.trim_start_matches("ACL_").trim_end_matches('_').replace('_', " ").to_ascii_lowercase();
-    found.map(Into::into).ok_or_else(|| Failure::bad_request(format!("{word:?} is no {} of an ACL", kind())))
+    found
+        .map(Into::into)
+        .ok_or_else(|| Failure::bad_request(format!("{word:?} is not a valid ACL {}", kind())))
 }

@@ -100,5 +100,5 @@ pub(super) fn changes(entries: impl IntoIterator<Item = (String, Option<String>)
 /// To the cluster 0 means its default.
 fn count_or_default(count: Option<NonZeroU32>) -> Result<i32> {
     let count = count.map_or(0, NonZeroU32::get);
-    i32::try_from(count).map_err(|_| Failure::bad_request(format!("{count} are too many")))
+    i32::try_from(count).map_err(|_| Failure::bad_request(format!("the number {count} is too large")))
 }

@@ -6,7 +6,7 @@ use axum::Json;
 use futures::future::join_all;
 use semel_client::{
     Cluster, Resource,
-    v1::{self, describe_configs_response::Source, describe_log_dirs_response::Replica},
+    v1::{self, describe_log_dirs_response::Replica},
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -83,22 +83,7 @@ pub(crate) async fn describe(
 }
 
 pub(crate) async fn settings(Caller(session): Caller, Params(Named { name }): Params<Named>) -> Reply {
-    let entries = session.cluster.admin().describe_configs(&Resource::Topic(name)).await?;
-    let settings = entries.iter().map(|entry| {
-        let source = match entry.source() {
-            Source::Topic => "topic",
-            Source::Broker => "broker",
-            Source::ClusterDefault => "cluster",
-            Source::Static => "file",
-            Source::Group => "group",
-            Source::Default | Source::Unspecified => "default",
-        };
-        json!({
-            "name": entry.name, "value": entry.value, "source": source, "readOnly": entry.read_only,
-            "documentation": entry.documentation,
-        })
-    });
-    Ok(Json(json!({"settings": settings.collect::<Value>()})))
+    super::settings::describe(&session.cluster, &Resource::Topic(name)).await
 }
 
 pub(crate) async fn deleted(Caller(session): Caller, Params(paging): Params<Paging>) -> Reply {

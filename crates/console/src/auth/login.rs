@@ -48,7 +48,7 @@ pub(crate) async fn session(
     };
     if session.is_none() && !shared.takes_passwords && shared.oidc.is_none() {
         return Err(Failure::unavailable(
-            "the cluster asks for a login, but the console runs with --login none",
+            "the cluster requires authentication, but the console runs with --login none",
         ));
     }
     Ok(Json(describe(&shared, session.as_deref(), shared.site.session_id(&headers))))
@@ -61,12 +61,12 @@ pub(crate) async fn login(
     Body(given): Body<Password>,
 ) -> Result<Response> {
     if !shared.takes_passwords {
-        return Err(Failure::forbidden("this console takes no passwords"));
+        return Err(Failure::forbidden("password login is not enabled on this console"));
     }
     if [&given.user, &given.password].iter().any(|text| text.is_empty() || text.len() > CREDENTIAL_BYTES_MAX)
     {
         return Err(Failure::bad_request(format!(
-            "a user and a password have 1 to {CREDENTIAL_BYTES_MAX} bytes"
+            "the user name and the password must each be 1 to {CREDENTIAL_BYTES_MAX} bytes"
         )));
     }
     let login = {
@@ -118,7 +118,9 @@ async fn connect_by_password(
         }
     }
     tokio::time::sleep(FAILURE_DELAY).await;
-    Err(Failure::login_failed("the user or the password is wrong, or the cluster takes no SCRAM logins"))
+    Err(Failure::login_failed(
+        "the user name or password is incorrect, or SCRAM is not enabled on the cluster",
+    ))
 }
 
 fn describe(shared: &Shared, session: Option<&Session>, id: Option<&str>) -> Value {

@@ -76,7 +76,7 @@ async fn finish(shared: &Shared, peer: IpAddr, headers: &HeaderMap, given: Callb
         [state, verifier, next] if is_same_secret(&given.state, state) => (verifier, next),
         _ => {
             return Err(Failure::login_failed(
-                "the login took too long, or began in another browser: try again",
+                "the login expired or was started in another browser: try again",
             ));
         }
     };

@@ -57,7 +57,8 @@ impl Provider {
         let url = format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
         let discovery = endpoint(&url, config)?;
         discovery.check_roots().map_err(|error| format!("cannot verify the identity provider: {error}"))?;
-        let read = |file: &std::path::PathBuf| match std::fs::read_to_string(file) {
+        let text = |file| semel_input::read_text(file, 1 << 20);
+        let read = |file: &std::path::PathBuf| match std::fs::File::open(file).and_then(text) {
             Ok(secret) if secret.trim().is_empty() => Err(format!("{} is empty", file.display())),
             Ok(secret) => Ok(secret.trim().to_owned()),
             Err(error) => Err(format!("cannot read {}: {error}", file.display())),
@@ -142,7 +143,7 @@ impl Provider {
                 call(&self.discovery, Method::GET, &[("accept", "application/json")], String::new()).await?;
             if found.issuer.trim_end_matches('/') != self.config.issuer.trim_end_matches('/') {
                 return Err(Failure::unavailable(format!(
-                    "{} describes another issuer, {}",
+                    "{} reports a different issuer: {}",
                     self.discovery, found.issuer
                 )));
             }
@@ -165,7 +166,7 @@ impl fmt::Debug for Provider {
 fn endpoint(url: &str, config: &OidcConfig) -> Result<Endpoint, String> {
     match Endpoint::parse(url, config.ca_file.clone()) {
         Ok(endpoint) if endpoint.is_exposed() => {
-            Err(format!("{endpoint} would carry tokens in plain text: use https"))
+            Err(format!("{endpoint} would send tokens unencrypted: use https"))
         }
         Ok(endpoint) => Ok(endpoint),
         Err(why) => Err(format!("the identity provider's URL is invalid: {why}")),
@@ -179,18 +180,17 @@ async fn call<T: DeserializeOwned>(
     body: String,
 ) -> Result<T> {
     let failed = |why: &dyn fmt::Display| {
-        Failure::unavailable(format!("the identity provider fails at {endpoint}: {why}"))
+        Failure::unavailable(format!("the request to the identity provider at {endpoint} failed: {why}"))
     };
     let response =
         tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(endpoint.send(method, headers, body))).await;
-    let response =
-        response.map_err(|_| failed(&"there is no response in time"))?.map_err(|error| failed(&error))?;
+    let response = response.map_err(|_| failed(&"timed out"))?.map_err(|error| failed(&error))?;
     if !response.status.is_success() {
         let said: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         return Err(failed(&format!("{} {}", response.status, said["error"].as_str().unwrap_or_default())));
     }
     // The parser's own text may quote a token.
-    serde_json::from_slice(&response.body).map_err(|_| failed(&"its response is not that of OpenID Connect"))
+    serde_json::from_slice(&response.body).map_err(|_| failed(&"the response is not valid OpenID Connect"))
 }
 
 /// A query, or the body of a form.

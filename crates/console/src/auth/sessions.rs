@@ -91,7 +91,9 @@ impl Sessions {
             entries.remove(oldest);
         }
         if entries.len() >= SESSIONS_MAX {
-            return Err(Failure::busy(format!("the console has {SESSIONS_MAX} sessions, and takes no more")));
+            return Err(Failure::busy(format!(
+                "the console has reached its limit of {SESSIONS_MAX} sessions"
+            )));
         }
         let id = random_token();
         entries.insert(key(&id), Entry { session, expires_at: now + self.lifetime, used_at: now });

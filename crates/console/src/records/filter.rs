@@ -4,8 +4,11 @@ use regex::bytes::{Regex, RegexBuilder};
 use semel_record::RecordView;
 use serde::Deserialize;
 
-use super::record::RecordState;
-use crate::error::{Failure, Result};
+use super::{field::FieldFilter, json::unescape, record::RecordState};
+use crate::{
+    error::{Failure, Result},
+    page::given,
+};
 
 const TERM_BYTES_MAX: usize = 1024;
 
@@ -16,6 +19,7 @@ pub(crate) struct FilterParams {
     key: String,
     header: String,
     text: String,
+    field: String,
     state: Option<RecordState>,
     markers: Option<bool>,
 }
@@ -25,6 +29,7 @@ pub(super) struct Filter {
     key: Option<Regex>,
     header: Option<(String, Option<Regex>)>,
     text: Option<Regex>,
+    field: Option<FieldFilter>,
     pub(super) state: Option<RecordState>,
     markers: bool,
 }
@@ -32,11 +37,17 @@ pub(super) struct Filter {
 impl FilterParams {
     /// `markers`: whether they are shown if the query does not say.
     pub(super) fn compile(&self, markers: bool) -> Result<Filter> {
+        if [&self.key, &self.header, &self.text, &self.field].iter().any(|text| text.len() > TERM_BYTES_MAX) {
+            return Err(Failure::bad_request(format!(
+                "the search text is longer than {TERM_BYTES_MAX} bytes"
+            )));
+        }
         let (name, value) = self.header.split_once('=').unwrap_or((&self.header, ""));
         Ok(Filter {
             key: term(&self.key)?,
             header: if self.header.is_empty() { None } else { Some((name.to_owned(), term(value)?)) },
             text: term(&self.text)?,
+            field: given(&self.field).map(FieldFilter::parse).transpose()?,
             state: self.state,
             markers: self.markers.unwrap_or(markers),
         })
@@ -54,11 +65,15 @@ impl Filter {
     }
 
     pub(super) fn takes_markers(&self) -> bool {
-        self.markers && self.key.is_none() && self.header.is_none() && self.text.is_none()
+        self.markers
+            && self.key.is_none()
+            && self.header.is_none()
+            && self.text.is_none()
+            && self.field.is_none()
     }
 
     pub(super) fn takes(&self, record: &RecordView<'_>) -> bool {
-        let has = |term: &Regex, bytes: Option<&[u8]>| bytes.is_some_and(|bytes| term.is_match(bytes));
+        let has = |term: &Regex, bytes: Option<&[u8]>| bytes.is_some_and(|bytes| contains(bytes, term));
         let has_header = |(name, term): &(String, Option<Regex>)| {
             let mut named = record.headers().filter(|(key, _)| *key == name.as_bytes());
             named.any(|(_, value)| term.as_ref().is_none_or(|term| has(term, value)))
@@ -71,14 +86,17 @@ impl Filter {
         self.key.as_ref().is_none_or(|term| has(term, record.key))
             && self.header.as_ref().is_none_or(has_header)
             && self.text.as_ref().is_none_or(has_text)
+            && self.field.as_ref().is_none_or(|field| record.value.is_some_and(|value| field.matches(value)))
     }
 }
 
+/// Many JSON encoders escape non-ASCII characters, slashes or `<`, so the unescaped text is searched too.
+fn contains(bytes: &[u8], term: &Regex) -> bool {
+    term.is_match(bytes) || bytes.contains(&b'\\') && term.is_match(&unescape(bytes))
+}
+
 /// Finds `text` in any case, in time that is linear in what is searched.
-fn term(text: &str) -> Result<Option<Regex>> {
-    if text.len() > TERM_BYTES_MAX {
-        return Err(Failure::bad_request(format!("a text to search for has at most {TERM_BYTES_MAX} bytes")));
-    }
+pub(super) fn term(text: &str) -> Result<Option<Regex>> {
     let compile = || RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
     (!text.is_empty()).then(compile).transpose().map_err(|error| Failure::bad_request(error.to_string()))
 }

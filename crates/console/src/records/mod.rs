@@ -3,10 +3,13 @@
 //! [`scan`] reads one partition, [`outcomes`] finds out how its transactions ended, and [`select`] decodes and filters what was read.
 //! [`browse`], [`search`], [`follow`] and [`export`] are the four uses of a scan.
 
+mod backward;
 pub(crate) mod browse;
 pub(crate) mod export;
+mod field;
 mod filter;
 pub(crate) mod follow;
+mod json;
 mod outcomes;
 pub(crate) mod position;
 pub(crate) mod produce;

@@ -67,7 +67,7 @@ impl Logs {
         if chosen.len() > partitions_max {
             let count = chosen.len();
             return Err(Failure::bad_request(format!(
-                "{count} partitions are more than {partitions_max} at once: choose one"
+                "cannot read {count} partitions at once (the limit is {partitions_max}): select a partition"
             )));
         }
         let query =
@@ -171,7 +171,7 @@ impl FromStr for Position {
             },
         };
         position.ok_or_else(|| {
-            Failure::bad_request("a position is earliest, latest, an offset, -N or @MILLISECONDS")
+            Failure::bad_request("the position must be earliest, latest, an offset, -N or @MILLISECONDS")
         })
     }
 }
@@ -196,7 +196,7 @@ impl FromStr for Cursor {
         };
         let cursor = direction.zip(parts.map(entry).collect());
         let (direction, offsets) =
-            cursor.ok_or_else(|| Failure::bad_request("the cursor is none of this console's"))?;
+            cursor.ok_or_else(|| Failure::bad_request("the cursor in the URL is invalid"))?;
         Ok(Self { is_backward: direction == "b", offsets })
     }
 }

@@ -65,7 +65,7 @@ fn bytes(input: Option<Input>) -> Result<Option<Bytes>> {
         Some(Input::Text(text)) => Ok(Some(text.into())),
         Some(Input::Base64(text)) => match BASE64.decode(text.trim()) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(Failure::bad_request(format!("that is not base64: {error}"))),
+            Err(error) => Err(Failure::bad_request(format!("invalid base64: {error}"))),
         },
     }
 }

@@ -99,11 +99,23 @@ impl Serialize for Data {
         let mut map = serializer.serialize_map(Some(2))?;
         map.serialize_entry("size", &self.size)?;
         match &self.shown {
+            Shown::Text(text) if is_binary(text) => map.serialize_entry("base64", &BASE64.encode(text))?,
             Shown::Text(text) => map.serialize_entry("text", text)?,
             Shown::Binary(bytes) => map.serialize_entry("base64", &BASE64.encode(bytes))?,
         }
         map.end()
     }
+}
+
+/// Whether valid UTF-8 is really binary data, as big-endian integers and Protobuf messages often are. Exports do not make this
+/// distinction: they keep the format of `semel consume --json`.
+fn is_binary(text: &str) -> bool {
+    text.bytes().enumerate().any(|(at, byte)| match byte {
+        b'\t' | b'\n' | b'\r' => false,
+        // Log lines contain terminal colour codes.
+        0x1b => !text[at + 1..].starts_with('['),
+        _ => byte.is_ascii_control(),
+    })
 }
 
 #[cfg(test)]
@@ -117,5 +129,12 @@ mod tests {
         assert_eq!(json!(Data::new("aéb".as_bytes(), 2)), json!({"size": 4, "text": "a"}));
         assert_eq!(json!(Data::new(b"\xff\x00\x01", 1)), json!({"size": 3, "base64": "/w=="}));
         assert!(!Data::new(b"", 0).is_truncated());
+    }
+
+    #[test]
+    fn control_characters_make_valid_utf8_binary() {
+        assert_eq!(json!(Data::new(&42_i32.to_be_bytes(), 9)), json!({"size": 4, "base64": "AAAAKg=="}));
+        assert!(is_binary("\n\x03Ada"));
+        assert!(!is_binary("\x1b[31mgrüß\tdich\r\n"));
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Step {
     pub(super) markers: Vec<Marker>,
     /// After decompression.
     pub(super) bytes: usize,
+    /// The largest timestamp of its first batch of records, whether or not they match.
+    pub(super) first_timestamp: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -93,6 +95,8 @@ impl Scan {
         let (selector, partition, rest) =
             (self.selector.clone(), self.source.partition.get(), self.rest.clone());
         let mut batches = std::mem::take(&mut self.batches);
+        let first_timestamp =
+            batches.iter().find(|one| one.marker.is_none()).map(|one| one.batch.header.max_timestamp.get());
         let permit = DECODERS.of(selector.principal.clone()).acquire(1).await;
         let select = move || {
             let _permit = permit;
@@ -101,7 +105,7 @@ impl Scan {
         let (selected, batches) = tokio::task::spawn_blocking(select).await??;
         self.batches = batches;
         self.rest.start = selected.next_offset.unwrap_or(self.source.from.get()).min(self.rest.end);
-        Ok(Some(Step { records: selected.records, markers, bytes: selected.bytes }))
+        Ok(Some(Step { records: selected.records, markers, bytes: selected.bytes, first_timestamp }))
     }
 
     async fn fetch(&mut self) -> Result<Vec<Marker>> {

@@ -1,6 +1,6 @@
 //! A bounded search through a topic, with its progress.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::response::Response;
 use semel_client::{Cluster, v1};
@@ -9,10 +9,11 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
+    backward::BackwardScan,
     filter::FilterParams,
     position::{Cursor, Position, Selection},
     record::{LogRecord, PREVIEW_BYTES},
-    scan::Scan,
+    scan::{Scan, Step},
     select::Selector,
     stream::{self, Format, Output},
 };
@@ -33,20 +34,23 @@ pub(crate) struct Limit {
     pub(super) limit: Option<usize>,
 }
 
-/// A scan of several partitions, one after the other, up to where they ended when it began.
+/// A scan of several partitions, within the offsets that they had when it began.
 #[derive(Debug)]
 pub(super) struct Search {
     cluster: Cluster,
     selector: Selector,
-    /// The first is being read.
-    logs: VecDeque<v1::PartitionInspection>,
-    scan: Option<Scan>,
+    logs: Vec<v1::PartitionInspection>,
+    direction: Direction,
     cursor: Cursor,
-    /// Offsets.
-    scanned: i64,
-    total: i64,
     bytes: usize,
     matches: usize,
+}
+
+#[derive(Debug)]
+enum Direction {
+    /// One partition after the other, with the scan of the current one.
+    Forward(Option<Box<Scan>>),
+    Backward(BackwardScan),
 }
 
 pub(crate) async fn start(
@@ -72,71 +76,91 @@ impl Search {
         let selector =
             Selector { principal: session.into(), filter: Arc::new(filter.compile(false)?), bytes_max };
         let logs = selection.logs(cluster).await?.complete()?.available;
-        let cursor =
-            Cursor { is_backward: false, ..selection.start(cluster, &logs, Position::Earliest).await? };
-        let total = logs.iter().map(|log| log.high_watermark - cursor.offsets[&log.partition]).sum();
-        Ok(Self {
-            cluster: cluster.clone(),
-            selector,
-            logs: logs.into(),
-            scan: None,
-            cursor,
-            scanned: 0,
-            total,
-            bytes: 0,
-            matches: 0,
-        })
+        let cursor = selection.start(cluster, &logs, Position::Earliest).await?;
+        let direction = match cursor.is_backward {
+            true => Direction::Backward(BackwardScan::new(&logs, &cursor)),
+            false => Direction::Forward(None),
+        };
+        Ok(Self { cluster: cluster.clone(), selector, logs, direction, cursor, bytes: 0, matches: 0 })
+    }
+
+    pub(super) const fn is_backward(&self) -> bool {
+        self.cursor.is_backward
     }
 
     /// The next matches, perhaps none; `None` at the end, or when it has `limit` in all.
     pub(super) async fn step(&mut self, limit: usize) -> Result<Option<Vec<LogRecord>>> {
-        while let Some(log) = self.logs.front().filter(|_| self.matches < limit) {
-            let from = self.cursor.offsets[&log.partition];
-            let begin = || {
-                Scan::new(&self.cluster, &log.topic, log.partition, from..log.high_watermark, &self.selector)
-            };
-            let scan = self.scan.get_or_insert_with(begin);
-            if let Some(step) = scan.step(limit - self.matches).await? {
-                self.cursor.offsets.insert(log.partition, scan.position());
-                self.scanned += scan.position() - from;
-                self.bytes += step.bytes;
-                self.matches += step.records.len();
-                return Ok(Some(step.records));
+        let Self { cluster, selector, logs, direction, cursor, .. } = self;
+        let count = limit - self.matches;
+        let step = match direction {
+            _ if count == 0 => None,
+            Direction::Backward(scan) => scan.step(cluster, selector, cursor, count).await?,
+            Direction::Forward(current) => {
+                let Some(log) = logs.iter().find(|log| cursor.offsets[&log.partition] < log.high_watermark)
+                else {
+                    return Ok(None);
+                };
+                let offsets = cursor.offsets[&log.partition]..log.high_watermark;
+                let mut scan = current.take().unwrap_or_else(|| {
+                    Box::new(Scan::new(cluster, &log.topic, log.partition, offsets, selector))
+                });
+                let step = scan.step(count).await?;
+                cursor.offsets.insert(log.partition, scan.position());
+                *current = (scan.position() < log.high_watermark).then_some(scan);
+                step
             }
-            self.scan = None;
-            self.logs.pop_front();
-        }
-        Ok(None)
+        };
+        let Some(Step { records, bytes, .. }) = step else { return Ok(None) };
+        self.bytes += bytes;
+        self.matches += records.len();
+        Ok(Some(records))
+    }
+
+    /// The number of offsets that are left to search.
+    fn remaining(&self) -> i64 {
+        let of_log = |log: &v1::PartitionInspection| {
+            let offset = self.cursor.offsets[&log.partition];
+            if self.is_backward() { offset - log.log_start_offset } else { log.high_watermark - offset }
+        };
+        self.logs.iter().map(of_log).sum()
     }
 
     async fn report(mut self, limit: usize, mut output: Output) -> Result<()> {
-        let (began, mut reported) = (Instant::now(), None::<Instant>);
+        let (began, mut reported, total) = (Instant::now(), None::<Instant>, self.remaining());
         let reason = loop {
             if reported.is_none_or(|at| at.elapsed() >= PROGRESS_INTERVAL) {
-                self.progress(&mut output);
+                self.progress(total, &mut output);
                 reported = Some(Instant::now());
             }
             output.flush().await;
             let records = self.step(limit).await?;
             records.iter().flatten().for_each(|record| output.record(record));
             match records {
-                _ if self.scanned >= self.total => break "complete",
+                None if self.matches < limit => break "complete",
                 None => break "matches",
                 Some(_) if self.bytes >= BYTES_MAX => break "bytes",
                 Some(_) if began.elapsed() >= TIME_MAX => break "time",
                 Some(_) => {}
             }
         };
-        self.progress(&mut output);
-        let cursor = (self.scanned < self.total).then(|| self.cursor.to_string());
+        while self.matches < limit
+            && let Direction::Backward(scan) = &mut self.direction
+            && let Some(record) = scan.pop_buffered(&mut self.cursor)
+        {
+            self.matches += 1;
+            output.record(&record);
+        }
+        self.progress(total, &mut output);
+        let reason = if self.remaining() == 0 { "complete" } else { reason };
+        let cursor = (reason != "complete").then(|| self.cursor.to_string());
         output.line(&json!({"type": "end", "reason": reason, "cursor": cursor}));
         output.flush().await;
         Ok(())
     }
 
-    fn progress(&self, output: &mut Output) {
+    fn progress(&self, total: i64, output: &mut Output) {
         output.line(&json!({
-            "type": "progress", "scanned": self.scanned, "total": self.total, "bytes": self.bytes, "matches": self.matches,
+            "type": "progress", "scanned": total - self.remaining(), "total": total, "bytes": self.bytes, "matches": self.matches,
             "skipped": 0, "cursor": self.cursor.to_string(),
         }));
     }

@@ -79,7 +79,7 @@ pub(super) fn respond<Job: Future<Output = Result<()>> + Send + 'static>(
             biased;
             () = pieces.closed() => Ok(()),
             () = ended.cancelled() => Err(Failure::login_required()),
-            () = tokio::time::sleep(timeout) => Err(Failure::unavailable("it has taken too long")),
+            () = tokio::time::sleep(timeout) => Err(Failure::unavailable("the request timed out")),
             result = job => result,
         };
         drop(permit);
