@@ -156,7 +156,11 @@ export async function audit(page, name) {
   await picture("narrow");
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
   assert.ok(width <= NARROW.width, `${name} is ${width} pixels wide in a narrow window`);
+  const overflowing = await page
+    .locator(".scroll, .payload, dialog")
+    .evaluateAll((all) => all.filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.ariaLabel));
   await page.setViewportSize(WIDE);
+  assert.deepEqual(overflowing, [], `${name} has content off the screen in a narrow window`);
 }
 
 /** @param {Page} page */

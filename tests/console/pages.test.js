@@ -56,9 +56,9 @@ pageTest("a topic's partitions are drawn to scale, and the open transaction is n
 pageTest("records are marked, paged, searched and exported", `${home}/topics/orders/records?partition=0`, async (page) => {
   await record(page, 71).waitFor();
   const newest = [
-    "committed held",
-    "committed held",
-    "committed held",
+    "committed blocked",
+    "committed blocked",
+    "committed blocked",
     "open",
     "open",
     "abort marker",
@@ -75,7 +75,7 @@ pageTest("records are marked, paged, searched and exported", `${home}/topics/ord
   await page.getByLabel("Start at").selectOption("offset");
   await page.getByLabel("Offset", { exact: true }).fill("64");
   await press(page, "Show");
-  await sees(page, "8 offsets, the oldest first");
+  await sees(page, "8 offsets, oldest first");
   await press(page, "Offset 64 of partition 0");
   assert.match(page.url(), /record=0%2F64/);
   await sees(page.locator("dialog"), "Its transaction was aborted", '"customer"', "t0064");
@@ -96,14 +96,84 @@ pageTest("records are marked, paged, searched and exported", `${home}/topics/ord
   await page.getByLabel("Search", { exact: true }).fill("trace=t0065");
   await page.getByLabel("Search in").selectOption("header");
   await press(page, "Show");
-  await sees(page, "Searched to the end: 1 found");
+  await sees(page, "Search complete: 1 found");
   await sees(record(page, 65), "aborted");
-  assert.equal(await page.getByLabel("Start at").inputValue(), "earliest");
+  assert.equal(await page.getByLabel("Start at").inputValue(), "");
   await audit(page, "search");
   await press(page, "Export");
   const [download] = await Promise.all([page.waitForEvent("download"), submit(page, {}, "Download")]);
   const exported = JSON.parse(await readFile(await download.path(), "utf8"));
   assert.deepEqual([exported.offset, exported.state], [65, "aborted"]);
+});
+
+pageTest("a click opens a row, binary data is hex, and values are copied exactly", `${home}/topics/payments/records`, async (page) => {
+  const dialog = page.locator("dialog");
+  await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+  const clipboard = await page.evaluateHandle(() => navigator.clipboard);
+  const copied = async (/** @type {string} */ name) => {
+    await press(page, name);
+    await sees(page.getByRole("button", { name }), "Copied");
+    return clipboard.evaluate((it) => it.readText());
+  };
+  await sees(record(page, 0), "00 00 00 00 00 00 00 2a", "0a 0c 41");
+  await record(page, 2).locator(".key .mono").dblclick();
+  await audit(page, "payments");
+  assert.equal(await page.evaluate(() => getSelection()?.toString()), "payment");
+  assert.equal(await dialog.count(), 0);
+
+  await record(page, 0).locator(".value").click();
+  await sees(dialog, "42 as int64", "00 00 00 03");
+  await audit(page, "binary");
+  assert.equal(await copied("Copy hex header attempt"), "00 00 00 03");
+  await press(page, "Key as Base64");
+  assert.equal(await copied("Copy base64 key"), "AAAAAAAAACo=");
+
+  for (const key of ["Escape", "Shift+Tab", "Enter"]) await page.keyboard.press(key);
+  await sees(dialog, '"Müller 😀"', '"C:\\\\u00fc"', "9007199254740993", "1.50");
+  // As over plain HTTP.
+  await page.evaluate(() => void Object.defineProperty(navigator, "clipboard", { value: undefined }));
+  const stored = '{"to": {"name": "M\\u00fcller \\ud83d\\ude00", "path": "C:\\\\u00fc"}, "id": 9007199254740993, "sum": 1.50}\r\n';
+  assert.equal(await copied("Copy value"), stored);
+});
+
+pageTest(
+  "a search starts at the newest record, and finds JSON text and fields",
+  `${home}/topics/payments/records?q=müller`,
+  async (page) => {
+    await sees(page, "Search complete: 2 found", "Müller 😀");
+    assert.deepEqual(await cells(page, "Records", 2), ["3", "1"]);
+    await page.getByLabel("Search in").selectOption("field");
+    for (const [filter, text] of Object.entries({ "sum>high": "must be followed by a number", "to.name=Müller": "complete: 1 found" })) {
+      await page.getByLabel("Search", { exact: true }).fill(filter);
+      await press(page, "Show");
+      await sees(page, text);
+    }
+    await audit(page, "field");
+  },
+);
+
+pageTest("a broker has disks, replicas and settings", `${home}/brokers`, async (page) => {
+  await audit(page, "brokers");
+  await rows(page, "Brokers", "Broker 2").getByText("serving").click();
+  await rows(page, "Disks", "online", /\d+% used/).waitFor();
+  await audit(page, "broker");
+  await follow(page, "Replicas");
+  await rows(page, "Replicas", "orders", "leader").first().waitFor();
+  await audit(page, "broker-replicas");
+  await follow(page, "Settings");
+  await rows(page, "Settings", "default").first().waitFor();
+  await page.getByLabel("Hide defaults").check();
+  await page.getByText("default", { exact: true }).first().waitFor({ state: "detached" });
+  await rows(page, "Settings", "group.share.session.timeout.ms", "5 min", "file").waitFor();
+  await audit(page, "broker-settings");
+});
+
+pageTest("an incomplete explanation is never an all-clear", `${home}/topics`, async (page) => {
+  const json = { summary: "all is well", findings: [], gaps: ["broker 2 did not respond"] };
+  await page.route("**/api/explain?*", (route) => route.fulfill({ json }), { times: 1 });
+  await follow(page, "refunds");
+  await sees(page.locator(".notice.warn"), "broker 2 did not respond");
+  assert.equal(await page.locator(".notice.good").or(page.getByText("all is well")).count(), 0);
 });
 
 pageTest("groups of all kinds are listed, and one is reset after a preview", `${home}/groups`, async (page) => {
@@ -157,9 +227,9 @@ pageTest("a transaction is aborted, and its records change while they are follow
   await rows(page, "Transactions", "checkout-7", "open").waitFor();
   await audit(page, "transactions");
   await follow(page, "checkout-7");
-  await rows(page, "Partitions", "orders", "holds readers back", "67").waitFor();
-  await rows(page, "Groups that wait for it", "billing").waitFor();
-  await rows(page, "Offsets that it commits", "invoicing", "12").waitFor();
+  await rows(page, "Partitions", "orders", "blocks consumers", "67").waitFor();
+  await rows(page, "Waiting groups", "billing").waitFor();
+  await rows(page, "Pending offset commits", "invoicing", "12").waitFor();
   await audit(page, "transaction");
 
   const watcher = await page.context().newPage();
@@ -169,7 +239,7 @@ pageTest("a transaction is aborted, and its records change while they are follow
   await sees(record(watcher, 68), "open");
   await press(page, "Abort transaction");
   await submit(page, {}, "Abort");
-  await sees(page, "The transaction is aborted.");
+  await sees(page, "The transaction was aborted.");
   await sees(record(watcher, 72), "abort marker");
   await sees(record(watcher, 68), "aborted");
   await sees(watcher, /^live$/);
@@ -206,16 +276,16 @@ pageTest("a topic is created, written to, changed, deleted and restored", `${hom
   await sees(record(page, 0), "greeting", "grüß dich", "committed");
 
   await follow(page, "Settings");
-  await rows(page, "Settings", "retention.ms", "86400000", "topic").waitFor();
+  await rows(page, "Settings", /^retention\.ms/, "86400000", "topic").waitFor();
   await audit(page, "settings");
   await press(page, "Change retention.ms");
-  await sees(page.locator("dialog"), "deleted for good");
+  await sees(page.locator("dialog"), "permanently deleted");
   await submit(page, { Value: "7200000" }, "Change");
   await rows(page, "Settings", "retention.ms", "2 h").waitFor();
 
   await follow(page, "Partitions");
   await press(page, "Add partitions");
-  await submit(page, { "Partitions in all": "2" }, "Add partitions");
+  await submit(page, { "Total partitions": "2" }, "Add partitions");
   await rows(page, "Partitions", "Partition 1").waitFor();
   await press(page, "Delete topic");
   await submit(page, { "Type the topic's name to confirm": "note" }, "Delete");
@@ -233,14 +303,14 @@ pageTest("a topic is created, written to, changed, deleted and restored", `${hom
 
 pageTest("dead letters are replayed after a preview", `${home}/dead-letters`, async (page) => {
   await follow(page, "refunds.dlq");
-  await rows(page, "Letters", MARKUP).waitFor();
+  await rows(page, "Records", MARKUP).waitFor();
   await audit(page, "dead-letters");
   await follow(page, "no such customer");
   await press(page, "Replay these");
   await submit(page, {}, "Preview");
-  await sees(page, "refunds: 2 letters");
+  await sees(page, "refunds: 2 records");
   await submit(page, {}, "Replay");
-  await rows(page, "Letters", "replayed").nth(1).waitFor();
+  await rows(page, "Records", "replayed").nth(1).waitFor();
   await visit(page, `${home}/topics/refunds/records?noMarkers=1`);
   await record(page, 1).waitFor();
   assert.deepEqual(await cells(page, "Records", 5), ["order-7", "order-3"]);
@@ -261,7 +331,7 @@ pageTest("markup in keys, headers and ids stays text", `${home}/topics/hostile/r
     await menu(page, section);
     await follow(page, MARKUP);
     await sees(page.locator(".notice"), "onerror");
-    await rows(page, section === "Groups" ? "Members" : "Groups that wait for it", MARKUP).waitFor();
+    await rows(page, section === "Groups" ? "Members" : "Waiting groups", MARKUP).waitFor();
     assert.equal(await page.locator("h1").innerText(), MARKUP);
     assert.equal(await page.title(), `${MARKUP} · Semel`);
     await hasNoMarkup();
@@ -278,9 +348,10 @@ pageTest("what is missing or out of reach is said", `${home}/topics/missing`, as
   for (const [path, text] of Object.entries({
     "/group?id=missing": "Not found.",
     "/transaction?id=missing": "Not found.",
+    "/brokers/99": "Broker 99 is not registered",
     "/nowhere": "no page at this address",
-    "/acls": "This cluster checks no ACLs",
-    "/topics?offset=999": "The list ends before this page",
+    "/acls": "ACLs are not enabled",
+    "/topics?offset=999": "This page is past the end of the list",
   })) {
     await visit(page, home + path);
     await sees(page, text);
@@ -289,7 +360,7 @@ pageTest("what is missing or out of reach is said", `${home}/topics/missing`, as
   await rows(page, "Transactions", MARKUP).waitFor();
   await page.context().setOffline(true);
   try {
-    await sees(page, "The console does not answer", "What follows is from");
+    await sees(page, "The console is not responding", "Last updated at");
     assert.equal(await rows(page, "Transactions", MARKUP).count(), 1);
   } finally {
     await page.context().setOffline(false);
@@ -302,7 +373,7 @@ pageTest("the keyboard reaches everything, and a refresh keeps the focus", `${ho
   const focused = () => page.evaluate(() => document.activeElement?.textContent);
   await rows(page, "Topics", "clicks").waitFor();
   await page.keyboard.press("Tab");
-  assert.equal(await focused(), "Skip to the content");
+  assert.equal(await focused(), "Skip to content");
   for (const key of ["Enter", "Tab", "Enter"]) await page.keyboard.press(key);
   await sees(page, "Create a topic");
   await page.keyboard.press("Escape");

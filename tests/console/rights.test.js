@@ -1,10 +1,10 @@
 // A cluster with logins and ACLs. `admin` may do everything and `nobody` nothing; the topic `salaries` has one record.
 
 import assert from "node:assert/strict";
-import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit } from "./browser.js";
+import { audit, follow, MARKUP, pageTest, press, rows, sees, setting, submit, visit } from "./browser.js";
 
 const home = setting("CONSOLE_URL");
-const DENIED = "You do not have the right to this.";
+const DENIED = "Permission denied.";
 
 /**
  * @param {import("playwright-core").Page} page
@@ -35,6 +35,10 @@ pageTest("a user without rights sees nothing and changes nothing", `${home}/topi
     await follow(page, section);
     await sees(page, text);
   }
+  for (const path of ["/brokers/1", "/brokers/1/settings"]) {
+    await visit(page, home + path);
+    await sees(page, DENIED);
+  }
   // The session ends under the open page.
   await page.context().clearCookies();
   await follow(page, "Topics");
@@ -45,7 +49,7 @@ pageTest("an administrator manages users, ACLs and quotas, and the new user read
   await logIn(page, "admin");
   for (const Name of ["carol", MARKUP]) {
     await press(page, "Add user");
-    await submit(page, { Name, Password: "pencil", "Password again": "pencil" }, "Save");
+    await submit(page, { Name, Password: "pencil", "Confirm password": "pencil" }, "Save");
     await rows(page, "Users", Name).waitFor();
   }
   await audit(page, "users");
@@ -66,7 +70,7 @@ pageTest("an administrator manages users, ACLs and quotas, and the new user read
 
   await follow(page, "Quotas");
   await press(page, "Add quota");
-  await submit(page, { For: "users/carol", producer_byte_rate: "2000000" }, "Save");
+  await submit(page, { "Applies to": "users/carol", producer_byte_rate: "2000000" }, "Save");
   await rows(page, "Quotas", "users/carol", "2 MB/s").waitFor();
   await audit(page, "quotas");
   await press(page, "Remove users/carol");

@@ -87,14 +87,23 @@ def hostile(plain: Producer) -> Producer:
     return producer
 
 
+def encodings(plain: Producer) -> None:
+    """Binary data that is valid UTF-8, and JSON that parsing and printing would change."""
+    plain.produce("payments", key=(42).to_bytes(8, "big"), value=b"\n\x0cAda Lovelace\x10\x07", headers={"attempt": b"\0\0\0\3"})
+    for name in ["Müller 😀", "Miller", "Müller"]:
+        payee = json.dumps({"name": name, "path": "C:\\u00fc"})
+        plain.produce("payments", key="payment", value=f'{{"to": {payee}, "id": 9007199254740993, "sum": 1.50}}\r\n')
+
+
 def main() -> None:
     admin = AdminClient(BOOTSTRAP)
-    topics = {"orders": 3, "invoices": 1, "clicks": 4, "refunds": 1, "refunds.dlq": 1, "hostile": 1}
+    topics = {"orders": 3, "invoices": 1, "clicks": 4, "refunds": 1, "refunds.dlq": 1, "hostile": 1, "payments": 1}
     any_time = {"message.timestamp.after.max.ms": str(2**63 - 1)}
     for created in admin.create_topics([NewTopic(name, partitions, 2, config=any_time) for name, partitions in topics.items()]).values():
         created.result(LIMIT_S)
     plain = Producer({**BOOTSTRAP, "enable.idempotence": True, "on_delivery": check_delivery})
     dead_letters(plain)
+    encodings(plain)
     _open_transactions = [orders(plain), hostile(plain)]
     members = [
         (consumer("billing", **{"client.id": "billing-1"}), "orders"),

@@ -9,6 +9,9 @@
 export interface Get {
   "/api/session": { query: {}; response: Session };
   "/api/cluster": { query: {}; response: Cluster };
+  /** The paging applies to `replicas`, which has only topics that the user may describe. */
+  "/api/broker/disks": { query: { id: string } & Paging<"name" | "size">; response: { directories: LogDirectory[]; replicas: Page<BrokerReplica> } };
+  "/api/broker/settings": { query: { id: string }; response: { settings: Setting[] } };
   /** Takes up to 2 s while a node is down. */
   "/api/health": { query: {}; response: Health };
   "/api/shards": { query: {}; response: Shards };
@@ -114,6 +117,10 @@ export interface Cluster {
   controllers: { id: number; address: string; role: "leader" | "voter" | "observer"; matchIndex: number; release: string | null }[];
 }
 
+/** `totalBytes` and `freeBytes` describe the file system. A failed directory has an `error` and no figures. */
+export interface LogDirectory { path: string; error: string | null; replicas: number | null; sizeBytes: number | null; totalBytes: number | null; freeBytes: number | null }
+export interface BrokerReplica { topic: string; partition: number; directory: string; sizeBytes: number; logStartOffset: number; logEndOffset: number; leader: boolean; inSync: boolean; offline: boolean }
+
 /** No causes: healthy. */
 export interface Health {
   causes: { kind: string; severity: "warning" | "critical"; subject: string; message: string; remedy: string; affected: string[]; affectedCount: number }[];
@@ -160,13 +167,13 @@ export interface Partition {
   duplicatesDropped?: number | null;
   replicas: { broker: number; inSync: boolean; offline: boolean; logStartOffset: number | null; logEndOffset: number | null }[];
 }
-export interface Setting { name: string; value: string; source: "topic" | "broker" | "cluster" | "file" | "default" | "group"; readOnly: boolean; documentation: string }
+export interface Setting { name: string; value: string; source: "topic" | "broker" | "cluster" | "file" | "default" | "group"; readOnly: boolean; documentation: string; /** The node whose file sets it. */ fileOf: string | null }
 export interface DeletedTopic { id: string; name: string; partitions: number; deletedAt: number; restorableUntil: number }
 
 /** Without `partition`: all of them, which fails with BAD_REQUEST above 256. */
 export interface Selection { topic: string; partition?: number }
 /** All that are given must match. `header` is `NAME` or `NAME=TEXT`. `text` is looked for in key, value and headers. Each text may be a part, in any case. */
-export interface Filter { key?: string; header?: string; text?: string; state?: RecordState; markers?: boolean }
+export interface Filter { key?: string; header?: string; text?: string; /** A condition on the JSON value, such as `a.b=1`. */ field?: string; state?: RecordState; markers?: boolean }
 /** `earliest`, `latest`, an offset, `-N` for the last N offsets of each partition, or `@MILLISECONDS`. */
 export type Position = string;
 
@@ -178,7 +185,7 @@ export interface Browse extends Selection { from?: Position; cursor?: string; li
 /** `records` are the oldest first. A cursor is null where the log ends. `end` is for following from where this page stops. */
 export interface RecordPage { records: LogRecord[]; older: string | null; newer: string | null; end: string; /** Partitions that were left out for lack of a leader. */ unavailable: number[] }
 
-/** `from` is `earliest` by default. It stops at `limit` matches (100; at most 1,000), after 1 GiB or after 60 s; `cursor` goes on from there. */
+/** `from` is `earliest` by default; from `latest` a search runs backwards. It stops at `limit` matches (100; at most 1,000), after 1 GiB or after 60 s; `cursor` goes on from there. */
 export interface Search extends Selection, Filter { from?: Position; cursor?: string; limit?: number }
 export type StreamEvent =
   | { type: "record"; record: LogRecord }
@@ -211,7 +218,7 @@ export interface LogRecord {
   /** Something is shortened: in lists a key or value has at most 4 KiB. `/api/record` has more. */
   truncated: boolean;
 }
-/** `text` if the bytes are UTF-8, else `base64`. `size` is the whole length in bytes. */
+/** `text` if the bytes are UTF-8 without binary control characters, else `base64`. `size` is the whole length in bytes. */
 export interface Data { size: number; text?: string; base64?: string }
 export interface Input { text?: string; base64?: string }
 export interface Produce { topic: string; partition?: number; key?: Input | null; value?: Input | null; headers?: { key: string; value: Input | null }[] }

@@ -110,5 +110,5 @@ async function request(url, options) {
 
 /** @returns {never} */
 function unreachable() {
-  throw new ApiError(0, { code: "UNAVAILABLE", message: "the console does not answer" });
+  throw new ApiError(0, { code: "UNAVAILABLE", message: "the console is not responding" });
 }

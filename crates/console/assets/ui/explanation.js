@@ -1,15 +1,17 @@
-// The findings of `semel explain`, at the top of a topic, group or transaction.
+// The findings of `semel explain`, at the top of a topic, group or transaction, and the problems that the health check reports.
 
 import { ApiError, get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
+import { count, sentence } from "../lib/format.js";
 import { live } from "./live.js";
-import { command, notice } from "./parts.js";
+import { command, mono, muted, notice } from "./parts.js";
 
-/** @import { Finding } from "../api.js" */
+/** @import { Finding, Health } from "../api.js" */
 /** @import { Tone } from "./parts.js" */
 
 const INTERVAL_MS = 5000;
+/** A longer list starts collapsed. */
+const AFFECTED_OPEN_MAX = 5;
 
 /** @type {Record<string, Tone>} */
 const TONES = { critical: "bad", warning: "warn" };
@@ -23,18 +25,33 @@ export function explanation(view, kind, name) {
   return live(view, INTERVAL_MS, async (signal) => {
     try {
       const { summary, findings, gaps } = await get("/api/explain", { kind, name }, signal);
-      return [
-        findings.length === 0
-          ? notice(gaps.length === 0 ? "good" : "plain", sentence(summary))
-          : findings.map((found) => finding(found, kind)),
-        gaps.length > 0 && h("details", {}, h("summary", {}, "Some evidence could not be had"), bullets(gaps)),
-      ];
+      if (findings.length + gaps.length === 0) return notice("good", sentence(summary));
+      const incomplete = "Some checks could not be completed, so there may be problems that are not shown here.";
+      return [findings.map((found) => finding(found, kind)), gaps.length > 0 && notice("warn", incomplete, bullets(gaps))];
     } catch (error) {
       // The rest of the view says that it is missing or forbidden.
       if (error instanceof ApiError && [400, 403, 404].includes(error.status)) return null;
       throw error;
     }
   });
+}
+
+/** @param {Health["causes"][number]} cause */
+export function healthProblem({ severity, subject, message, remedy, affected, affectedCount }) {
+  const more = affectedCount > affected.length ? ` and ${count(affectedCount - affected.length)} more` : "";
+  return notice(
+    severity === "critical" ? "bad" : "warn",
+    [severity === "critical" ? "Critical: " : "Warning: ", sentence(message)],
+    subject && !message.includes(subject) && mono(subject),
+    remedy && h("p", {}, sentence(remedy)),
+    affected.length > 0 &&
+      h(
+        "details",
+        { open: affected.length <= AFFECTED_OPEN_MAX },
+        h("summary", {}, `${count(affectedCount)} affected`),
+        muted(affected.join(", "), more),
+      ),
+  );
 }
 
 /**

@@ -107,7 +107,7 @@ export function assignments(text = "") {
   const lines = text.split(/\r?\n/).filter((line) => line.trim() !== "");
   return lines.map((line) => {
     const at = line.indexOf("=");
-    if (at < 1) throw new Error(`the line "${line}" is not NAME=VALUE`);
+    if (at < 1) throw new Error(`the line "${line}" must have the form NAME=VALUE`);
     return [line.slice(0, at).trim(), line.slice(at + 1)];
   });
 }

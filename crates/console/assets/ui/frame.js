@@ -8,6 +8,7 @@ import { badge, chips, muted, toast } from "./parts.js";
 /** @type {[path: string, label: string, icon: import("./icon.js").IconName][]} */
 const SECTIONS = [
   ["/", "Overview", "overview"],
+  ["/brokers", "Brokers", "brokers"],
   ["/topics", "Topics", "topics"],
   ["/transactions", "Transactions", "transactions"],
   ["/groups", "Groups", "groups"],
@@ -29,7 +30,7 @@ export function frame(main, onLogout) {
     { class: "menu", "aria-label": "Main" },
     SECTIONS.map(([href, label, name]) => h("a", { href }, icon(name), label)),
   );
-  const skip = h("a", { class: "skip", href: "#main" }, "Skip to the content");
+  const skip = h("a", { class: "skip", href: "#main" }, "Skip to content");
   return h("div", { class: "frame" }, h("header", { class: "side" }, h("div", {}, skip, brand(), menu, account(onLogout))), main);
 }
 

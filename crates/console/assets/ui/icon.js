@@ -6,6 +6,7 @@ const RING = "M8 1.7a6.3 6.3 0 1 0 0 12.6A6.3 6.3 0 0 0 8 1.7Z";
 
 const PATHS = {
   overview: "M1.5 8h3l2-5 3 10 2-5h3",
+  brokers: "M2 2.5h12V7H2ZM2 9h12v4.5H2ZM4.5 4.75h.1M4.5 11.25h.1",
   topics: "M2 4h12M2 8h8M2 12h10",
   transactions: "M5 2.5H2.5v11H5M11 2.5h2.5v11H11M5.7 8.2l1.7 1.7 3-3.6",
   groups: "M2.5 2.5h4v4h-4ZM9.5 2.5h4v4h-4ZM2.5 9.5h4v4h-4ZM9.5 9.5h4v4h-4Z",

@@ -34,6 +34,14 @@ export function recordsLink(label, topic, partition, from) {
   return h("a", { href: address(`${topicPath(topic)}/records`, { partition, from }) }, label);
 }
 
+/**
+ * @param {number} id
+ * @param {import("../lib/dom.js").Child} [label]
+ */
+export function brokerLink(id, label = `Broker ${id}`) {
+  return h("a", { href: `/brokers/${id}` }, label);
+}
+
 /** @param {string} id */
 export function groupLink(id) {
   return h("a", { href: address("/group", { id }) }, id || muted("(empty id)"));

@@ -50,7 +50,9 @@ export function live(view, intervalMs, load) {
     const isOutage = error instanceof ApiError && error.isTransient;
     if (!isOutage) loadedAt = null;
     if (loadedAt === null) patch(content);
-    const age = loadedAt !== null && h("span", {}, `What follows is from ${clock(loadedAt)}.`);
+    // An all-clear from before the failure is no longer known to be true.
+    for (const allClear of content.querySelectorAll(".notice.good")) allClear.remove();
+    const age = loadedAt !== null && h("span", {}, `Last updated at ${clock(loadedAt)}.`);
     const retry = h("button", { type: "button", class: "small", click: run }, "Try again");
     patch(status, failure(error, h("div", { class: "row" }, retry, age)));
   }

@@ -3,6 +3,7 @@
 import { ApiError } from "../lib/api.js";
 import { h, visible } from "../lib/dom.js";
 import { sentence } from "../lib/format.js";
+import { copyButton } from "./copy.js";
 import { icon } from "./icon.js";
 
 /** @import { Child } from "../lib/dom.js" */
@@ -130,7 +131,7 @@ export function failure(error, extra) {
 /** @param {unknown} error */
 function failureTitle(error) {
   if (!(error instanceof ApiError)) return null;
-  if (error.code.endsWith("AUTHORIZATION_FAILED")) return "You do not have the right to this.";
+  if (error.code.endsWith("AUTHORIZATION_FAILED")) return "Permission denied.";
   return error.status === 404 ? "Not found." : null;
 }
 
@@ -139,9 +140,12 @@ function failureTitle(error) {
  * @param {string} text
  */
 export function command(text) {
-  // Browsers have a clipboard only over HTTPS and on loopback.
-  const copy = navigator.clipboard && (() => navigator.clipboard.writeText(text).then(() => toast("The command is copied.")));
-  return h("div", { class: "command" }, h("code", {}, text), copy && h("button", { type: "button", class: "small", click: copy }, "Copy"));
+  return h(
+    "div",
+    { class: "command" },
+    h("code", {}, text),
+    copyButton("command", () => text),
+  );
 }
 
 /**

@@ -13,8 +13,8 @@ import { empty } from "./parts.js";
  * @typedef {object} Column
  * @property {string} title
  * @property {(row: Row) => Child} cell
- * @property {string} [kind] The class of its cells: `number`, `name`, `nowrap`, `wide`, `clip`, `actions`, or `secondary`,
- * which a narrow window leaves out.
+ * @property {string} [kind] The class of its cells: `number`, `name`, `nowrap`, `wide`, `clip`, `actions`, or
+ * `secondary`, which a narrow window leaves out.
  * @property {string} [sort] The server's name for this order.
  */
 
@@ -26,9 +26,11 @@ import { empty } from "./parts.js";
  * @property {(row: Row) => string | number} key
  * @property {Child} empty
  * @property {(row: Row) => string} [rowClass]
+ * @property {boolean} [opens] A click on a row activates its first link, which is also how the keyboard opens it.
  */
 
 const PAGE_ROWS = 50;
+const DOUBLE_CLICK_MS = 250;
 
 /**
  * The page that the address asks for.
@@ -55,14 +57,19 @@ export function table(rows, layout) {
   const line = (/** @type {Row} */ row) =>
     h(
       "tr",
-      { "data-key": layout.key(row), class: layout.rowClass?.(row) },
-      columns.map((column) => h("td", { class: column.kind }, column.cell(row))),
+      { "data-key": layout.key(row), class: layout.rowClass?.(row), click: layout.opens && openRow },
+      columns.map((column) => h("td", { class: column.kind, "data-label": column.title }, column.cell(row))),
     );
   // It takes the focus so that the keyboard can scroll it in a narrow window.
   return h(
     "div",
     { class: "scroll", tabindex: 0, role: "group", "aria-label": layout.label },
-    h("table", { "aria-label": layout.label }, h("thead", {}, h("tr", {}, columns.map(header))), h("tbody", {}, rows.map(line))),
+    h(
+      "table",
+      { "aria-label": layout.label, class: layout.opens && "opens" },
+      h("thead", {}, h("tr", {}, columns.map(header))),
+      h("tbody", {}, rows.map(line)),
+    ),
   );
 }
 
@@ -76,7 +83,7 @@ export function table(rows, layout) {
 export function pagedTable(page, layout, name = "offset") {
   const { offset, total, rows } = page;
   if (total === 0 && parameter("q")) return empty("Nothing matches the filter");
-  if (rows.length === 0 && total > 0) return empty("The list ends before this page", step("First page", { [name]: null }));
+  if (rows.length === 0 && total > 0) return empty("This page is past the end of the list", step("First page", { [name]: null }));
   const end = offset + rows.length;
   const links = [
     offset > 0 && step("Previous", { [name]: Math.max(offset - PAGE_ROWS, 0) || null }),
@@ -100,6 +107,31 @@ export function pager(position, controls) {
  */
 export function step(label, changes) {
   return h("a", { class: "button small", href: changed(changes), "data-refresh": true, "data-key": label }, label);
+}
+
+/**
+ * Opens the clicked row, unless the user is selecting text or has clicked a control in it.
+ * @param {Event} event
+ */
+function openRow(event) {
+  if (!(event instanceof MouseEvent && event.target instanceof Element) || event.target.closest("a, button")) return;
+  const row = event.target.closest("tr");
+  const link = row?.querySelector("a, button.link");
+  const selection = getSelection();
+  if (!row || !(link instanceof HTMLElement) || event.detail > 1) return;
+  if (link instanceof HTMLAnchorElement && (event.ctrlKey || event.metaKey)) {
+    window.open(link.href);
+    return;
+  }
+  const open = () => {
+    if (!link.isConnected || (selection?.type === "Range" && selection.containsNode(row, true))) return;
+    // Closing a dialog returns the focus to this row.
+    link.focus({ preventScroll: true });
+    link.click();
+  };
+  // This may be the first half of a double click, which selects a word.
+  const timer = setTimeout(open, DOUBLE_CLICK_MS);
+  document.addEventListener("mousedown", () => clearTimeout(timer), { once: true });
 }
 
 /** @param {Omit<Column<never>, "cell">} column */

@@ -37,10 +37,7 @@ export function aclsView(view) {
         return card(null, rules(await get("/api/acls", listing(), signal)));
       } catch (error) {
         if (!(error instanceof ApiError && error.code === "SECURITY_DISABLED")) throw error;
-        return card(
-          null,
-          empty("This cluster checks no ACLs", "Every client may do everything. The setting authorizer.class.name turns ACLs on."),
-        );
+        return card(null, empty("ACLs are not enabled", "All clients have full access. Set authorizer.class.name to enable ACLs."));
       }
     }),
   ];
@@ -84,11 +81,11 @@ function create() {
       pair(
         select("Resource type", "resourceType", RESOURCE_TYPES),
         select("Match", "patternType", [
-          ["literal", "the whole name"],
+          ["literal", "the exact name"],
           ["prefixed", "a prefix"],
         ]),
       ),
-      input("Resource name", "name", {}, "* stands for every name. The cluster needs none."),
+      input("Resource name", "name", {}, "* matches all names. Leave it empty for the cluster."),
     ],
     submit: async (form) => {
       const { principal = "", host = "*", operation = "", resourceType = "" } = form;
@@ -101,7 +98,7 @@ function create() {
         patternType: form.patternType === "prefixed" ? "prefixed" : "literal",
         name: form.name ?? (resourceType === "cluster" ? CLUSTER_NAME : ""),
       });
-      return "The rule is added.";
+      return "The rule was added.";
     },
   });
 }
@@ -112,10 +109,10 @@ function remove(acl) {
     title: "Remove this rule?",
     verb: "Remove",
     destroys: true,
-    content: [h("p", {}, mono(describe(acl))), h("p", {}, "The change also holds for clients that are connected.")],
+    content: [h("p", {}, mono(describe(acl))), h("p", {}, "The change also applies to clients that are already connected.")],
     submit: async () => {
       await post("/api/acl/delete", acl);
-      return "The rule is removed.";
+      return "The rule was removed.";
     },
   });
 }

@@ -9,8 +9,9 @@ import { checkbox, input, values } from "../ui/form.js";
 import { groupLink, recordsLink, topicLink } from "../ui/links.js";
 import { live } from "../ui/live.js";
 import { badge, card, chips, empty, facts, heading, muted, notice } from "../ui/parts.js";
+import { preview } from "../ui/payload.js";
 import { pagedTable, paging, table } from "../ui/table.js";
-import { openRecord, preview } from "./record.js";
+import { openRecord } from "./record.js";
 
 /** @import { DeadLetter, DeadLetters, LetterFilter, Post, Replayed } from "../api.js" */
 
@@ -24,7 +25,7 @@ export function deadLettersView(view) {
   const filter = { from: parameter("from"), group: parameter("group"), cause: parameter("cause"), exact: Boolean(parameter("exact")) };
   const isFiltered = Object.values(filter).some(Boolean);
   const actions = [
-    isFiltered && h("a", { class: "button", href: address("/dead-letters", { topic }) }, "Show all letters"),
+    isFiltered && h("a", { class: "button", href: address("/dead-letters", { topic }) }, "Show all records"),
     action(isFiltered ? "Replay these" : "Replay all", () => replay({ topic, ...filter }), { kind: "primary" }),
   ];
   return [
@@ -33,9 +34,9 @@ export function deadLettersView(view) {
     live(view, null, async (signal) => {
       const found = await get("/api/dead-letters", { topic, ...filter, ...paging() }, signal);
       return [
-        !found.complete && notice("warn", "Only the start of this topic was read.", "The command semel dlq reads all of it."),
+        !found.complete && notice("warn", "Only the start of this topic was read.", "The command semel dlq list reads the entire topic."),
         found.summary.length > 0 && card("Causes", causes(found)),
-        card("Letters", letters(topic, found)),
+        card("Records", letters(topic, found)),
       ];
     }),
   ];
@@ -56,8 +57,12 @@ function chooser() {
 async function topicList(signal) {
   const content = table((await get("/api/dead-letter-topics", {}, signal)).topics, {
     label: "Dead-letter topics",
+    opens: true,
     key: (topic) => topic,
-    empty: empty("No dead-letter topics", "Topics with dlq, dlt or dead in their name are listed here. Open any other by its name."),
+    empty: empty(
+      "No dead-letter topics",
+      "Topics with dlq, dlt or dead in their name are listed here. To open another topic, enter its name.",
+    ),
     columns: [{ title: "Topic", kind: "name", cell: (topic) => h("a", { href: address("/dead-letters", { topic }) }, topic) }],
   });
   return card(null, content);
@@ -76,10 +81,10 @@ function causes({ summary }) {
         cell: ({ topic, group, cause, selectable }) =>
           selectable ? h("a", { href: changed({ from: topic, group, cause, exact: 1, offset: null }) }, cause || "unknown") : cause,
       },
-      { title: "From topic", kind: "name", cell: (row) => topicLink(row.topic) },
+      { title: "Source topic", kind: "name", cell: (row) => topicLink(row.topic) },
       { title: "Group", kind: "name", cell: (row) => (row.group === null ? UNKNOWN : groupLink(row.group)) },
-      { title: "Last", kind: "nowrap", cell: (row) => dateTime(row.last) },
-      { title: "Letters", kind: "number", cell: (row) => count(row.letters) },
+      { title: "Last failure", kind: "nowrap", cell: (row) => dateTime(row.last) },
+      { title: "Records", kind: "number", cell: (row) => count(row.letters) },
       { title: "Replayed", kind: "number", cell: (row) => count(row.replayed) },
     ],
   });
@@ -94,18 +99,19 @@ function letters(topic, found) {
     const [partition = 0, offset = 0] = id.split("/").map(Number);
     return h(
       "button",
-      { type: "button", class: "link", "aria-label": `Letter ${id}`, click: () => openRecord(topic, partition, offset) },
+      { type: "button", class: "link", "aria-label": `Record ${id}`, click: () => openRecord(topic, partition, offset) },
       id,
     );
   };
   return pagedTable(found.letters, {
-    label: "Letters",
+    label: "Records",
+    opens: true,
     key: (letter) => letter.id,
-    empty: empty("No dead letters"),
+    empty: empty("No dead-letter records"),
     columns: [
-      { title: "Letter", cell: open },
+      { title: "Record", cell: open },
       { title: "State", cell: state },
-      { title: "Died", kind: "nowrap", cell: (letter) => muted(dateTime(letter.died)) },
+      { title: "Failed at", kind: "nowrap", cell: (letter) => muted(dateTime(letter.died)) },
       { title: "Source", kind: "nowrap", cell: source },
       { title: "Key", kind: "clip key", cell: (letter) => preview(letter.key) },
       { title: "Value", kind: "clip key", cell: (letter) => preview(letter.value) },
@@ -123,7 +129,7 @@ function letters(topic, found) {
 /** @param {DeadLetter} letter */
 function state({ replayed, uncertain }) {
   if (replayed) return badge("good", "replayed");
-  return chips(badge("warn", "waiting"), uncertain && badge("plain", "uncertain", "It may have arrived all the same."));
+  return chips(badge("warn", "pending"), uncertain && badge("plain", "uncertain", "The original write may have succeeded."));
 }
 
 /** @param {DeadLetter} letter */
@@ -136,18 +142,22 @@ function source({ topic, partition, offset }) {
 /** @param {Replay} chosen */
 function replay(chosen) {
   formDialog({
-    title: "Replay dead letters",
+    title: "Replay dead-letter records",
     verb: "Preview",
     content: [
-      input("To topic", "to", { placeholder: "The topic that each came from" }),
-      checkbox("Also those that may have arrived all the same", "uncertain"),
+      input("Target topic", "to", { placeholder: "Each record's source topic" }),
+      checkbox("Include records whose original write may have succeeded", "uncertain"),
     ],
     submit: async (form) => {
       const request = { ...chosen, to: form.to?.trim(), uncertain: Boolean(form.uncertain) };
       const planned = await post("/api/dead-letters/replay", { ...request, preview: true });
       if (planned.replayed === 0 && planned.unverified) throw new Error(planned.unverified);
       if (planned.replayed === 0)
-        throw new Error(planned.uncertain > 0 ? "only letters that may have arrived are left" : "no letter is left to replay");
+        throw new Error(
+          planned.uncertain > 0
+            ? "the only remaining records are those whose original write may have succeeded"
+            : "there are no records left to replay",
+        );
       confirm(request, planned);
       return undefined;
     },
@@ -160,21 +170,21 @@ function replay(chosen) {
  */
 function confirm(request, planned) {
   formDialog({
-    title: `Replay ${plural(planned.replayed, "letter")}?`,
+    title: `Replay ${plural(planned.replayed, "record")}?`,
     verb: "Replay",
     content: [
-      h("p", {}, "Each letter is written once. Every group that reads the topic gets it, not only the group that had failed."),
-      !planned.complete && notice("warn", "These are the letters at the start of the topic.", "The command semel dlq replay takes all."),
-      planned.unverified !== null && notice("warn", "Not all letters will be replayed.", planned.unverified),
+      h("p", {}, "Each record is written exactly once. Every group that reads the topic receives it, not only the group that failed."),
+      !planned.complete && notice("warn", "Only the start of this topic was read.", "Use semel dlq replay for the entire topic."),
+      planned.unverified !== null && notice("warn", "Not all records will be replayed.", planned.unverified),
       facts({
-        To: Object.entries(planned.topics).map(([topic, letterCount]) => h("div", {}, `${topic}: ${plural(letterCount, "letter")}`)),
-        "Failed in": planned.groups.length > 0 && planned.groups.join(", "),
-        "Left out": planned.uncertain > 0 && `${count(planned.uncertain)} that may have arrived`,
+        To: Object.entries(planned.topics).map(([topic, letterCount]) => h("div", {}, `${topic}: ${plural(letterCount, "record")}`)),
+        "Failed in groups": planned.groups.length > 0 && planned.groups.join(", "),
+        Skipped: planned.uncertain > 0 && `${count(planned.uncertain)} whose original write may have succeeded`,
       }),
     ],
     submit: async () => {
       const { replayed } = await post("/api/dead-letters/replay", { ...request, ends: planned.ends, preview: false });
-      return `Replayed ${plural(replayed, "letter")}.`;
+      return `Replayed ${plural(replayed, "record")}.`;
     },
   });
 }

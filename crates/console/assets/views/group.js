@@ -38,7 +38,7 @@ export function groupView(view, id) {
           Type: group.type,
           Members: count(group.members),
           "Readable lag": lag(group),
-          "Offsets held": count(group.blocked),
+          "Blocked offsets": count(group.blocked),
         }),
         h("div", { class: "columns" }, lagChart(group), rebalance(group)),
         partitions(group),
@@ -71,11 +71,11 @@ function rebalance({ lastRebalance, rebalances, type, epoch, assignor }) {
     key: (row) => rebalances.indexOf(row),
     empty: lastRebalance
       ? empty("The last rebalance", sentence(lastRebalance))
-      : empty("No rebalance is known", "A coordinator remembers the rebalances since it took over the group."),
+      : empty("No rebalances recorded", "The history starts when the current coordinator took over the group."),
     columns: [
       { title: "When", kind: "nowrap", cell: (row) => `${duration(row.ageMs)} ago` },
       {
-        title: "Why",
+        title: "Reason",
         kind: "name",
         cell: ({ reason, member }) => [sentence(reason), member && !reason.includes(member) && muted(" ", mono(member))],
       },
@@ -95,7 +95,7 @@ function partitions({ partitionPage, memberList, type }) {
   const content = pagedTable(partitionPage, {
     label: "Offsets",
     key: (row) => `${row.topic}/${row.partition}`,
-    empty: empty("No offsets", "The group has committed nothing, and no member has a partition."),
+    empty: empty("No offsets", "The group has no committed offsets and no assigned partitions."),
     columns: [
       { title: "Topic", kind: "name", cell: (row) => topicLink(row.topic) },
       { title: "Partition", kind: "number", cell: (row) => row.partition },
@@ -116,9 +116,9 @@ function partitions({ partitionPage, memberList, type }) {
     ],
   });
   const key = legend([
-    ["quiet", "Done"],
-    ["stable", "To be read"],
-    ["pending", "Behind an open transaction"],
+    ["quiet", "Consumed"],
+    ["stable", "Not yet consumed"],
+    ["pending", "Blocked by an open transaction"],
   ]);
   return card("Offsets", content, key);
 }
@@ -130,7 +130,7 @@ function partitions({ partitionPage, memberList, type }) {
 function progress({ logStartOffset: start, lastStableOffset: stable, highWatermark: end, offset, lag: readable }, longest) {
   if (start === null || stable === null || end === null) return UNKNOWN;
   const done = Math.min(Math.max(offset ?? start, start), end);
-  return offsetBar(`${count(done - start)} of ${plural(end - start, "offset")} are done`, start, longest, [
+  return offsetBar(`${count(done - start)} of ${plural(end - start, "offset")} consumed`, start, longest, [
     { from: start, to: done, kind: "quiet", y: 0, height: 10 },
     // Without lag, what is left are markers and aborted records.
     { from: done, to: stable, kind: readable === 0 ? "quiet" : "stable", y: 0, height: 10 },
@@ -185,11 +185,11 @@ function remove(id) {
     title: `Delete ${id}?`,
     verb: "Delete",
     destroys: true,
-    content: h("p", {}, "The group's offsets are deleted for good. Its consumers will then start where auto.offset.reset says."),
+    content: h("p", {}, "The group's offsets are permanently deleted. Its consumers will then start according to auto.offset.reset."),
     submit: async () => {
       await post("/api/group/delete", { id, confirm: id });
       navigate("/groups");
-      return `The group ${id} is deleted.`;
+      return `The group ${id} was deleted.`;
     },
   });
 }

@@ -33,9 +33,9 @@ export function groupsView(view) {
       const nothing =
         chosen.type || chosen.state
           ? empty("Nothing matches the filter")
-          : empty("No groups", "Groups that you have the right to describe are listed here.");
+          : empty("No groups", "Groups that you have permission to describe are listed here.");
       return [
-        page.truncated && notice("warn", "There are too many offsets to read at once, so some groups lack their lag."),
+        page.truncated && notice("warn", "There are too many offsets to read at once, so lag is not shown for some groups."),
         card(null, pagedTable(page, groupTable(nothing, true))),
       ];
     }),
@@ -52,6 +52,7 @@ export function groupTable(nothing, isWholeList) {
   return {
     label: "Groups",
     key: (group) => group.id,
+    opens: true,
     empty: nothing,
     columns: [
       { title: "Group", kind: "name", sort: sort("name"), cell: (group) => groupLink(group.id) },
@@ -72,11 +73,13 @@ export function groupState({ state }) {
 
 /** @param {GroupRow} group */
 function blocked(group) {
-  return group.blocked > 0 && badge("warn", `${plural(group.blocked, "offset")} held`, "They lie behind an open transaction.");
+  return (
+    group.blocked > 0 && badge("warn", `${plural(group.blocked, "offset")} blocked`, "An open transaction blocks read_committed consumers.")
+  );
 }
 
 /** @param {{ lag: number | null, lagExact: boolean }} row */
 export function lag(row) {
   if (row.lag === null || row.lagExact) return count(row.lag);
-  return h("span", { title: "An estimate: it may count markers and aborted records, or lack partitions." }, `≈ ${count(row.lag)}`);
+  return h("span", { title: "An estimate: it may include markers and aborted records, or omit some partitions." }, `≈ ${count(row.lag)}`);
 }

@@ -2,11 +2,13 @@
 
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { bytes, compact, count, duration, plural, sentence, UNKNOWN } from "../lib/format.js";
+import { bytes, compact, count, duration, plural, UNKNOWN } from "../lib/format.js";
 import { lineChart } from "../ui/chart.js";
+import { healthProblem } from "../ui/explanation.js";
 import { live } from "../ui/live.js";
 import { badge, card, chips, empty, figures, heading, mono, muted, notice, padded } from "../ui/parts.js";
 import { table } from "../ui/table.js";
+import { brokerTable } from "./brokers.js";
 
 /** @import { Cluster, Health, ShardMap, TrafficPoint } from "../api.js" */
 
@@ -29,15 +31,7 @@ export function overviewView(view) {
 /** @param {Health} report */
 function health({ causes }) {
   if (causes.length === 0) return notice("good", "The cluster is healthy.");
-  return causes.map(({ severity, message, remedy, affected, affectedCount }) => {
-    const more = affectedCount > affected.length ? ` and ${count(affectedCount - affected.length)} more` : "";
-    return notice(
-      severity === "critical" ? "bad" : "warn",
-      [severity === "critical" ? "Critical: " : "Warning: ", sentence(message)],
-      remedy && h("p", {}, sentence(remedy)),
-      affected.length > 0 && muted(`Affected: ${affected.join(", ")}${more}`),
-    );
-  });
+  return causes.map(healthProblem);
 }
 
 /** @param {TrafficPoint[]} points */
@@ -64,7 +58,7 @@ function traffic(points) {
 /** @param {Cluster} cluster */
 function nodes(cluster) {
   const serving = cluster.brokers.filter((broker) => broker.state === "serving").length;
-  const internal = padded(muted("Leaders and replicas include those of internal topics, which the totals above leave out."));
+  const internal = padded(muted("Leader and replica counts include internal topics. The totals above do not."));
   return [
     figures({
       "Brokers serving": `${serving} of ${cluster.brokers.length}`,
@@ -73,27 +67,8 @@ function nodes(cluster) {
       Partitions: count(cluster.partitions),
       "Cluster id": mono(cluster.id),
     }),
-    h("div", { class: "columns" }, card("Brokers", [brokers(cluster), internal]), card("Controllers", controllers(cluster))),
+    h("div", { class: "columns" }, card("Brokers", [brokerTable(cluster), internal]), card("Controllers", controllers(cluster))),
   ];
-}
-
-/** @param {Cluster} cluster */
-function brokers(cluster) {
-  const tones = /** @type {const} */ ({ serving: "good", stopping: "warn", fenced: "bad" });
-  return table(cluster.brokers, {
-    label: "Brokers",
-    key: (broker) => broker.id,
-    empty: empty("No broker is registered"),
-    columns: [
-      { title: "Id", cell: (broker) => broker.id },
-      { title: "State", cell: (broker) => badge(tones[broker.state], broker.state) },
-      { title: "Kafka address", cell: (broker) => mono(broker.kafkaAddress) },
-      cluster.brokers.some((broker) => broker.rack) && { title: "Rack", cell: (broker) => broker.rack ?? UNKNOWN },
-      { title: "Release", cell: (broker) => broker.release ?? UNKNOWN },
-      { title: "Leaders", kind: "number", cell: (broker) => count(broker.leaders) },
-      { title: "Replicas", kind: "number", cell: (broker) => count(broker.replicas) },
-    ],
-  });
 }
 
 /** @param {Cluster} cluster */
@@ -101,12 +76,12 @@ function controllers(cluster) {
   return table(cluster.controllers, {
     label: "Controllers",
     key: (controller) => controller.id,
-    empty: empty("The controllers are not known", "They do not answer, or you lack the right to describe the cluster."),
+    empty: empty("No controller information", "The controllers are not responding, or you do not have DESCRIBE permission on the cluster."),
     columns: [
       { title: "Id", cell: (controller) => controller.id },
       { title: "Role", cell: ({ role }) => badge(role === "leader" ? "info" : "plain", role) },
       { title: "Address", cell: (controller) => mono(controller.address) },
-      { title: "Release", cell: (controller) => controller.release ?? UNKNOWN },
+      { title: "Version", cell: (controller) => controller.release ?? UNKNOWN },
       { title: "Log index", kind: "number", cell: (controller) => count(controller.matchIndex) },
     ],
   });
@@ -128,7 +103,7 @@ function shards(title, map) {
       { class: `block ${owner === null ? "vacant" : `series-${index % SERIES_COLOURS}`}`, "data-key": owner ?? "" },
       chips(
         owner === null ? badge("bad", "no owner") : mono(owner),
-        muted(plural(held.length, "shard"), arriving.length > 0 && `, ${arriving.length} arriving`),
+        muted(plural(held.length, "shard"), arriving.length > 0 && `, ${arriving.length} moving here`),
       ),
       h(
         "div",

@@ -14,15 +14,15 @@ export function produce(topic) {
     content: [
       input("Key", "key", { placeholder: "None" }),
       textarea("Value", "value", { rows: 6 }),
-      checkbox("A tombstone: the value is null", "tombstone"),
-      textarea("Headers", "headers", { rows: 2 }, "One NAME=VALUE a line."),
+      checkbox("Tombstone (null value)", "tombstone"),
+      textarea("Headers", "headers", { rows: 2 }, "One NAME=VALUE per line."),
       pair(
-        select("Key and value are", "encoding", ["text", "hex"]),
-        input("Partition", "partition", { type: "number", min: 0, placeholder: "By the key" }),
+        select("Key and value encoding", "encoding", ["text", "hex"]),
+        input("Partition", "partition", { type: "number", min: 0, placeholder: "Chosen by key" }),
       ),
     ],
     submit: async (form) => {
-      if (form.tombstone && form.value) throw new Error("a tombstone has no value");
+      if (form.tombstone && form.value) throw new Error("a tombstone cannot have a value");
       const encode = (/** @type {string} */ text) => (form.encoding === "hex" ? { base64: hexToBase64(text) } : { text });
       const written = await post("/api/records/produce", {
         topic,
@@ -31,7 +31,7 @@ export function produce(topic) {
         value: form.tombstone ? null : encode(form.value ?? ""),
         headers: assignments(form.headers).map(([key, text]) => ({ key, value: { text } })),
       });
-      return `The record is at offset ${count(written.offset)} of partition ${written.partition}.`;
+      return `The record was written to offset ${count(written.offset)} of partition ${written.partition}.`;
     },
   });
 }

@@ -13,12 +13,12 @@ import { listing, pagedTable } from "../ui/table.js";
 
 /** @type {Record<string, string>} */
 const RATES = {
-  producer_byte_rate: "Bytes written a second",
-  consumer_byte_rate: "Bytes read a second",
+  producer_byte_rate: "Bytes written per second",
+  consumer_byte_rate: "Bytes read per second",
   request_percentage: "Percent of a thread's time",
-  controller_mutation_rate: "Partitions changed a second",
-  producer_ids_rate: "New producer ids an hour",
-  connection_creation_rate: "New connections a second",
+  controller_mutation_rate: "Partitions changed per second",
+  producer_ids_rate: "New producer ids per hour",
+  connection_creation_rate: "New connections per second",
 };
 
 /** @param {AbortSignal} view */
@@ -38,7 +38,7 @@ export function quotasView(view) {
         key: (quota) => quota.entity,
         empty: empty("No quotas", "No user or client is throttled."),
         columns: [
-          { title: "For", kind: "name", cell: (quota) => mono(quota.entity) },
+          { title: "Applies to", kind: "name", cell: (quota) => mono(quota.entity) },
           ...rates,
           { title: "Actions", kind: "actions", cell: actions },
         ],
@@ -79,7 +79,12 @@ function edit(quota) {
     verb: "Save",
     content: [
       !quota &&
-        input("For", "entity", { required: true, placeholder: "users/alice" }, "users/NAME, clients/NAME or users/NAME/clients/NAME."),
+        input(
+          "Applies to",
+          "entity",
+          { required: true, placeholder: "users/alice" },
+          "users/NAME, clients/NAME or users/NAME/clients/NAME.",
+        ),
       pair(
         names.map((name) =>
           input(name, name, { type: "number", min: 0, step: "any", value: quota?.rates[name], placeholder: "No limit" }, RATES[name]),
@@ -95,7 +100,7 @@ function edit(quota) {
         entity,
         rates: Object.fromEntries(touched.map((name) => [name, optionalNumber(form[name]) ?? null])),
       });
-      return `The quota of ${entity} is set.`;
+      return `The quota of ${entity} was saved.`;
     },
   });
 }
@@ -106,10 +111,10 @@ function remove({ entity, rates }) {
     title: `Remove the quota of ${entity}?`,
     verb: "Remove",
     destroys: true,
-    content: h("p", {}, "Its clients fall under a more general quota, or under none."),
+    content: h("p", {}, "A more general quota will apply to these clients, if one exists."),
     submit: async () => {
       await post("/api/quota/set", { entity, rates: Object.fromEntries(Object.keys(rates).map((name) => [name, null])) });
-      return `The quota of ${entity} is removed.`;
+      return `The quota of ${entity} was removed.`;
     },
   });
 }

@@ -17,14 +17,14 @@ const DRAW_PAUSE_MS = 150;
 const RETRY_PAUSE_MS = 2000;
 
 const ENDINGS = {
-  complete: "Searched to the end",
-  matches: "Stopped at the limit of matches",
-  bytes: "Stopped at the limit of bytes",
+  complete: "Search complete",
+  matches: "Stopped at the match limit",
+  bytes: "Stopped at the size limit",
   time: "Stopped at the time limit",
 };
 
 /**
- * One bounded search. "Search on" replaces its matches with the next ones, so the page stays bounded too.
+ * One bounded search. "Continue search" replaces its matches with the next ones, so the page stays bounded too.
  * @param {AbortSignal} shown
  * @param {Search} query
  */
@@ -42,12 +42,13 @@ export function search(shown, query) {
       const { progress, end, error, isOver } = state;
       const next = end ? end.cursor : progress?.cursor;
       const control = isOver
-        ? next && end?.reason !== "complete" && button("Search on", () => run(next))
+        ? next && end?.reason !== "complete" && button("Continue search", () => run(next))
         : button("Stop", () => stopped.abort());
       const phase = isOver ? (end ? ENDINGS[end.reason] : "Stopped") : "Searching";
       const bar = !isOver && h("progress", { "aria-label": "Offsets searched", max: progress?.total || null, value: progress?.scanned });
-      const status = `${phase}: ${count(records.length)} found${progress ? ` in ${count(progress.scanned)} of ${plural(progress.total ?? 0, "offset")} (${bytes(progress.bytes)})` : ""}.`;
-      const nothing = empty(isOver ? "No record matches" : "No match yet");
+      const status = `${phase}: ${count(records.length)} found${query.from === "latest" && records.length > 1 ? " (newest first)" : ""}${progress ? ` in ${count(progress.scanned)} of ${plural(progress.total ?? 0, "offset")} (${bytes(progress.bytes)})` : ""}.`;
+      const nothing = empty(end?.reason !== "complete" ? "No matches so far" : cursor ? "No more matches" : "No records match");
+      if (error && !progress) return patch(region, failure(error));
       patch(
         region,
         results([h("span", { role: "status" }, status), chips(bar, control)], recordTable(query.topic, records, nothing), error),
@@ -90,10 +91,10 @@ export function follow(shown, { from: _, ...query }, isFiltered) {
   const state = { skipped: 0 };
 
   const draw = throttled(() => {
-    const skipped = state.skipped > 0 ? ` ${count(state.skipped)} came too fast to be shown.` : "";
+    const skipped = state.skipped > 0 ? ` Skipped ${plural(state.skipped, "record")} that arrived too fast to display.` : "";
     const status = state.error
       ? badge("bad", "interrupted")
-      : chips(badge("good", "live"), `The newest ${FOLLOWED_MAX} are kept.${skipped}`);
+      : chips(badge("good", "live"), `Showing up to ${FOLLOWED_MAX} of the newest records.${skipped}`);
     // No event says when the last stable offset passes a record, so this table does not claim that one is held.
     const rows = records.map((record) => ({ ...record, held: false }));
     patch(region, results(status, recordTable(query.topic, rows, empty("Waiting for records")), state.error));

@@ -18,6 +18,8 @@ import { topicHeading } from "./topic.js";
 
 const STATES = /** @type {const} */ (["committed", "aborted", "open"]);
 const EXPORT_MAX = 100_000;
+/** @type {Record<string, string>} */
+const PLACEHOLDERS = { header: "NAME or NAME=TEXT", field: "customer.name=Ada" };
 
 /**
  * @param {AbortSignal} view
@@ -35,7 +37,7 @@ export function recordsView(view, topic) {
     const isFollowing = Boolean(parameter("follow"));
     following.ariaPressed = String(isFollowing);
     if (isFollowing) replace(results, follow(shown.signal, query, isFiltered()));
-    else replace(results, isFiltered() ? search(shown.signal, query) : browse(shown.signal, query));
+    else replace(results, isFiltered() ? search(shown.signal, { ...query, from: query.from ?? "latest" }) : browse(shown.signal, query));
   }
 
   view.addEventListener("abort", () => shown.abort());
@@ -56,11 +58,6 @@ function isFiltered() {
   return Boolean(parameter("q") ?? choiceParameter("state", STATES));
 }
 
-/** The start that is in force. A search reads forwards, so it can't begin at the newest record. */
-function start() {
-  return parameter("from") ?? (isFiltered() && !parameter("follow") ? "earliest" : undefined);
-}
-
 /**
  * @param {string} topic
  * @returns {Search}
@@ -69,10 +66,10 @@ function selection(topic) {
   return {
     topic,
     partition: numberParameter("partition"),
-    from: parameter("from"),
+    from: parameter("from") === "latest" ? undefined : parameter("from"),
     state: choiceParameter("state", STATES),
     markers: !parameter("noMarkers"),
-    [choiceParameter("in", ["key", "header"]) ?? "text"]: parameter("q"),
+    [choiceParameter("in", ["key", "header", "field"]) ?? "text"]: parameter("q"),
   };
 }
 
@@ -84,12 +81,22 @@ function controls() {
     const { partition, q, state, noMarkers } = chosen;
     const from = positionValue(chosen);
     refresh(changed({ partition, from, q, in: chosen.in, state, noMarkers, cursor: null, follow: from ? null : parameter("follow") }));
-    if (!from) form.positionKind.value = start() ?? "";
   }
 
+  function showSyntax() {
+    const scope = values(form).in ?? "";
+    form.q.placeholder = PLACEHOLDERS[scope] ?? "Text to find";
+    syntax.hidden = scope !== "field";
+  }
+
+  const syntax = h(
+    "small",
+    { class: "muted" },
+    "Examples: customer.name=Ada, items[0].cents>=500, status!=paid, note~late (contains), coupon (exists).",
+  );
   const form = h(
     "form",
-    { class: "toolbar", role: "search", submit },
+    { class: "toolbar record-search", role: "search", submit, change: showSyntax },
     input("Partition", "partition", { value: parameter("partition"), size: 5, inputmode: "numeric", pattern: "\\d+", placeholder: "All" }),
     positionField(
       "Start at",
@@ -97,9 +104,9 @@ function controls() {
         ["", "Newest"],
         ["earliest", "Oldest"],
       ],
-      start(),
+      parameter("from"),
     ),
-    input("Search", "q", { type: "search", value: parameter("q"), placeholder: "Text, or NAME=TEXT of a header" }),
+    input("Search", "q", { type: "search", value: parameter("q") }),
     select(
       "Search in",
       "in",
@@ -107,13 +114,16 @@ function controls() {
         ["", "Everything"],
         ["key", "Key"],
         ["header", "Header"],
+        ["field", "JSON field"],
       ],
       parameter("in"),
     ),
     select("State", "state", [["", "Any"], ...STATES], parameter("state")),
     checkbox("Hide markers", "noMarkers", Boolean(parameter("noMarkers"))),
     h("button", {}, "Show"),
+    syntax,
   );
+  showSyntax();
   return form;
 }
 
@@ -126,15 +136,15 @@ function browse(shown, { topic, partition, from, markers }) {
     const cursor = parameter("cursor");
     const page = await get("/api/records", { topic, partition, markers, cursor, from: cursor ? undefined : from }, signal);
     const nothing = from
-      ? empty("No records from there on")
+      ? empty("No records at or after this position")
       : empty("No records yet", "Produce one, or follow the topic to see them arrive.");
     const links = [page.older && step("Older", { cursor: page.older }), page.newer && step("Newer", { cursor: page.newer })];
     const missing =
-      page.unavailable.length > 0 && notice("warn", `Partitions without a leader are left out: ${page.unavailable.join(", ")}.`);
+      page.unavailable.length > 0 && notice("warn", `Partitions that are unavailable are not shown: ${page.unavailable.join(", ")}.`);
     const content = card(null, [
       recordTable(topic, from ? page.records : page.records.toReversed(), nothing),
       (page.records.length > 0 || links.some(Boolean)) &&
-        pager(`${plural(page.records.length, "offset")}, the ${from ? "oldest" : "newest"} first`, links),
+        pager(`${plural(page.records.length, "offset")}, ${from ? "oldest" : "newest"} first`, links),
     ]);
     return [missing, content];
   });
@@ -147,13 +157,17 @@ function offerExport(query) {
     title: "Export records",
     verb: "Download",
     content: [
-      h("p", {}, `The file has the records that match, from ${query.from ? "the chosen start" : "the oldest"} on, each with its state.`),
+      h(
+        "p",
+        {},
+        `Exports the matching records and their states, starting at ${query.from ? "the selected position" : "the oldest record"}.`,
+      ),
       pair(
         select("Format", "format", [
           ["jsonl", "JSON lines"],
           ["csv", "CSV"],
         ]),
-        input("Records at most", "limit", limit),
+        input("Maximum records", "limit", limit),
       ),
     ],
     submit: async (form) => {

@@ -24,7 +24,7 @@ export function resetOffsets(id, topics) {
         input("Partitions", "partitions", {
           placeholder: "All",
           pattern: " *\\d+( *, *\\d+)* *",
-          title: "Numbers with commas between them",
+          title: "Partition numbers, separated by commas",
         }),
       ),
       h(
@@ -61,8 +61,8 @@ function confirm(id, topic, changes) {
     empty: empty("Nothing would change"),
     columns: [
       { title: "Partition", cell: (change) => change.partition },
-      { title: "Now", kind: "number", cell: (change) => count(change.before) },
-      { title: "Afterwards", kind: "number", cell: (change) => count(change.after) },
+      { title: "Current offset", kind: "number", cell: (change) => count(change.before) },
+      { title: "New offset", kind: "number", cell: (change) => count(change.after) },
       { title: "Effect", cell: effect },
     ],
   });
@@ -74,14 +74,14 @@ function confirm(id, topic, changes) {
     submit: async () => {
       const offsets = changes.map(({ partition, after }) => ({ partition, offset: after }));
       await post("/api/group/reset", { id, topic, offsets, preview: false });
-      return `The offsets of ${plural(offsets.length, "partition")} are reset.`;
+      return `The offsets of ${plural(offsets.length, "partition")} were reset.`;
     },
   });
 }
 
 /** @param {ResetChange} change */
 function effect({ before, after }) {
-  if (before === null) return muted("its first offset");
+  if (before === null) return muted("first commit");
   if (before === after) return muted("none");
   return after > before
     ? badge("bad", `skips ${plural(after - before, "offset")}`)

@@ -4,6 +4,7 @@ import { h } from "../lib/dom.js";
 import { parameter } from "../lib/location.js";
 import { card, empty, heading } from "../ui/parts.js";
 import { aclsView } from "./acls.js";
+import { brokerReplicasView, brokerSettingsView, brokersView, brokerView } from "./brokers.js";
 import { deadLettersView } from "./dead-letters.js";
 import { groupView } from "./group.js";
 import { groupsView } from "./groups.js";
@@ -19,11 +20,15 @@ import { usersView } from "./users.js";
 /** @import { Child } from "../lib/dom.js" */
 
 /**
- * A view gets a signal that ends with it, and its subject: the topic in the path, or else the parameter `id`.
+ * A view gets a signal that ends with it, and its subject: the topic or broker in the path, or else the parameter `id`.
  * @type {[path: RegExp, section: string, view: (signal: AbortSignal, subject: string) => Child][]}
  */
 const ROUTES = [
   [/^\/$/, "/", overviewView],
+  [/^\/brokers$/, "/brokers", brokersView],
+  [/^\/brokers\/(\d+)$/, "/brokers", brokerView],
+  [/^\/brokers\/(\d+)\/replicas$/, "/brokers", brokerReplicasView],
+  [/^\/brokers\/(\d+)\/settings$/, "/brokers", brokerSettingsView],
   [/^\/topics$/, "/topics", topicsView],
   [/^\/deleted-topics$/, "/topics", deletedTopicsView],
   [/^\/topics\/([\w.-]+)$/, "/topics", topicView],

@@ -1,4 +1,4 @@
-// A topic's settings: the values in force, where each comes from, and changing them.
+// A topic's settings: the values in effect, where each comes from, and changing them.
 
 import { get, post } from "../lib/api.js";
 import { h } from "../lib/dom.js";
@@ -23,29 +23,52 @@ const DESTRUCTIVE = /^(retention\.(ms|bytes)|cleanup\.policy)$/;
 export function settingsView(view, name) {
   return [
     topicHeading(name),
-    filters(checkbox("Only those set on the topic", "own", Boolean(parameter("own")))),
+    filters(checkbox("Only topic overrides", "own", Boolean(parameter("own")))),
     live(view, 5000, async (signal) => {
       const { settings } = await get("/api/topic/settings", { name }, signal);
-      const part = parameter("q")?.toLowerCase() ?? "";
-      const shown = settings.filter((setting) => setting.name.includes(part) && (setting.source === "topic" || !parameter("own")));
-      const content = table(shown, {
-        label: "Settings",
-        key: (setting) => setting.name,
-        empty: empty("No setting matches the filter"),
-        columns: [
-          { title: "Setting", kind: "name", cell: (setting) => h("span", { class: "mono", title: setting.documentation }, setting.name) },
-          { title: "Value", kind: "name", cell: (setting) => chips(mono(setting.value), muted(inUnits(setting))) },
-          {
-            title: "Source",
-            kind: "secondary",
-            cell: ({ source }) => (source === "default" ? muted(source) : badge(source === "topic" ? "info" : "plain", source)),
-          },
-          { title: "Actions", kind: "actions", cell: (setting) => !setting.readOnly && actions(name, setting) },
-        ],
+      const shown = settings.filter((setting) => setting.source === "topic" || !parameter("own"));
+      return settingsTable(shown, "topic", {
+        title: "Actions",
+        kind: "actions",
+        cell: (setting) => !setting.readOnly && actions(name, setting),
       });
-      return card(null, content);
     }),
   ];
+}
+
+/**
+ * The settings that match the filter in the URL. A click on a name shows its description.
+ * @param {Setting[]} settings
+ * @param {Setting["source"]} own The source to highlight.
+ * @param {import("../ui/table.js").Column<Setting>} lastColumn
+ */
+export function settingsTable(settings, own, lastColumn) {
+  const part = parameter("q")?.trim().toLowerCase() ?? "";
+  const shown = settings.filter((setting) => setting.name.includes(part));
+  const content = table(shown, {
+    label: "Settings",
+    key: (setting) => setting.name,
+    empty: empty("No setting matches the filter"),
+    columns: [
+      {
+        title: "Setting",
+        kind: "name setting",
+        cell: ({ name, documentation }) => h("details", {}, h("summary", {}, mono(name)), muted(documentation)),
+      },
+      {
+        title: "Value",
+        kind: "name",
+        cell: (setting) => chips(setting.value ? mono(setting.value) : muted("empty"), muted(inUnits(setting))),
+      },
+      {
+        title: "Source",
+        cell: ({ source, fileOf }) =>
+          source === "default" ? muted(source) : badge(source === own ? "info" : "plain", fileOf ? `${fileOf}'s file` : source),
+      },
+      lastColumn,
+    ],
+  });
+  return h("div", { class: "settings" }, card(null, content));
 }
 
 /** @param {Setting} setting */
@@ -81,12 +104,12 @@ function edit(topic, { name, value, documentation }, verb) {
     destroys,
     content: [
       h("p", { class: "muted" }, documentation),
-      verb === "Change" ? input("Value", "value", { value }) : h("p", {}, `The topic takes the cluster's value in place of ${value}.`),
-      destroys && notice("warn", "Records that the new value does not keep are deleted for good."),
+      verb === "Change" ? input("Value", "value", { value }) : h("p", {}, `The topic will use the cluster's default instead of ${value}.`),
+      destroys && notice("warn", "Records that the new value does not retain are permanently deleted."),
     ],
     submit: async (form) => {
       await post("/api/topic/settings", { name: topic, settings: { [name]: verb === "Change" ? (form.value?.trim() ?? "") : null } });
-      return `The setting ${name} of ${topic} is changed.`;
+      return `The setting ${name} of ${topic} was changed.`;
     },
   });
 }

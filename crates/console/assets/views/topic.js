@@ -8,7 +8,7 @@ import { legend, offsetBar } from "../ui/chart.js";
 import { action, formDialog } from "../ui/dialog.js";
 import { explanation } from "../ui/explanation.js";
 import { input } from "../ui/form.js";
-import { recordsLink, topicPath } from "../ui/links.js";
+import { brokerLink, recordsLink, topicPath } from "../ui/links.js";
 import { live } from "../ui/live.js";
 import { badge, card, chips, empty, figures, heading, notice, tabs } from "../ui/parts.js";
 import { pagedTable, paging } from "../ui/table.js";
@@ -85,6 +85,7 @@ function partitions({ name, partitionPage }) {
   const content = pagedTable(partitionPage, {
     label: "Partitions",
     key: (row) => row.partition,
+    opens: true,
     empty: empty("No partitions"),
     columns: [
       { title: "Partition", kind: "nowrap", cell: (row) => recordsLink(`Partition ${row.partition}`, name, row.partition) },
@@ -103,7 +104,7 @@ function partitions({ name, partitionPage }) {
   });
   const key = legend([
     ["stable", "Stable"],
-    ["pending", "Behind an open transaction"],
+    ["pending", "Blocked by an open transaction"],
     ["quiet", "Replica in sync"],
     ["vacant", "Replica out of sync"],
   ]);
@@ -123,7 +124,10 @@ function replicas(row) {
     if (offline) return badge("bad", `${broker} offline`);
     return inSync ? badge("plain", String(broker), "In sync") : badge("warn", `${broker} out of sync`);
   });
-  return chips(row.leader === null && badge("bad", "no leader"), each);
+  return chips(
+    row.leader === null && badge("bad", "no leader"),
+    row.replicas.map(({ broker }, index) => brokerLink(broker, each[index])),
+  );
 }
 
 /**
@@ -136,7 +140,7 @@ function drawing(row, longest) {
   if (start === null || stable === null || end === null) return UNKNOWN;
   const ends = row.replicas.map((replica) => `broker ${replica.broker} ends at ${count(replica.logEndOffset)}`);
   return offsetBar(
-    `${count(stable - start)} stable offsets, ${count(end - stable)} behind an open transaction; ${ends.join(", ")}`,
+    `${count(stable - start)} stable offsets, ${count(end - stable)} blocked by an open transaction; ${ends.join(", ")}`,
     start,
     longest,
     [
@@ -158,7 +162,7 @@ function addPartitions(name) {
   const warning = h("div", { hidden: true });
   void checksKeys(name).then((checks) => {
     if (!checks) return;
-    const consequence = "Most will move to another partition, so a Kafka client's repeat of an earlier record is stored again.";
+    const consequence = "Most keys will map to a different partition. If a Kafka client resends an earlier record, it is stored twice.";
     replace(warning, notice("warn", "This topic checks idempotency keys.", consequence));
     warning.hidden = false;
   });
@@ -166,9 +170,9 @@ function addPartitions(name) {
     title: `Add partitions to ${name}`,
     verb: "Add partitions",
     content: [
-      h("p", {}, "Keys will go to other partitions than before, and partitions can't be taken away again."),
+      h("p", {}, "Adding partitions changes which partition a key maps to. Partitions cannot be removed later."),
       warning,
-      input("Partitions in all", "count", { type: "number", min: 2, required: true }),
+      input("Total partitions", "count", { type: "number", min: 2, required: true }),
     ],
     submit: async (form) => {
       await post("/api/topic/partitions", { name, count: Number(form.count) });
@@ -197,14 +201,14 @@ function remove(name) {
     verb: "Delete",
     destroys: true,
     content: [
-      h("p", {}, "Clients lose the topic and its records at once. It can be restored only while it is listed among the deleted topics."),
+      h("p", {}, "Clients lose access to the topic immediately. You can restore it only while it is listed on the Deleted tab."),
       input("Type the topic's name to confirm", "confirm", { required: true }),
     ],
     submit: async ({ confirm = "" }) => {
       if (confirm !== name) throw new Error(`that is not the topic's name, ${name}`);
       await post("/api/topic/delete", { name, confirm });
       navigate("/topics");
-      return `The topic ${name} is deleted.`;
+      return `The topic ${name} was deleted.`;
     },
   });
 }

@@ -24,7 +24,8 @@ export function topicsView(view) {
       const topics = pagedTable(page, {
         label: "Topics",
         key: (topic) => topic.name,
-        empty: empty("No topics", "Topics that you have the right to describe are listed here."),
+        opens: true,
+        empty: empty("No topics", "Topics that you have permission to describe are listed here."),
         columns: [
           { title: "Name", kind: "name", sort: "name", cell: (topic) => chips(topicLink(topic.name), topic.internal && muted("internal")) },
           { title: "State", sort: "problems", cell: topicState },
@@ -68,11 +69,14 @@ export function deletedTopicsView(view) {
 }
 
 /** @param {TopicRow} topic */
-export function topicState({ offline, underReplicated }) {
+export function topicState({ offline, underReplicated, offsets }) {
+  // Without controllers the metadata is frozen, and lists dead brokers as in sync.
+  const otherwise =
+    offsets === null ? badge("warn", "unknown", "Some partition leaders did not report their offsets.") : badge("plain", "in sync");
   return chips(
     offline > 0 && badge("bad", `${count(offline)} without a leader`),
     underReplicated > 0 && badge("warn", `${count(underReplicated)} under-replicated`),
-    offline + underReplicated === 0 && badge("good", "in sync"),
+    offline + underReplicated === 0 && otherwise,
   );
 }
 
@@ -94,7 +98,7 @@ function create() {
     content: [
       input("Name", "name", { required: true, maxlength: 249 }, "Letters, digits, dots, hyphens and underscores."),
       pair(input("Partitions", "partitions", optional), input("Replication factor", "replicas", optional)),
-      textarea("Settings", "settings", { placeholder: "cleanup.policy=compact" }, "One NAME=VALUE a line."),
+      textarea("Settings", "settings", { placeholder: "cleanup.policy=compact" }, "One NAME=VALUE per line."),
     ],
     submit: async (form) => {
       const name = form.name?.trim() ?? "";
@@ -105,7 +109,7 @@ function create() {
         settings: Object.fromEntries(assignments(form.settings).map(([setting, value]) => [setting, value.trim()])),
       });
       navigate(topicPath(name));
-      return `The topic ${name} is created.`;
+      return `The topic ${name} was created.`;
     },
   });
 }
@@ -118,11 +122,11 @@ function restore({ id, name, partitions, deletedAt }) {
     content: h(
       "p",
       {},
-      `The topic comes back with its ${plural(partitions, "partition")} and the records that it had at ${dateTime(deletedAt)}.`,
+      `The topic will be restored with its ${plural(partitions, "partition")} and the records that it had at ${dateTime(deletedAt)}.`,
     ),
     submit: async () => {
       await post("/api/topic/restore", { id });
-      return `The topic ${name} is restored.`;
+      return `The topic ${name} was restored.`;
     },
   });
 }

@@ -28,18 +28,22 @@ const STATES = {
 export function transactionsView(view) {
   return [
     heading("Transactions"),
-    filters(checkbox("Also those that have ended", "all", Boolean(parameter("all")))),
+    filters(checkbox("Include completed transactions", "all", Boolean(parameter("all")))),
     live(view, 2000, async (signal) => {
       const all = Boolean(parameter("all"));
       const content = pagedTable(await get("/api/transactions", { ...listing(), all }, signal), {
         label: "Transactions",
         key: (row) => row.id,
-        empty: empty(all ? "No transactional ids" : "No transaction is open", "Those that you have the right to describe are listed here."),
+        opens: true,
+        empty: empty(
+          all ? "No transactional ids" : "No transaction is open",
+          "Transactions that you have permission to describe are listed here.",
+        ),
         columns: [
           { title: "Transactional id", kind: "name", cell: (row) => transactionLink(row.id) },
           { title: "State", cell: state },
           { title: "Topics", kind: "name", cell: (row) => topicLinks(row.topics) },
-          { title: "Since", kind: "nowrap", cell: (row) => dateTime(row.startedAt) },
+          { title: "Started", kind: "nowrap", cell: (row) => dateTime(row.startedAt) },
           { title: "Open for", kind: "number", cell: (row) => duration(row.openForMs) },
           { title: "Timeout", kind: "number", cell: (row) => duration(row.timeoutMs) },
           { title: "Partitions", kind: "number", cell: (row) => count(row.partitionCount) },
@@ -67,15 +71,15 @@ export function transactionView(view, id) {
       const transaction = await get("/api/transaction", { id }, signal);
       shown = transaction;
       if (aborting) aborting.disabled = transaction.state !== "Ongoing";
-      const unknown = transaction.groupsKnown ? null : "The groups could not all be checked";
+      const unknown = transaction.groupsKnown ? null : "Some groups could not be checked";
       return [
         summary(transaction),
         partitions(transaction),
         h(
           "div",
           { class: "columns" },
-          groupOffsets("Groups that wait for it", transaction.waitingGroups, unknown ?? "No group waits for it"),
-          groupOffsets("Offsets that it commits", transaction.offsets, unknown ?? "It commits no offsets"),
+          groupOffsets("Waiting groups", transaction.waitingGroups, unknown ?? "No group is waiting for this transaction"),
+          groupOffsets("Pending offset commits", transaction.offsets, unknown ?? "This transaction commits no offsets"),
         ),
       ];
     }),
@@ -104,11 +108,11 @@ function partitions({ partitions: rows, partitionCount, startedAt }) {
   const content = table(rows, {
     label: "Partitions",
     key: (row) => `${row.topic}/${row.partition}`,
-    empty: empty("It has no partitions", "A transaction has partitions from its first write until it has ended."),
+    empty: empty("No partitions", "Partitions are listed from the transaction's first write until it ends."),
     columns: [
       { title: "Topic", kind: "name", cell: (row) => topicLink(row.topic) },
       { title: "Partition", kind: "number", cell: (row) => row.partition },
-      { title: "Effect", cell: (row) => (row.holdsBack ? badge("warn", "holds readers back") : muted("not the oldest here")) },
+      { title: "Effect", cell: (row) => (row.holdsBack ? badge("warn", "blocks consumers") : muted("not the oldest open transaction")) },
       {
         title: "First record",
         kind: "number",
@@ -149,10 +153,14 @@ function abort({ id, producerEpoch, startedAt }) {
     title: `Abort ${id}?`,
     verb: "Abort",
     destroys: true,
-    content: h("p", {}, `The transaction that began at ${dateTime(startedAt)} loses its records and offsets, and its producer is fenced.`),
+    content: h(
+      "p",
+      {},
+      `This discards the records and offsets of the transaction started at ${dateTime(startedAt)}, and fences its producer.`,
+    ),
     submit: async () => {
       const { aborted } = await post("/api/transaction/abort", { id, confirm: id, producerEpoch, startedAt });
-      return aborted ? "The transaction is aborted." : "The transaction had already ended.";
+      return aborted ? "The transaction was aborted." : "The transaction had already ended.";
     },
   });
 }

@@ -18,11 +18,11 @@ export function usersView(view) {
       const content = pagedTable(await get("/api/users", listing(), signal), {
         label: "Users",
         key: (user) => user.name,
-        empty: empty("No users", "Users who log in with a password are listed here. Those with a token or a certificate are not."),
+        empty: empty("No users", "Users who log in with a password are listed here. Token and certificate users are not."),
         columns: [
           { title: "Name", kind: "name", cell: (user) => user.name },
           { title: "Mechanisms", cell: (user) => chips(user.mechanisms.map((mechanism) => badge("plain", mechanism))) },
-          { title: "Rights", cell: (user) => h("a", { href: address("/acls", { q: `User:${user.name}` }) }, "ACLs") },
+          { title: "Permissions", cell: (user) => h("a", { href: address("/acls", { q: `User:${user.name}` }) }, "ACLs") },
           {
             title: "Actions",
             kind: "actions",
@@ -45,14 +45,14 @@ function setPassword(user) {
     title: user === null ? "Add a user" : `Change the password of ${user}`,
     verb: "Save",
     content: [
-      user === null && input("Name", "name", { required: true }, "A user who has this name already gets the new password."),
+      user === null && input("Name", "name", { required: true }, "If this user already exists, the password is replaced."),
       input("Password", "password", secret),
-      input("Password again", "again", secret),
+      input("Confirm password", "again", secret),
     ],
     submit: async ({ name = user ?? "", password = "", again }) => {
-      if (password !== again) throw new Error("the two passwords differ");
+      if (password !== again) throw new Error("the passwords do not match");
       await post("/api/user/set", { name, password });
-      return `The password of ${name} is set.`;
+      return `The password of ${name} was saved.`;
     },
   });
 }
@@ -63,10 +63,10 @@ function remove(name) {
     title: `Delete ${name}?`,
     verb: "Delete",
     destroys: true,
-    content: h("p", {}, "The user can no longer log in with a password. Its ACLs and quotas stay."),
+    content: h("p", {}, "The user can no longer log in with a password. The user's ACLs and quotas are kept."),
     submit: async () => {
       await post("/api/user/delete", { name, confirm: name });
-      return `The user ${name} is deleted.`;
+      return `The user ${name} was deleted.`;
     },
   });
 }
