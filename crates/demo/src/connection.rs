@@ -28,7 +28,9 @@ pub(crate) async fn connect(
     let servers: Vec<String> = server.split(',').map(str::to_owned).collect();
     let mut connector = Connector::new(config);
     if let Some(file) = node_secret_file {
-        let secret = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+        let secret = std::fs::File::open(file)
+            .and_then(|file| semel_input::read_bytes(file, 1 << 20))
+            .with_context(|| format!("cannot read {}", file.display()))?;
         connector = connector.credentials(Credentials::node_secret(secret));
     }
     connector.connect(&servers).await.with_context(|| format!("cannot reach {server}"))

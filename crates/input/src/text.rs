@@ -13,10 +13,10 @@ pub enum EncodingError {
         line: usize,
     },
     /// UTF-16 by its byte order mark, but cut short or damaged.
-    #[error("it begins as UTF-16 and is not valid UTF-16: save the file as UTF-8")]
+    #[error("it has a UTF-16 byte order mark but is not valid UTF-16: save the file as UTF-8")]
     NotUtf16,
     /// Text has none.
-    #[error("it has NUL bytes, as UTF-16 without a byte order mark has: save the file as UTF-8")]
+    #[error("it has NUL bytes and may be UTF-16 without a byte order mark: save the file as UTF-8")]
     Nul,
 }
 

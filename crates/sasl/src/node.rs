@@ -11,7 +11,7 @@ use std::fmt;
 use hmac::{Hmac, Mac as _};
 use semel_model::Timestamp;
 use sha2::Sha256;
-use subtle::{Choice, ConstantTimeEq as _};
+use subtle::ConstantTimeEq as _;
 
 /// The name of the gRPC header.
 pub const HEADER: &str = "semel-node";
@@ -34,10 +34,12 @@ pub struct Secrets {
 #[non_exhaustive]
 pub enum InvalidSecrets {
     /// It has blank lines only.
-    #[error("it has no secret: make one with `openssl rand -hex 32`")]
+    #[error("it has no secret: generate one with `openssl rand -hex 32`")]
     Empty,
     /// The secret on this line, counted from 1, could be guessed.
-    #[error("line {0} has fewer than {SECRET_BYTES_MIN} bytes: make a secret with `openssl rand -hex 32`")]
+    #[error(
+        "line {0} has fewer than {SECRET_BYTES_MIN} bytes: generate a secret with `openssl rand -hex 32`"
+    )]
     Short(usize),
     /// It is probably another file.
     #[error("it has more than {SECRETS_MAX} secrets")]
@@ -45,17 +47,22 @@ pub enum InvalidSecrets {
 }
 
 impl Secrets {
-    /// One secret on each line. Blank lines, white space around a secret and a byte order mark do not count.
+    /// Parses one secret per line, in UTF-8, UTF-16 with a byte order mark, or binary. Blank lines and surrounding white space
+    /// are ignored.
     pub fn parse(file: &[u8]) -> Result<Self, InvalidSecrets> {
-        let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
-        let lines = file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..);
-        let mut keys = lines.filter(|(line, _)| !line.is_empty()).map(|(line, number)| {
-            let key = Hmac::new_from_slice(line).ok().filter(|_| line.len() >= SECRET_BYTES_MIN);
-            key.ok_or(InvalidSecrets::Short(number))
-        });
-        let used = keys.next().ok_or(InvalidSecrets::Empty)??;
-        let also_accepted = keys.by_ref().take(SECRETS_MAX - 1).collect::<Result<_, _>>()?;
-        keys.next().map_or(Ok(Self { used, also_accepted }), |_| Err(InvalidSecrets::TooMany))
+        let text = semel_input::decode(file);
+        let decoded = text.as_ref().map_or(file, String::as_bytes);
+        // Earlier releases did not decode UTF-16. If they accepted this file, sign as they do, so that a rolling upgrade works.
+        let mut secrets = lines(file).or_else(|_| lines(decoded))?;
+        for secret in lines(decoded).unwrap_or_default() {
+            if !secrets.contains(&secret) {
+                secrets.push(secret);
+            }
+        }
+        let undecoded: Vec<_> = secrets.iter().flat_map(|secret| undecoded_utf16(secret)).collect();
+        secrets.extend(undecoded.iter().map(Vec::as_slice));
+        let mut keys = secrets.into_iter().filter_map(|secret| Hmac::new_from_slice(secret).ok());
+        Ok(Self { used: keys.next().ok_or(InvalidSecrets::Empty)?, also_accepted: keys.collect() })
     }
 
     /// The header's value for a call at `now`.
@@ -70,9 +77,9 @@ impl Secrets {
         let seconds = header.split_once('.').and_then(|(seconds, _)| seconds.parse::<i64>().ok());
         let is_recent = |seconds: &i64| seconds.abs_diff(now.0.div_euclid(1000)) <= SKEW_SECONDS_MAX;
         let Some(seconds) = seconds.filter(is_recent) else { return false };
-        let keys = std::iter::once(&self.used).chain(&self.also_accepted);
-        let matches = keys.map(|key| sign(key, seconds).as_bytes().ct_eq(header.as_bytes()));
-        matches.fold(Choice::from(0), |any, one| any | one).into()
+        let mut keys = std::iter::once(&self.used).chain(&self.also_accepted);
+        // Stopping early reveals which key matched only to a caller who already has a valid header.
+        keys.any(|key| sign(key, seconds).as_bytes().ct_eq(header.as_bytes()).into())
     }
 }
 
@@ -80,6 +87,34 @@ impl fmt::Debug for Secrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secrets").finish_non_exhaustive()
     }
+}
+
+fn lines(file: &[u8]) -> Result<Vec<&[u8]>, InvalidSecrets> {
+    let file = file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file);
+    let mut secrets = Vec::new();
+    for (line, number) in file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).zip(1..) {
+        match line.len() {
+            0 => {}
+            _ if secrets.len() == SECRETS_MAX => return Err(InvalidSecrets::TooMany),
+            1..SECRET_BYTES_MIN => return Err(InvalidSecrets::Short(number)),
+            _ => secrets.push(line),
+        }
+    }
+    if secrets.is_empty() { Err(InvalidSecrets::Empty) } else { Ok(secrets) }
+}
+
+/// The keys that a peer may sign with if its copy of `secret` is in a UTF-16 file.
+fn undecoded_utf16(secret: &[u8]) -> Vec<Vec<u8>> {
+    let Ok(secret) = str::from_utf8(secret) else { return Vec::new() };
+    let mut keys = Vec::new();
+    for line_end in ["", "\r"] {
+        let line = format!("\u{feff}{secret}{line_end}");
+        let little_endian = line.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big_endian: Vec<u8> = line.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        // The first byte of a big-endian line feed stays on the line.
+        keys.extend([little_endian, [big_endian.as_slice(), &[0]].concat(), big_endian]);
+    }
+    keys
 }
 
 fn sign(key: &Hmac<Sha256>, seconds: i64) -> String {
@@ -121,6 +156,26 @@ mod tests {
         assert!((0..proof.len()).all(|length| !secrets.accepts(&proof[..length], NOW)));
         assert!(!secrets.accepts(&proof.replace("1800000000", "1800000001"), NOW));
         assert!(!secrets.accepts(&format!("{}.00", i64::MIN), NOW));
+    }
+
+    #[test]
+    fn utf16_files_match_utf8_files_and_earlier_releases() {
+        let secret = "0123456789abcdef".repeat(4);
+        let clean = secrets(&secret);
+        for end in ["", "\n", "\r\n", "\r\n  \r\n", "\r\nthe previous secret"] {
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                let file: Vec<u8> = format!("\u{feff}{secret}{end}").encode_utf16().flat_map(unit).collect();
+                let wide = Secrets::parse(&file).unwrap();
+                assert!(
+                    clean.accepts(&wide.proof(NOW), NOW) && wide.accepts(&clean.proof(NOW), NOW),
+                    "{end:?}"
+                );
+                if end.is_empty() {
+                    assert_eq!(wide.proof(NOW), sign(&Hmac::new_from_slice(&file).unwrap(), NOW.0 / 1000));
+                }
+            }
+        }
+        assert!(Secrets::parse(&[0xff; 32]).is_ok());
     }
 
     #[test]

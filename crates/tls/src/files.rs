@@ -1,10 +1,6 @@
 //! PEM files as people save them, and what to do about those that are something else.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-    path::Path,
-};
+use std::{fs::File, io, path::Path};
 
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer,
@@ -30,10 +26,7 @@ pub struct PemFile {
 impl PemFile {
     /// Reads it, and so blocks. Errors: the disk's, or it has more than 16 MiB. They don't name the path.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let mut saved = Vec::new();
-        if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut saved)? as u64 > FILE_BYTES_MAX {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "it has more than 16 MiB"));
-        }
+        let saved = semel_input::read_bytes(File::open(path)?, FILE_BYTES_MAX)?;
         // Comments around the sections may be in any encoding.
         let Ok(text) = semel_input::decode(&saved) else {
             return Ok(Self { bytes: saved, is_mended: false });
@@ -132,7 +125,7 @@ fn not_pem(bytes: &[u8], label: &str, convert: &str) -> String {
 /// The parser's own texts quote the file, which may be a key.
 fn damaged(error: &pem::Error) -> String {
     match error {
-        pem::Error::MissingSectionEnd { .. } => "is cut short: its -----END line is missing",
+        pem::Error::MissingSectionEnd { .. } => "is truncated: its -----END line is missing",
         pem::Error::IllegalSectionStart { .. } => {
             "has more than its label on the -----BEGIN line: were its newlines lost?"
         }

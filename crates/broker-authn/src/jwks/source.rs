@@ -3,7 +3,7 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -29,11 +29,11 @@ pub(crate) enum FetchError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Http(#[from] http_client::Error),
-    #[error("the answer is {0}{hint}", hint = if .0.is_redirection() { ", and redirects are not followed" } else { "" })]
+    #[error("the response is {0}{hint}", hint = if .0.is_redirection() { ", and redirects are not followed" } else { "" })]
     Status(StatusCode),
     #[error("it is larger than {DOCUMENT_BYTES_MAX} bytes")]
     TooLarge,
-    #[error("there is no answer in time")]
+    #[error("the request timed out")]
     TimedOut,
     #[error(transparent)]
     Invalid(#[from] InvalidKeySet),
@@ -48,8 +48,8 @@ impl Source {
         }
         Endpoint::parse(url, ca_file).map(Self::Http).map_err(|invalid| match invalid {
             InvalidUrl::Form => EXPECTED,
-            InvalidUrl::Credentials => "it must hold no user name or password",
-            InvalidUrl::Port => "its port is no number",
+            InvalidUrl::Credentials => "it must not contain a user name or password",
+            InvalidUrl::Port => "its port is not a number",
         })
     }
 
@@ -94,7 +94,8 @@ impl fmt::Display for Source {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, FetchError> {
-    let mut document = Vec::new();
-    File::open(path)?.take(DOCUMENT_BYTES_MAX as u64 + 1).read_to_end(&mut document)?;
-    if document.len() > DOCUMENT_BYTES_MAX { Err(FetchError::TooLarge) } else { Ok(document) }
+    match semel_input::read_text(File::open(path)?, DOCUMENT_BYTES_MAX as u64) {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(FetchError::TooLarge),
+        text => Ok(text?.into_bytes()),
+    }
 }

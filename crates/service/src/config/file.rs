@@ -1,10 +1,6 @@
 //! The two formats of a configuration file.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-    path::Path,
-};
+use std::{fs::File, path::Path};
 
 use figment::{
     providers::{Format as _, Toml},
@@ -50,14 +46,8 @@ fn has_kafkas_names(entries: &[Property]) -> bool {
 }
 
 pub(super) fn bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
-    let read = || {
-        let mut bytes = Vec::new();
-        if File::open(path)?.take(BYTES_MAX).read_to_end(&mut bytes)? as u64 == BYTES_MAX {
-            return Err(io::Error::other("it is larger than 16 MiB"));
-        }
-        Ok(bytes)
-    };
-    read().map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })
+    let read = File::open(path).and_then(|file| semel_input::read_bytes(file, BYTES_MAX));
+    read.map_err(|cause| ConfigError::Read { path: path.to_owned(), cause })
 }
 
 pub(super) fn text(path: &Path, bytes: &[u8]) -> Result<String, ConfigError> {

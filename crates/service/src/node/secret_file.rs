@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Read as _},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -68,12 +68,8 @@ impl SecretFile {
 }
 
 fn read(path: &Path) -> Result<(Secrets, Vec<u8>), IdentityError> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| match file.take(BYTES_MAX).read_to_end(&mut bytes)? {
-        length if length as u64 == BYTES_MAX => Err(io::Error::other("it is larger than 64 KiB")),
-        _ => Ok(()),
-    });
-    read.map_err(|cause| IdentityError::Read { path: path.to_owned(), cause })?;
+    let read = File::open(path).and_then(|file| semel_input::read_bytes(file, BYTES_MAX));
+    let bytes = read.map_err(|cause| IdentityError::Read { path: path.to_owned(), cause })?;
     let secrets =
         Secrets::parse(&bytes).map_err(|cause| IdentityError::Secrets { path: path.to_owned(), cause })?;
     Ok((secrets, bytes))
