@@ -136,7 +136,7 @@ fn java_kafkas_directory_is_adopted_whole() -> Result<()> {
     let config = format!("--kafka-config={}", data.join("server.properties").display());
     let said = import(&sources, &to, &[&config])?.ok()?;
     ensure!(said.contains("semel dev --data") && listing(&data)? == before, "{said}");
-    ensure!(import(&sources, &to, &[])?.stderr.contains("replaces nothing"));
+    ensure!(import(&sources, &to, &[])?.stderr.contains("never overwrites"));
 
     site.start()?;
     let mut conn = Conn::open(site.kafka()[0])?;

@@ -45,7 +45,7 @@ impl Demonstration {
 /// The bank's commands.
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Move money between accounts while every process is killed at random, and check the books
+    /// Move money between accounts while processes are killed at random, then audit the balances
     Bank(bank::Arguments),
     /// One of the bank's services: `semel demo bank` starts them
     #[command(hide = true)]

@@ -77,7 +77,11 @@ impl Process {
         if ended {
             self.ends += 1;
             let printed = self.printed()?;
-            eprintln!("{} ended by itself: {}", self.name, printed.lines().next_back().unwrap_or_default());
+            eprintln!(
+                "{} exited unexpectedly: {}",
+                self.name,
+                printed.lines().next_back().unwrap_or_default()
+            );
             self.start()?;
         }
         Ok(())
@@ -119,7 +123,7 @@ fn free_address() -> anyhow::Result<String> {
             return Ok(listener.local_addr()?.to_string());
         }
     }
-    anyhow::bail!("no port of 127.0.0.1 is free from {PORTS} on")
+    anyhow::bail!("127.0.0.1 has no free port at or above {PORTS}")
 }
 
 /// Prepares a cluster of separate processes if their programs lie beside this one, else one node with every role.

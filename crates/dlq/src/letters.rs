@@ -18,7 +18,7 @@ pub struct Place {
 
 /// A text that names no place.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is not PARTITION/OFFSET, as 0/17 is")]
+#[error("expected PARTITION/OFFSET, such as 0/17")]
 pub struct PlaceError;
 
 impl FromStr for Place {

@@ -21,7 +21,7 @@ const FETCH_BYTES: i32 = 1024;
 /// The letters that a replay left out, with the details of the first.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "left out {count} whose source cannot be verified; the first, {first}, names the topic {topic:?}, but {reason}"
+    "skipped {count} whose source cannot be verified; the first, {first}, claims to be from topic {topic:?}, but {reason}"
 )]
 pub struct Unverified {
     count: u64,
@@ -63,7 +63,7 @@ impl<'a> OriginCheck<'a> {
                     return Ok(true);
                 }
                 Err(error) if error.is_permission_denied() => {
-                    format!("{reason}, and comparing it with its original needs READ there")
+                    format!("{reason}, and comparing it with the original record requires READ on that topic")
                 }
                 Err(error) if !is_absent(&error) => return Err(error),
                 Ok(_) | Err(_) => format!("{reason}, and the topic has no such record"),
@@ -76,7 +76,7 @@ impl<'a> OriginCheck<'a> {
 
     async fn trusted(&mut self, topic: &str) -> Result<Trusted, Error> {
         if topic.is_empty() || topic.len() > TOPIC_NAME_BYTES_MAX {
-            return Ok(Trusted::Nothing("no topic can have that name".to_owned()));
+            return Ok(Trusted::Nothing("that is not a valid topic name".to_owned()));
         }
         if let Some(known) = self.topics.get(topic) {
             return Ok(known.clone());

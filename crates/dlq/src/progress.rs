@@ -24,9 +24,7 @@ const NOTE_BYTES_MAX: usize = 4096;
 
 /// Too many runs of letters that were and were not put back.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "too many dead letters stand in single file between those that were put back: there is no room to note them"
-)]
+#[error("cannot save the replay's progress: there are too many gaps between the replayed records")]
 pub struct TooScattered;
 
 /// Of one partition.

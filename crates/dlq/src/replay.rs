@@ -73,7 +73,7 @@ pub enum ReplayError {
     #[error(transparent)]
     Transaction(TransactionError),
     /// Only one replay of a topic runs at a time.
-    #[error("another replay of this topic has begun, and goes on instead of this one")]
+    #[error("another replay of this topic has started and taken over")]
     Fenced,
     /// Its caller has stopped it.
     #[error("the replay was stopped")]

@@ -81,7 +81,7 @@ impl MetadataLog {
                 }
                 ensure!(
                     base == log.end_offset,
-                    "offset {base} follows {}: the metadata log has a hole",
+                    "offset {base} follows {}: the metadata log has a gap",
                     log.end_offset
                 );
                 (log.end_offset, log.epoch) = (end, batch.header.leader_epoch.get());
@@ -114,7 +114,7 @@ impl MetadataLog {
         let known = if matches!(kind, 3 | 5) { 2 } else { 0 };
         ensure!(
             version <= known || !matches!(kind, 2..=5 | 9 | 11 | 14 | 15 | 18 | 22 | 28),
-            "it is of a newer Kafka than 4.4"
+            "it was written by a Kafka version newer than 4.4"
         );
         match kind {
             2 => {
@@ -171,7 +171,7 @@ impl MetadataLog {
             }
             // Nodes' registrations, features and delegation tokens, which end with Kafka's processes or soon after.
             0 | 1 | 7 | 8 | 10 | 12 | 17 | 20 | 21 | 26 | 29 => {}
-            _ => bail!("it is of a newer Kafka than 4.4"),
+            _ => bail!("it was written by a Kafka version newer than 4.4"),
         }
         Ok(())
     }
@@ -278,7 +278,7 @@ mod tests {
         let new = ("00000000000000000003-0000000002.checkpoint", &new[..]);
         assert_eq!(read(&[old, new, (FIRST, &log)]), Ok("a,b,c to 4".to_owned()));
         let later = batches(5, &[topic("c")]);
-        assert!(read(&[new, ("00000000000000000005.log", &later)]).unwrap_err().contains("has a hole"));
+        assert!(read(&[new, ("00000000000000000005.log", &later)]).unwrap_err().contains("has a gap"));
     }
 
     #[test]
@@ -300,7 +300,7 @@ mod tests {
             assert!(read(&[(FIRST, &damaged)]).is_err());
         }
         for newer in [vec![1, 99, 0, 0], vec![1, 2, 1, 0]] {
-            assert!(read(&[(FIRST, &batches(0, &[newer]))]).unwrap_err().contains("newer Kafka"));
+            assert!(read(&[(FIRST, &batches(0, &[newer]))]).unwrap_err().contains("newer than 4.4"));
         }
     }
 }

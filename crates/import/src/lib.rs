@@ -35,28 +35,29 @@ use crate::{plan::Plan, source::Source, target::Target};
 /// Options of `semel import`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
-    /// Log directories of a stopped cluster: every broker's, and for Kafka a controller's too
+    /// The log directories of every broker in the stopped cluster; for Kafka, also those of one controller
     #[arg(value_name = "DIR", required = true)]
     sources: Vec<PathBuf>,
-    /// Where the controller's directory and the copies of the logs are made
+    /// The destination for the new controller directory and the copied logs
     #[arg(long, value_name = "DIR", required_unless_present_any = ["dry_run", "logs_only"])]
     to: Option<PathBuf>,
-    /// Check everything, say what would be done, and change nothing
+    /// Run all checks and show what would be done, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Copy no logs, so that --to gets only the controller's directory: change the brokers' directories so that Semel runs on them, and Kafka no longer does
+    /// Convert the brokers' directories instead of copying them; --to then receives only the controller directory. Kafka can no
+    /// longer run on them
     #[arg(long)]
     in_place: bool,
-    /// Make no controller's directory: for each broker's machine, where the cluster's directories are not on one
+    /// Do not create a controller directory; use this on each broker's host when the directories are on several hosts
     #[arg(long, conflicts_with_all = ["kafka_config", "controller_id"])]
     logs_only: bool,
     /// A Kafka broker's server.properties: its defaults for topics become the cluster's
     #[arg(long, value_name = "FILE")]
     kafka_config: Option<PathBuf>,
-    /// The id of the controller that is made; it is the only voter at first
+    /// The id of the new controller, which is initially the only voter
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     controller_id: u64,
-    /// Go on although something cannot be carried over, such as the progress of share groups
+    /// Continue even if some state cannot be imported, such as the progress of share groups
     #[arg(long)]
     accept_loss: bool,
 }
@@ -67,11 +68,11 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, json: bool, print: &mut dyn FnMut(&str)) -> Result<()> {
     ensure!(
         arguments.to.is_some() || arguments.dry_run || arguments.in_place,
-        "say where the logs go: --to DIR, or --in-place"
+        "specify a destination: --to DIR, or --in-place"
     );
     ensure!(
         !(arguments.logs_only && arguments.in_place && arguments.to.is_some()),
-        "with --logs-only and --in-place nothing is made: leave --to out"
+        "--to cannot be used with both --logs-only and --in-place, because no directory is created"
     );
     let source = Source::open(&arguments.sources)?;
     let plan = if arguments.logs_only {
@@ -95,7 +96,7 @@ pub fn run(arguments: &Arguments, json: bool, print: &mut dyn FnMut(&str)) -> Re
     }
     ensure!(
         !is_refused,
-        "nothing was imported, as something would be lost; to go on all the same, add --accept-loss"
+        "nothing was imported, because some state would be lost; to import anyway, add --accept-loss"
     );
     Ok(())
 }

@@ -42,7 +42,7 @@ impl Plan {
                 .filter(|dir| dir.is_kafkas && !dir.is_clean)
                 .map(|dir| dir.path.display().to_string()),
         ) {
-            plan.losses.push(format!("Kafka did not stop in order on {dirs}: if records are missing there and this broker starts first, the others drop them"));
+            plan.losses.push(format!("Kafka did not shut down cleanly on {dirs}: if records are missing there and this broker starts first, the other brokers drop them"));
         }
         plan.look_at_directories(source)?;
         Ok(plan)
@@ -136,7 +136,7 @@ impl Plan {
             let path = dir.path.display();
             if dir.is_kafkas && !dir.is_clean {
                 self.notes.push(format!(
-                    "Kafka did not stop in order on {path}: the first start checks every record there"
+                    "Kafka did not shut down cleanly on {path}: the first start checks every record there"
                 ));
             }
             let others = dir
@@ -145,7 +145,7 @@ impl Plan {
                 .filter(|name| !name.starts_with(KAFKA_METADATA) && !name.ends_with("-delete"));
             if let Some(named) = some_of(others.filter(|name| *name != "lost+found")) {
                 self.notes.push(format!(
-                    "{path} also holds what is no partition's log, and is not imported: {named}"
+                    "{path} contains entries that are not partition logs and are not imported: {named}"
                 ));
             }
         }
@@ -199,7 +199,7 @@ fn check_shard(replica: &Replica) -> Result<()> {
             }?)
         });
         read.context(
-            "the coordinators could not read their state; remove this replica's directory if another has it",
+            "the coordinators would be unable to load their state; remove this replica's directory if another replica has the data",
         )?;
     }
     Ok(())

@@ -157,7 +157,7 @@ fn segments(path: &Path) -> Result<Segments> {
     );
     ensure!(
         !segments.is_empty(),
-        "{} has no segments (*.log); name the directory of one partition",
+        "{} has no segments (*.log); specify the directory of one partition",
         path.display()
     );
     Ok(segments)

@@ -64,15 +64,14 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         known_committed(log) > Offset::ZERO && log.topic_id.is_some_and(|id| image.topic(id).is_none())
     });
     if let Some(gone) = some_of(gone.map(|(name, _)| name.topic)) {
-        plan.losses.push(format!(
-            "topics of these names had logs when their brokers stopped, and have none now: {gone}"
-        ));
+        plan.losses
+            .push(format!("these topics had logs when their brokers stopped, but have none now: {gone}"));
     }
     let is_imported = |log: &ListedLog| log.topic_id.is_some_and(|id| image.topic(id).is_some());
     let unbounded = source.dirs.iter().flat_map(lost_without_end).filter(|(_, log)| is_imported(log));
     if let Some(names) = some_of(unbounded.map(|(name, _)| name)) {
         plan.losses.push(format!(
-            "a replica of these partitions is lost, and may have had more than the others: {names}"
+            "these partitions lost a replica that may have had more records than the others: {names}"
         ));
     }
     for mut record in elections.missing_in(&plan.image()) {
@@ -83,10 +82,10 @@ pub(crate) fn from_logs(source: &Source, plan: &mut Plan) -> Result<()> {
         plan.push(&record);
     }
     plan.notes.push(
-        "logs do not tell settings, users or quotas: set them again, first of all cleanup.policy and min.insync.replicas".to_owned(),
+        "settings, users and quotas cannot be recovered from logs: set them again, starting with cleanup.policy and min.insync.replicas".to_owned(),
     );
     plan.notes.push(
-        "a replica or a last partition that only a missing directory has cannot be seen: check the counts"
+        "replicas and highest-numbered partitions that exist only in a missing directory cannot be detected: check the counts"
             .to_owned(),
     );
     Ok(())
@@ -150,7 +149,7 @@ fn topic_id(replicas: &[&Replica]) -> Result<TopicId> {
     match (ids.next(), ids.next()) {
         (Some((_, one)), Some((_, other))) => {
             bail!(
-                "{one} and {other} are of two topics that had one name: move away every directory of the one that was deleted"
+                "{one} and {other} belong to different topics with the same name: move away every directory of the deleted topic"
             )
         }
         (first, _) => Ok(first.map_or(TopicId::ZERO, |(id, _)| id)),
@@ -207,7 +206,7 @@ fn add_partitions(
     }
     if let Some(logs) = some_of(diverging) {
         plan.losses.push(format!(
-            "these logs end with records that the new leader lacks, and that seem uncommitted; check them with `semel log read`: {logs}"
+            "these logs end with records that the new leader does not have, and that seem uncommitted; check them with `semel log read`: {logs}"
         ));
     }
     if let Some(missing) = some_of((0..=last).filter(|index| !partitions.contains_key(index))) {

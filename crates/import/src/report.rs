@@ -10,7 +10,7 @@ pub(crate) fn found(source: &Source, plan: &Plan) -> String {
     let brokers: Vec<String> = source.brokers().iter().map(ToString::to_string).collect();
     let mut lines = vec![
         format!(
-            "cluster   {}, of {}",
+            "cluster   {}, from {}",
             source.cluster_id(),
             if source.is_kafkas() { "Apache Kafka" } else { "Semel" }
         ),
@@ -64,8 +64,7 @@ pub(crate) fn outcome(target: &Target<'_>, arguments: &Arguments) -> String {
             lines.push(format!("To try it: semel dev --data {} --broker-id {}", to.display(), dir.meta.node_id));
         }
         _ => lines.push(
-            "Start the controller on its directory, then each broker with its id and its log directories, then the coordinators.\n\
-             Further controllers begin empty, with --join."
+            "Start the controller on its directory, then each broker with its id and its log directories, then the coordinators.\nStart additional controllers with an empty directory and --join."
                 .to_owned(),
         ),
     }

@@ -42,7 +42,7 @@ pub(crate) fn carry_over(metadata: &Metadata, plan: &mut Plan) {
         let is_refused = |(key, value): (&String, &String)| resource(*kind, whose, key, value).is_none();
         // Without its `match` a subscription would be for every client.
         if *kind == CLIENT_METRICS && entries.iter().any(is_refused) {
-            refused.entry("a subscription to clients' metrics").or_default().push(whose.clone());
+            refused.entry("a client metrics subscription").or_default().push(whose.clone());
             continue;
         }
         for (key, value) in entries {
@@ -93,18 +93,20 @@ pub(crate) fn carry_over(metadata: &Metadata, plan: &mut Plan) {
                     &credential.stored(),
                 );
             }
-            None => plan
-                .losses
-                .push(format!("the password of user {user} is kept in a way that Semel does not take")),
+            None => plan.losses.push(format!(
+                "the password of user {user} is stored in a format that Semel does not support"
+            )),
         }
     }
     for (key, whose) in refused {
         let whose = some_of(whose).unwrap_or_default();
         if key == "remote.storage.enable" {
-            plan.losses.push(format!("what only tiered storage holds is not imported, of: {whose}"));
+            plan.losses
+                .push(format!("records that exist only in tiered storage are not imported for: {whose}"));
         } else {
-            plan.notes
-                .push(format!("Semel does not take {key} as Kafka had it, so it is left out for: {whose}"));
+            plan.notes.push(format!(
+                "Semel does not accept {key} as it was set in Kafka, so it is skipped for: {whose}"
+            ));
         }
     }
 }
@@ -143,7 +145,7 @@ pub(crate) fn check_dead_letters(plan: &mut Plan) {
         image.configured_groups().filter(|group| dead_letters::topic_of(&image, group).is_some_and(is_unfit));
     if let Some(groups) = some_of(groups) {
         plan.notes.push(format!(
-            "a record that is given up waits until its dead-letter topic takes letters, and that of these groups does not: {groups}"
+            "the dead-letter topics of these groups do not accept dead-letter records, so failed records wait until that is fixed: {groups}"
         ));
     }
 }
@@ -191,13 +193,15 @@ pub(crate) fn keep_records(is_kafkas: bool, plan: &mut Plan) {
 ///
 /// Errors: the file cannot be read, or has a value that is not valid.
 pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = fs::File::open(path)
+        .and_then(|file| semel_input::read_bytes(file, 16 << 20))
+        .with_context(|| format!("cannot read {}", path.display()))?;
     let entries =
         semel_input::properties(&bytes).with_context(|| format!("cannot read {}", path.display()))?;
     let file: StaticConfigs = entries.into_iter().map(|entry| (entry.name, entry.value)).collect();
     anyhow::ensure!(
         file.contains_key("process.roles"),
-        "{} is no server.properties of Kafka: it has no process.roles",
+        "{} is not a Kafka server.properties file: it has no process.roles",
         path.display()
     );
     let of_topics = |name: &str| {
@@ -224,9 +228,10 @@ pub(crate) fn take_defaults(path: &Path, plan: &mut Plan) -> Result<()> {
         file.keys().map(String::as_str).filter(|name| !of_topics(name) && !OF_THE_NODE.contains(name));
     let (known, unknown): (Vec<&str>, Vec<&str>) =
         names.partition(|name| broker_setting(name).is_some_and(|setting| setting.support == Support::Acts));
-    for (names, fate) in
-        [(known, "belong in the files of Semel's nodes"), (unknown, "do not act in Semel, and are left out")]
-    {
+    for (names, fate) in [
+        (known, "must be set in the configuration files of Semel's nodes"),
+        (unknown, "have no effect in Semel, and are skipped"),
+    ] {
         if !names.is_empty() {
             plan.notes.push(format!("these settings of {} {fate}: {}", path.display(), names.join(", ")));
         }
@@ -265,14 +270,14 @@ mod tests {
         let with = |pattern| carried_over(CLIENT_METRICS, &[("metrics", "*"), ("match", pattern)]);
         assert!(with("client_id=a").notes.is_empty());
         let refused = with("client_id=(?!a).*");
-        assert!(refused.notes[0].contains("a subscription"), "{:?}", refused.notes);
+        assert!(refused.notes[0].contains("metrics subscription"), "{:?}", refused.notes);
         assert_eq!(refused.image(), carried_over(CLIENT_METRICS, &[]).image());
     }
 
     #[test]
     fn a_dead_letter_topic_that_takes_no_letters_is_told() {
         let plan = carried_over(GROUP, &[("errors.deadletterqueue.topic.name", "dlq.missing")]);
-        assert!(plan.notes[0].ends_with("these groups does not: one"), "{:?}", plan.notes);
+        assert!(plan.notes[0].ends_with("until that is fixed: one"), "{:?}", plan.notes);
     }
 
     #[test]
@@ -289,6 +294,6 @@ mod tests {
         );
         assert!(defaults("process.roles=broker\nlog.retention.ms=30d").unwrap().contains("=2592000000 "));
         assert!(defaults("process.roles=broker\nlog.retention.ms=soon").unwrap_err().contains("soon"));
-        assert!(defaults("node.id=1").unwrap_err().contains("no server.properties"));
+        assert!(defaults("node.id=1").unwrap_err().contains("not a Kafka server.properties"));
     }
 }

@@ -52,7 +52,14 @@ impl Source {
         dirs.sort_by_key(|dir| dir.meta.node_id);
         for pair in dirs.windows(2) {
             let [one, other] = [&pair[0], &pair[1]].map(|dir| (dir.path.display(), &dir.meta.cluster_id));
-            ensure!(one.1 == other.1, "{} is of cluster {:?}, {} of {:?}", one.0, one.1, other.0, other.1);
+            ensure!(
+                one.1 == other.1,
+                "{} belongs to cluster {:?}, but {} belongs to {:?}",
+                one.0,
+                one.1,
+                other.0,
+                other.1
+            );
         }
         let mut replicas = Vec::new();
         let mut seen = BTreeMap::new();

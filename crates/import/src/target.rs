@@ -65,7 +65,7 @@ impl<'a> Target<'a> {
         for dir in &source.dirs {
             ensure!(
                 !there.starts_with(dir.path.canonicalize()?),
-                "{} lies in {}",
+                "{} is inside {}",
                 to.display(),
                 dir.path.display()
             );
@@ -76,7 +76,7 @@ impl<'a> Target<'a> {
         {
             ensure!(
                 path.symlink_metadata().is_err(),
-                "{} exists: an import replaces nothing, so move it away",
+                "{} exists: an import never overwrites data, so move it away",
                 path.display()
             );
         }
@@ -99,14 +99,14 @@ impl<'a> Target<'a> {
                 RealDisk.create_dir_durably(link.parent().unwrap_or(link))?;
                 std::os::unix::fs::symlink(dir.path.canonicalize()?, link)
             };
-            linked().with_context(|| format!("cannot make {}", link.display()))?;
+            linked().with_context(|| format!("cannot create {}", link.display()))?;
         }
         if let Some((path, image)) = self.controller.as_ref().zip(image) {
             make(path, |path| Ok(semel_controller::found(path, id, image.clone())?))?;
         }
         // Last: until here Kafka can start again.
         for (dir, _) in self.logs.iter().filter(|_| self.is_in_place) {
-            dir.adopt(&RealDisk).context("when that is mended, finish with --logs-only --in-place")?;
+            dir.adopt(&RealDisk).context("after fixing that, finish with --logs-only --in-place")?;
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ fn make(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         fs::rename(&partial, path)?;
         anyhow::Ok(RealDisk.sync_dir(&path.join(".."))?)
     };
-    made().with_context(|| format!("cannot make {}", path.display())).inspect_err(|_| {
+    made().with_context(|| format!("cannot create {}", path.display())).inspect_err(|_| {
         // It was made here, and a full disk needs the room.
         let _ = fs::remove_dir_all(&partial);
     })

@@ -39,7 +39,7 @@ pub(crate) fn kafkas_metadata(source: &Source, plan: &mut Plan) -> Result<()> {
         plan.push(&Record::TopicCreated { name: TopicName::new(name)?, id: *id });
         ensure!(
             partitions.keys().copied().eq((0..).take(partitions.len())),
-            "Kafka's metadata lacks a partition of {name}"
+            "a partition of {name} is missing from Kafka's metadata"
         );
         for (index, partition) in partitions {
             let id = TopicPartition { topic: *id, partition: PartitionIndex(*index) };
@@ -62,25 +62,24 @@ pub(crate) fn kafkas_metadata(source: &Source, plan: &mut Plan) -> Result<()> {
         ));
     }
     if let Some(logs) = some_of(unknown) {
-        plan.losses.push(format!(
-            "Kafka's metadata does not know these logs, which brokers would set aside: {logs}"
-        ));
+        plan.losses
+            .push(format!("these logs are not in Kafka's metadata, so brokers would set them aside: {logs}"));
     }
     if metadata.topics.values().any(|(name, _)| name == SHARE_STATE) {
         plan.losses.push(
-            "how far share groups are is not carried over: set it with kafka-share-groups.sh --reset-offsets before they start"
+            "share group offsets are not imported: set them with kafka-share-groups.sh --reset-offsets before the consumers start"
                 .to_owned(),
         );
     }
     for stored in metadata.acls.values() {
         plan.push(&Record::AclChange {
-            acl: acl(stored).context("an ACL is of a newer Kafka than 4.4")?,
+            acl: acl(stored).context("an ACL was written by a Kafka version newer than 4.4")?,
             deleted: false,
         });
     }
     if !metadata.acls.is_empty() {
         plan.notes.push(format!(
-            "{} ACLs are carried over; until the brokers have authorizer.class.name and a node identity, every user may do everything",
+            "{} ACLs are imported; until the brokers have authorizer.class.name and a node identity, every user has full access",
             metadata.acls.len()
         ));
     }

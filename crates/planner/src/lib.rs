@@ -92,7 +92,7 @@ pub struct Move {
 
 /// There are not enough live brokers for a partition's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{topic}-{index} needs {needed} brokers, and only {live} could hold it")]
+#[error("{topic}-{index} needs {needed} brokers, but only {live} can host it")]
 pub struct TooFewBrokers {
     /// The topic's name.
     pub topic: String,

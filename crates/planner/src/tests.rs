@@ -193,7 +193,7 @@ fn a_drained_leader_is_followed_by_a_replica_that_has_the_data() {
     "#]]
     .assert_eq(&shown(&layout.drain(1).unwrap()));
     let few = Layout { brokers: brokers(&["", ""]), ..layout };
-    assert_eq!(few.drain(1).unwrap_err().to_string(), "t-0 needs 2 brokers, and only 1 could hold it");
+    assert_eq!(few.drain(1).unwrap_err().to_string(), "t-0 needs 2 brokers, but only 1 can host it");
 }
 
 #[test]

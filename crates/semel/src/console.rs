@@ -13,7 +13,7 @@ pub(crate) fn run(
 ) -> anyhow::Result<()> {
     anyhow::ensure!(
         !options.has_login_flag(),
-        "the console has no login of its own: people log in in the browser"
+        "login flags do not apply to the console: users log in from the browser"
     );
     for (id, flag) in [("timeout", "--timeout"), ("connect_wait", "--connect-wait"), ("output", "--output")] {
         anyhow::ensure!(!options.is_given(id), "{flag} does not apply to the console");

@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments, certificates: Option<&tls::Settings>) -
     // Before the controller writes anything: the directories may be Kafka's.
     node.broker(UNBOUND).check(node.tls.is_some())?;
     if let Some(path) = own_secret {
-        secret::create(&path).with_context(|| format!("cannot make the node secret {}", path.display()))?;
+        secret::create(&path).with_context(|| format!("cannot create the node secret {}", path.display()))?;
     }
     let identity = identity()?;
     report.warn(identity.warnings());
@@ -89,7 +89,7 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
     telemetry.export_metrics(&registry);
     RealDisk
         .create_dir_durably(&node.controller_dir)
-        .with_context(|| format!("cannot make the data folder {}", node.controller_dir.display()))?;
+        .with_context(|| format!("cannot create the data directory {}", node.controller_dir.display()))?;
     let (http, grpc) = (&node.http.listen, &node.grpc.listen);
     let http = net::bind(http).await.with_context(|| format!("cannot listen for HTTP on {http}"))?;
     let grpc = net::bind(grpc).await.with_context(|| format!("cannot listen for gRPC on {grpc}"))?;
@@ -157,7 +157,7 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &telemetry::Guard)
     for (name, server) in [("gRPC", flatten(grpc)), ("HTTP", flatten(http))] {
         match tokio::time::timeout(SERVER_GRACE, server).await {
             Ok(ended) => ended.with_context(|| format!("the {name} server failed"))?,
-            Err(_) => tracing::warn!(server = name, "did not end in time"),
+            Err(_) => tracing::warn!(server = name, "did not stop in time"),
         }
     }
     match controller.shutdown().await {
@@ -172,7 +172,7 @@ async fn while_running<T>(controller: &Controller, work: impl Future<Output = T>
         done = work => done,
         stopped = controller.stopped() => match stopped {
             Stopped::Failed(why) => critical::exit("controller", &why),
-            Stopped::Cleanly => critical::exit("controller", "it has ended"),
+            Stopped::Cleanly => critical::exit("controller", "it has stopped"),
         },
     }
 }

@@ -35,7 +35,8 @@ enum Command {
     /// Demonstrate exactly-once processing while processes are killed
     #[command(subcommand)]
     Demo(semel_demo::Demonstration),
-    /// Adopt the log directories of a stopped Apache Kafka, or rebuild topics from Semel's when all controllers are gone
+    /// Import the log directories of a stopped Apache Kafka cluster, or rebuild metadata from Semel's logs after losing all
+    /// controllers
     Import(semel_import::Arguments),
     /// Read a partition's files without a broker
     #[command(subcommand)]
@@ -63,7 +64,7 @@ fn main() -> ExitCode {
             "--profile and --connect-wait apply only to commands that connect to a cluster"
         )),
         _ if options.has_login_flag() => {
-            Err(anyhow::anyhow!("the flags of a login apply only to commands that connect to a cluster"))
+            Err(anyhow::anyhow!("login flags apply only to commands that connect to a cluster"))
         }
         Command::Dev(arguments) => dev::run(&arguments, global.tls().as_ref()).map(|()| ExitCode::SUCCESS),
         Command::Demo(command) => demo(command, &global),

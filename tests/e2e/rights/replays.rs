@@ -98,7 +98,7 @@ fn semel_replays_each_letter_once_under_either_pair_of_names() -> Result<()> {
     let (_secured, tenants) = Tenants::start()?;
     tenants.produce("a-dead", (0..60).map(|offset| letter("a-in", 0, offset, "v")))?;
     assert_eq!(tenants.replay("old", "--letter 0/1")?, (0, 1));
-    ensure!(tenants.run("a", "dlq show a-dead 0/1")?.ok()?.contains("put back"));
+    ensure!(tenants.run("a", "dlq show a-dead 0/1")?.ok()?.contains("replayed"));
     assert_eq!(tenants.replay("a", "--letter 0/1,0/3")?, (0, 1));
     assert_eq!(tenants.replay(OPERATOR, "--letter 0/1,0/3,0/5")?, (0, 1));
     assert_eq!(tenants.replay("old", "--letter 0/1,0/3,0/5")?, (0, 0));
@@ -177,7 +177,7 @@ fn semel_replays_only_what_the_writers_of_the_letters_may_claim() -> Result<()> 
     tenants.produce("a-dead", [letter("a-in", 0, 0, "own")])?;
     assert_eq!(tenants.replay(OPERATOR, "")?, (1, 1));
     let refusal = tenants.run(OPERATOR, "dlq replay a-dead")?.stderr;
-    ensure!(refusal.contains("left out 5") && refusal.contains("--to TOPIC"), "{refusal}");
+    ensure!(refusal.contains("skipped 5") && refusal.contains("--to TOPIC"), "{refusal}");
     // The same holds for an operator who may not list ACLs.
     tenants.run(OPERATOR, "acl add old all --topic b-in")?.ok()?;
     assert_eq!(tenants.replay("old", "")?, (1, 0));

@@ -61,16 +61,16 @@ const OPENING_BALANCE: i64 = 1_000;
 /// Options of `semel demo bank`.
 #[derive(Args, Clone, Debug)]
 pub struct Arguments {
-    /// How long processes are killed while money moves
+    /// How long to run transfers and kill processes
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     seconds: u64,
-    /// How many accounts there are
+    /// The number of accounts
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     accounts: u32,
-    /// Where the balances are kept, such as postgres://user@host/database; SQLite in the data folder by default
+    /// The database for balances, such as postgres://user@host/database; by default SQLite in the data directory
     #[arg(long, value_name = "URL")]
     database: Option<String>,
-    /// Write first and remember it afterwards, as most programs do: shows what that does twice
+    /// Write results first and commit offsets afterwards, to show the duplicates that at-least-once processing causes
     #[arg(long)]
     at_least_once: bool,
     /// Kill nothing
@@ -79,14 +79,14 @@ pub struct Arguments {
     /// Serve a read-only web console on this machine while the bank runs
     #[arg(long)]
     console: bool,
-    /// Use this cluster (brokers' gRPC addresses) instead of one of the bank's own, whose nodes are killed too
+    /// Use this cluster (brokers' gRPC addresses); by default the demo starts its own cluster and kills those nodes too
     // Not `--server`: that is the command line's own, and always has a value.
     #[arg(long, value_name = "HOST:PORT,…")]
     cluster: Option<String>,
-    /// Act as a node of that cluster: its semel.node.secret.file
+    /// Authenticate to that cluster as a node, using its semel.node.secret.file
     #[arg(long, value_name = "FILE", env = "SEMEL_NODE_SECRET_FILE")]
     node_secret_file: Option<PathBuf>,
-    /// Where nodes and books are kept; a new folder by default, removed at the end if the books are exact
+    /// The data directory; by default a temporary directory that is removed if the audit passes
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 }
@@ -97,16 +97,16 @@ pub struct ServiceArguments {
     /// Which one
     #[arg(value_enum)]
     service: Service,
-    /// Brokers' gRPC addresses, with commas
+    /// The brokers' gRPC addresses, separated by commas
     #[arg(long)]
     server: String,
-    /// What the bank's topics and ids begin with
+    /// The prefix of the bank's topics and ids
     #[arg(long)]
     bank: String,
-    /// Where the balances are
+    /// The database for balances
     #[arg(long)]
     database: String,
-    /// How many accounts there are
+    /// The number of accounts
     #[arg(long)]
     accounts: u32,
     /// Without transactions
@@ -149,7 +149,8 @@ pub(crate) async fn run(
 /// Runs one service until it is killed, or fails: whoever started it starts it again.
 pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings>) -> anyhow::Result<()> {
     let secret = arguments.node_secret_file.as_deref();
-    let cluster = within("the cluster did not serve", || connect(&arguments.server, tls, secret)).await?;
+    let cluster =
+        within("the cluster did not become ready", || connect(&arguments.server, tls, secret)).await?;
     let names = Names::of(&arguments.bank);
     match (arguments.service, arguments.at_least_once) {
         (Service::Teller, false) => teller::run(&cluster, &names, arguments.accounts).await,
@@ -202,7 +203,7 @@ impl Transfer {
     fn decode(value: &[u8]) -> anyhow::Result<Self> {
         let text = std::str::from_utf8(value)?;
         let numbers: Vec<i64> = text.split(' ').map(str::parse).collect::<Result<_, _>>()?;
-        let &[id, from, to, amount] = &numbers[..] else { anyhow::bail!("{text:?} is no transfer") };
+        let &[id, from, to, amount] = &numbers[..] else { anyhow::bail!("{text:?} is not a transfer") };
         Ok(Self { id, from: from.try_into()?, to: to.try_into()?, amount })
     }
 
@@ -229,7 +230,7 @@ impl Posting {
     fn decode(value: &[u8]) -> anyhow::Result<Self> {
         let text = std::str::from_utf8(value)?;
         let numbers: Vec<i64> = text.split(' ').map(str::parse).collect::<Result<_, _>>()?;
-        let &[transfer, account, amount] = &numbers[..] else { anyhow::bail!("{text:?} is no posting") };
+        let &[transfer, account, amount] = &numbers[..] else { anyhow::bail!("{text:?} is not a posting") };
         Ok(Self { transfer, account: account.try_into()?, amount })
     }
 }

@@ -50,7 +50,7 @@ pub(super) async fn run(
     let names = Names::of(&bank);
     // The bank's own nodes have no secret.
     let secret = arguments.node_secret_file.as_deref().filter(|_| arguments.cluster.is_some());
-    let cluster = within("the cluster did not serve", || connect(&server, tls, secret)).await?;
+    let cluster = within("the cluster did not become ready", || connect(&server, tls, secret)).await?;
     open_bank(&cluster, &names).await?;
     let balances = ledger::open(&database).await?;
     ledger::create(&balances, &names, arguments.accounts).await?;
@@ -74,7 +74,7 @@ pub(super) async fn run(
     };
     let (audit, mut times) = tokio::select! {
         audited = auditing => audited?,
-        _ = tokio::signal::ctrl_c() => anyhow::bail!("the audit was interrupted; everything is left in {}", data.display()),
+        _ = tokio::signal::ctrl_c() => anyhow::bail!("the audit was interrupted; the data is kept in {}", data.display()),
     };
     // Kills can also delay the first transfer, and a pause can last to the end.
     times.extend((kills > 0).then_some(began).into_iter().chain([ended]));
@@ -100,7 +100,7 @@ pub(super) async fn run(
     if audit.is_exact() && is_ours {
         std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
     } else {
-        eprintln!("everything is left in {}", data.display());
+        eprintln!("the data is kept in {}", data.display());
     }
     let counts = format!(
         "books={verdict} {audit} kills={kills} failures={ends} aborts={aborts} longest-pause-ms={pause}"
@@ -144,9 +144,9 @@ fn folder(arguments: &Arguments) -> anyhow::Result<(PathBuf, bool)> {
         Some(folder) => (folder.clone(), false),
         None => (std::env::temp_dir().join(format!("semel-bank-{}", RealEntropy.uuid())), true),
     };
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let is_empty = std::fs::read_dir(&folder)?.next().is_none();
-    anyhow::ensure!(is_empty, "{} is not empty: the bank needs a folder of its own", folder.display());
+    anyhow::ensure!(is_empty, "{} is not empty: the demo needs an empty directory", folder.display());
     Ok((std::path::absolute(folder)?, is_ours))
 }
 
@@ -221,13 +221,13 @@ async fn close(
     }
     if !arguments.at_least_once {
         // Whatever the teller had open is decided after this.
-        within("the last transfer is undecided", || async move {
+        within("the outcome of the last transfer is unknown", || async move {
             cluster.transactional(&names.teller, TransactionalConfig::default()).await?;
             Ok(())
         })
         .await?;
     }
-    within("cannot read how many transfers were taken", || teller::next_transfer(cluster, names)).await
+    within("cannot read how many transfers were accepted", || teller::next_transfer(cluster, names)).await
 }
 
 /// Waits until every transfer is posted and booked, then audits.

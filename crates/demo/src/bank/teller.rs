@@ -64,7 +64,7 @@ pub(super) async fn carelessly(cluster: &Cluster, names: &Names, accounts: u32) 
             receipts.push(producer.send(record.to(&names.transfers)).await?);
         }
         for receipt in receipts {
-            receipt.await.context("a transfer was not taken")?;
+            receipt.await.context("a transfer was not accepted")?;
         }
         next += AT_ONCE;
         cluster.group(&names.teller).commit(&[note(names, next)]).await?;

@@ -30,7 +30,8 @@ impl Audit {
             while let Some(response) = reader.next().await {
                 for record in response?.records.unwrap_or_default().records {
                     let value: Value = serde_json::from_slice(&record.value.unwrap_or_default())?;
-                    let order = value["order"].as_u64().with_context(|| format!("{value} is no order"))?;
+                    let order =
+                        value["order"].as_u64().with_context(|| format!("{value} is not an order"))?;
                     self.copies.entry(order).or_default().push((partition.into(), record.offset));
                     *next = Offset(record.offset).next();
                 }

@@ -111,11 +111,12 @@ async fn confirmations(service: &mut Child, count: u32) -> anyhow::Result<Vec<Co
     let mut lines = BufReader::new(service.stdout.as_mut().context("the service has no output")?).lines();
     let mut confirmed = Vec::new();
     for _ in 0..count {
-        let line =
-            tokio::time::timeout(PATIENCE, lines.next_line()).await.context("the service is silent")??;
-        let line: Value = serde_json::from_str(&line.context("the service ended")?)?;
+        let line = tokio::time::timeout(PATIENCE, lines.next_line())
+            .await
+            .context("the service did not respond")??;
+        let line: Value = serde_json::from_str(&line.context("the service exited")?)?;
         let position = line["partition"].as_i64().zip(line["offset"].as_i64());
-        let position = position.with_context(|| format!("{line} is no confirmation"))?;
+        let position = position.with_context(|| format!("{line} is not a confirmation"))?;
         confirmed.push(Confirmed { position, is_duplicate: line["duplicate"] == true });
     }
     Ok(confirmed)

@@ -36,13 +36,13 @@ pub struct Arguments {
     /// How many orders are placed, once without keys and once with them
     #[arg(long, value_name = "COUNT", default_value_t = 200, value_parser = clap::value_parser!(u32).range(2..=100_000))]
     orders: u32,
-    /// How often the service is killed each time; fewer than the orders
+    /// How many times the service is killed in each run; must be less than --orders
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     kills: u32,
-    /// Use this cluster (brokers' gRPC addresses) instead of one of the demonstration's own
+    /// Use this cluster (brokers' gRPC addresses) instead of starting one
     #[arg(long, value_name = "HOST:PORT,…")]
     cluster: Option<String>,
-    /// Act as a node of that cluster: its semel.node.secret.file
+    /// Authenticate to that cluster as a node, using its semel.node.secret.file
     #[arg(long, value_name = "FILE", env = "SEMEL_NODE_SECRET_FILE")]
     node_secret_file: Option<PathBuf>,
 }
@@ -50,7 +50,7 @@ pub struct Arguments {
 /// The arguments of one run of the order service.
 #[derive(Args, Clone, Debug)]
 pub struct ServiceArguments {
-    /// Brokers' gRPC addresses, with commas
+    /// The brokers' gRPC addresses, separated by commas
     #[arg(long)]
     server: String,
     /// The topic of orders
@@ -86,7 +86,7 @@ pub(crate) async fn run(
     let Nodes { mut processes, server } = match &arguments.cluster {
         Some(server) => Nodes { processes: Vec::new(), server: server.clone() },
         None => {
-            std::fs::create_dir(&data).with_context(|| format!("cannot make {}", data.display()))?;
+            std::fs::create_dir(&data).with_context(|| format!("cannot create {}", data.display()))?;
             nodes::prepare(&data)?
         }
     };
@@ -121,7 +121,7 @@ async fn both_ways(
 ) -> anyhow::Result<[Counts; 2]> {
     // The demonstration's own nodes have no secret.
     let secret = arguments.node_secret_file.as_deref().filter(|_| arguments.cluster.is_some());
-    let cluster = &within("the cluster did not serve", || connect(server, tls, secret)).await?;
+    let cluster = &within("the cluster did not become ready", || connect(server, tls, secret)).await?;
     let run = RealEntropy.next_u64() >> 32;
     let mut counts = [Counts::default(); 2];
     for (counts, (keys, how)) in counts.iter_mut().zip([(false, "without"), (true, "with")]) {

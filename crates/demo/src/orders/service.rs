@@ -29,10 +29,10 @@ pub(crate) async fn serve(arguments: &ServiceArguments, tls: Option<&TlsSettings
         if arguments.stall && order == arguments.to {
             // The moment between storing and confirming is short. This holds it open for the kill.
             tokio::time::sleep(STALL_MAX).await;
-            anyhow::bail!("nobody killed the service");
+            anyhow::bail!("the service was not killed as expected");
         }
         let stored = receipt.confirmation().await?;
-        let offset = stored.appended.offset.context("the broker told no offset")?;
+        let offset = stored.appended.offset.context("the broker returned no offset")?;
         let partition = stored.appended.partition.get();
         let confirmed = json!({"order": order, "partition": partition, "offset": offset.get(), "duplicate": stored.is_duplicate});
         println!("{confirmed}");

@@ -23,43 +23,43 @@ const DEFAULT_DATA: &str = "semel-data";
 /// Options of `semel dev`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Arguments {
-    /// A broker's TOML file, or Kafka's server.properties; SEMEL_ variables win over it, and flags over both
+    /// A broker's TOML file, or Kafka's server.properties; SEMEL_ variables override it, and flags override both
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Do not start: check the configuration and certificates, and print each value with its origin
     #[arg(long)]
     pub(crate) check_config: bool,
-    /// Where everything is kept [default: semel-data]
+    /// The data directory [default: semel-data]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where Kafka clients are served; port 0 takes a free one [default: 127.0.0.1:9092]
+    /// The listen address for Kafka clients; port 0 picks a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
     kafka: Option<String>,
-    /// Where gRPC clients are served [default: 127.0.0.1:9190]
+    /// The listen address for gRPC clients [default: 127.0.0.1:9190]
     #[arg(long, value_name = "HOST:PORT")]
     grpc: Option<String>,
-    /// Where metrics and health are served [default: 127.0.0.1:9290]
+    /// The listen address for metrics and health checks [default: 127.0.0.1:9290]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
-    /// Where the web console is served [default: 127.0.0.1:9390, or a free port if that is taken]
+    /// The listen address of the web console [default: 127.0.0.1:9390, or a free port if that is in use]
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| semel_input::address(text, semel_console::DEFAULT_PORT))]
     pub(crate) console: Option<String>,
-    /// Serve no web console
+    /// Do not start the web console
     #[arg(long, conflicts_with = "console")]
     pub(crate) no_console: bool,
-    /// The address that Kafka clients are told, such as a container's mapped port; listeners then default to all interfaces
+    /// The address advertised to Kafka clients, such as a container's mapped port; listeners then default to all interfaces
     #[arg(long, value_name = "HOST:PORT")]
     advertised: Option<String>,
-    /// The address that gRPC clients are told [default: the host of --advertised, the port of --grpc]
+    /// The address advertised to gRPC clients [default: the host of --advertised, the port of --grpc]
     #[arg(long, value_name = "HOST:PORT")]
     grpc_advertised: Option<String>,
-    /// The broker's id; the data folder stays bound to it [default: 0]
+    /// The broker's id; it cannot change once the data directory exists [default: 0]
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker_id: Option<i32>,
     /// Sets one of Kafka's broker settings, such as num.partitions=4; may be repeated
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
-    /// Which log lines are written, in the syntax of RUST_LOG [default: info]
+    /// The log filter, in the syntax of RUST_LOG [default: info]
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
     /// The address of an OpenTelemetry collector, to export traces and metrics to
@@ -105,8 +105,7 @@ impl Node {
         let path = if has_data_folder { data } else { &self.controller_dir }.join("node.secret");
         let shown = path.display().to_string();
         report.warn([format!(
-            "{needs} needs a node identity, so this node keeps a secret in {shown}: \
-             make the first users and ACLs with `semel --node-secret-file {shown}`"
+            "{needs} needs a node identity, so this node keeps a secret in {shown}: create the first users and ACLs with `semel --node-secret-file {shown}`"
         )]);
         self.settings.insert(SEMEL_NODE_SECRET_FILE.name().to_owned(), shown);
         Some(path)
@@ -147,13 +146,13 @@ impl Arguments {
         let mut sources = Sources::read(keys(), self.config.as_deref(), variables)?;
         self.add_flags(&mut sources, certificates);
         for key in ["controllers", "stop-patience-seconds", "http.advertised"] {
-            sources.ignore(key, "`semel dev` is a cluster of its own");
+            sources.ignore(key, "`semel dev` is a standalone cluster");
         }
         let topology = Topology::take(&mut sources);
         if let Some(quorum) = topology.voters.as_ref().or(topology.bootstrap_servers.as_ref())
             && (quorum.value.contains(',') || !topology.has_role("controller"))
         {
-            sources.warn(format!("{} is ignored: `semel dev` is a cluster of its own", quorum.as_origin()));
+            sources.warn(format!("{} is ignored: `semel dev` is a standalone cluster", quorum.as_origin()));
         }
         topology.rack.iter().for_each(|rack| sources.offer("rack", &rack.value, rack));
         place_data(&mut sources, &topology);
@@ -176,11 +175,10 @@ impl Arguments {
         for dir in &node.log_dirs {
             if let Some(found) = stored_broker_id(dir).filter(|found| *found != node.node_id) {
                 let expected = node.node_id;
-                return Err(anyhow::anyhow!("start with --broker-id {found}, or on another --data folder"))
-                    .context(format!(
-                        "log directory {} belongs to node {found}, not {expected}",
-                        dir.display()
-                    ));
+                return Err(anyhow::anyhow!(
+                    "start with --broker-id {found}, or with another --data directory"
+                ))
+                .context(format!("log directory {} belongs to node {found}, not {expected}", dir.display()));
             }
         }
         Ok((node, report))
@@ -267,7 +265,7 @@ fn place_data(sources: &mut Sources, topology: &Topology) {
     });
     if let Some(kept) = kept {
         for setting in named {
-            sources.warn(format!("{} is ignored: the data folder is {kept}", setting.as_origin()));
+            sources.warn(format!("{} is ignored: the data directory is {kept}", setting.as_origin()));
         }
     } else {
         topology.log_dirs.iter().for_each(|dirs| sources.offer("log-dirs", &dirs.value, dirs));

@@ -16,7 +16,7 @@ pub(super) async fn at(listen: &str, node: &Node, grpc: SocketAddr) -> Result<Co
 pub(super) async fn by_default(node: &Node, grpc: SocketAddr) -> Option<Console> {
     if needs_certificate(node) {
         tracing::info!(
-            "no console: it would let in callers without a certificate; --console HOST:PORT starts it"
+            "the console is disabled because it would admit users without a certificate; --console HOST:PORT starts it"
         );
         return None;
     }
