@@ -198,6 +198,24 @@ fn a_copy_and_a_consumer_leave_their_groups_at_sigterm() -> Result<()> {
 }
 
 #[test]
+fn copy_counts_dead_letter_records_separately() -> Result<()> {
+    let mut node = Dev::start()?;
+    semel(&node, "topic create from dead")?.ok()?;
+    semel(&node, "topic create to --set max.message.bytes=1000")?.ok()?;
+    let lines = node.scratch().join("lines");
+    fs::write(&lines, format!("{}\nsmall\n", "x".repeat(2000)))?;
+    semel(&node, &format!("produce from -l {}", lines.display()))?.ok()?;
+    let copy = command(&node, "copy from to --id one --dead-letters dead")?;
+    let mut copy = Process::spawn("copy", copy, &node.scratch().join("copy"))?;
+    semel(&node, "consume to -c 1 --isolation committed")?.ok()?;
+    ensure!(copy.stop()?.success());
+    // The signal may arrive before the response to the last commit, so the small record is not always counted.
+    let said = copy.tail();
+    ensure!(said.contains("1 dead-letter record written to dead") && !said.contains("2 records"), "{said}");
+    node.stop()
+}
+
+#[test]
 fn a_profile_finds_a_node_that_is_still_starting_and_a_variable_overrides_it() -> Result<()> {
     let mut node = Dev::start()?;
     node.stop()?;
@@ -234,5 +252,27 @@ fn a_profile_finds_a_node_that_is_still_starting_and_a_variable_overrides_it() -
         let said = tools::run(list, None, LIMIT)?;
         ensure!(said.stdout.contains("early") == is_found, "{variable}={value}{flags}: {said:?}");
     }
+    node.stop()
+}
+
+#[test]
+fn habits_from_other_tools_work_or_get_a_hint() -> Result<()> {
+    let mut node = Dev::start()?;
+    semel(&node, "topic create a b --config retention.ms=1h")?.ok()?;
+    let line = node.scratch().join("line");
+    fs::write(&line, "k42v\n")?;
+    let produce = |words| tools::run(command(&node, words)?, Some(&line), LIMIT);
+    ensure!(produce("produce a -q -k 42")?.stderr.contains("--key \"42\""));
+    ensure!(produce("topic produce b -q --key-delimiter 42")?.stderr.is_empty());
+    for flags in ["-e", "-n 2 -g g"] {
+        let printed = semel(&node, &format!("topic consume a b a -f %t=%v; {flags}"))?.ok()?;
+        ensure!(printed == "a=v;b=v;" || printed == "b=v;a=v;", "{printed}");
+    }
+    produce("produce b")?.ok()?;
+    ensure!(semel_json(&node, "group list")?[0]["lag"] == 1);
+    let mut wrong_port = Command::new(binary("semel")?);
+    wrong_port.args(["cluster", "info", &format!("--bootstrap-server={}", node.addresses().kafka)]);
+    let said = tools::run(wrong_port, None, LIMIT)?;
+    ensure!(said.code == Some(1) && said.stderr.contains("is a Kafka port"), "{said:?}");
     node.stop()
 }

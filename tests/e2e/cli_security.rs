@@ -169,12 +169,14 @@ fn each_kind_of_login_counts_at_brokers_and_coordinators() -> Result<()> {
     secured.write("token", &issuer.token("tom", 600)?)?;
     secured.write("expired", &issuer.token("tom", -600)?)?;
     secured.write("wrong", "another secret, as long as the first")?;
+    secured.write("padded", "\u{feff}pencil\r\n   \r\n")?;
 
     secured.flags = "";
     for (login, principal) in [
         ("--tls-dir ca --user alice --password-file password", "User:alice"),
         ("--tls-dir ca --user alice --password-file password --mechanism scram-sha-256", "User:alice"),
         ("--tls-dir ca --user alice --password-file password --mechanism PLAIN", "User:alice"),
+        ("--tls-dir ca --user alice --password-file padded", "User:alice"),
         ("--tls-dir ca --token-file token", "User:tom"),
         ("--tls-dir carol", "User:CN=carol"),
         ("--tls-dir ca --node-secret-file node.secret", "node"),
@@ -190,7 +192,7 @@ fn each_kind_of_login_counts_at_brokers_and_coordinators() -> Result<()> {
     ensure!(tools::run(by_variables, None, LIMIT)?.ok()? == "User:alice\n");
 
     for (login, advice) in [
-        ("--tls-dir ca", "the cluster needs a login"),
+        ("--tls-dir ca", "the cluster requires authentication"),
         ("--tls-dir ca --user alice --password-file wrong", "semel user set alice"),
         ("--tls-dir ca --user nobody --password-file password --mechanism PLAIN", "semel user set nobody"),
         ("--user alice --password-file password --mechanism PLAIN", "use TLS"),

@@ -241,7 +241,7 @@ fn produce_takes_keys_in_four_ways(stage: &Stage) -> Result<()> {
     let told = stage.semel("produce orders --idempotency-key one", "a\n")?.stderr;
     ensure!(told.contains("1 duplicate not stored again: it is at offset 0 of orders-0"), "{told}");
     stage.expect_failure("produce orders --idempotency-key one", "other\n", "IDEMPOTENCY_KEY_REUSED")?;
-    stage.expect_failure("produce orders --idempotency-key two", "a\nb\n", "the input has more")?;
+    stage.expect_failure("produce orders --idempotency-key two", "a\nb\n", "the input has several")?;
     stage.expect_failure("produce orders --idempotency-key-field id", "{}\n", "line 1: its value is not")?;
     // The log ends in holes, which a reader must pass to find its end.
     for flags in ["--from earliest", "--group readers"] {

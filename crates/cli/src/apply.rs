@@ -16,6 +16,9 @@ use crate::{
     reassign,
 };
 
+/// The JSON output for a topic that needs no change. Scripts compare it, so it must not be reworded.
+const UNCHANGED: &str = "as it should be";
+
 /// What `apply` takes.
 #[derive(Args, Debug)]
 pub struct ApplyArgs {
@@ -94,7 +97,7 @@ pub(crate) async fn apply(
                 "topic {}{}: {}\n",
                 topic.name,
                 if dry_run { " (dry run)" } else { "" },
-                done.join(", ")
+                if done == [UNCHANGED] { "up to date".to_owned() } else { done.join(", ") }
             ))?;
         }
         rows.push(json!({"name": topic.name, "done": done, "dry_run": dry_run}));
@@ -144,7 +147,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
         Some(count) if count < partitions => {
             return Err(Failure::Other {
                 what: format!(
-                    "topic {} has {}, and can't have only {count}",
+                    "topic {} has {} and cannot be reduced to {count}",
                     wanted.name,
                     many(partitions.into(), "partition")
                 ),
@@ -193,7 +196,7 @@ async fn one(cluster: &Cluster, wanted: &Wanted, dry_run: bool, io: &mut Io) -> 
         done.extend(names.map(|(name, value)| format!("{name}={value}")));
     }
     if done.is_empty() {
-        done.push("as it should be".to_owned());
+        done.push(UNCHANGED.to_owned());
     }
     Ok(done)
 }

@@ -14,7 +14,8 @@ use crate::{
 /// While one plan is carried out, topics may be created: how often to look again.
 const ROUNDS_MAX: usize = 5;
 
-const KEEP_LAST_COPIES: &str = "restore it and drain again, or give it up: semel topic purge TOPIC";
+const KEEP_LAST_COPIES: &str =
+    "restore it and drain again, or delete it permanently: semel topic purge TOPIC";
 
 pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mut Io) -> Result<(), Failure> {
     let layout = moves::layout(cluster).await?;
@@ -105,7 +106,7 @@ pub(crate) async fn empty(
                     "broker {broker} keeps getting new replicas, as topics or partitions are being created"
                 ),
                 next: Some(format!(
-                    "stop it, so that it gets none, and run this again: semel cluster drain {broker}"
+                    "stop the broker so that it gets no new replicas, then run: semel cluster drain {broker}"
                 )),
             });
         }
@@ -173,7 +174,7 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
     if known.is_some_and(|known| !known.fenced) {
         return Err(Failure::Other {
             what: format!("broker {broker} is serving"),
-            next: Some("stop it first: it would register again".to_owned()),
+            next: Some("stop it first, or it will register again".to_owned()),
         });
     }
     let topics = admin.list_topics().await?;
@@ -183,7 +184,7 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
         return Err(Failure::Other {
             what: format!("broker {broker} holds {}", many(held as i64, "replica")),
             next: Some(format!(
-                "move them first: semel cluster drain {broker}; or leave them without: --force"
+                "move them first: semel cluster drain {broker}; or add --force to drop these replicas"
             )),
         });
     }
@@ -196,6 +197,6 @@ pub(crate) async fn check_unregister(cluster: &Cluster, broker: i32, force: bool
 fn unknown(broker: i32) -> Failure {
     Failure::Other {
         what: format!("there is no broker {broker}"),
-        next: Some("see which brokers there are: semel cluster brokers".to_owned()),
+        next: Some("list the brokers: semel cluster brokers".to_owned()),
     }
 }

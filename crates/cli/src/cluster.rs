@@ -27,7 +27,7 @@ use crate::{
 pub enum ClusterCommand {
     /// Summarize brokers, controllers, topics and health
     Status,
-    /// Check every node and name each cause of ill health; exits with 1 if there is one
+    /// Check every node and report each problem; exits with 1 if there are any
     Health(HealthArgs),
     /// List brokers with their addresses, state, leader and replica counts, and versions
     Brokers,
@@ -55,7 +55,7 @@ pub enum ClusterCommand {
         #[arg(long, requires = "set")]
         allow_downgrade: bool,
     },
-    /// When every node runs this release: raise metadata.version, after which no earlier release can join
+    /// Finalize an upgrade by raising metadata.version. Every node must run this release, and earlier releases can no longer join
     Upgrade {
         /// Only check whether every node supports it
         #[arg(long)]
@@ -83,7 +83,7 @@ pub enum ClusterCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Before scaling down: drain the brokers, and remove the voters, beyond a given count
+    /// Prepare to scale down: drain the brokers and remove the voters above a given count
     MakeWay(MakeWayArgs),
     /// After scaling: wait for the nodes, add new voters, and rebalance partitions
     Settle(SettleArgs),

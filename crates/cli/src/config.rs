@@ -26,27 +26,27 @@ const BROKER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// The subcommands of `semel config`.
 #[derive(Subcommand, Debug)]
 pub enum ConfigCommand {
-    /// Show the settings in force, and where each value comes from
+    /// Show the settings in effect, and where each value comes from
     List {
         #[command(flatten)]
         #[allow(missing_docs)] // clap would print it as the help of the flags
         target: ConfigTarget,
-        /// Only those that a file or a command has given a value
+        /// Only settings that were set in a file or by a command
         #[arg(long)]
         changed: bool,
-        /// Also say what each does, and whether it changes while the cluster runs
+        /// Also show each setting's description, and whether changing it requires a restart
         #[arg(short, long)]
         verbose: bool,
     },
-    /// Print the value in force of one setting
+    /// Print the effective value of one setting
     Get {
-        /// Kafka's name of the setting
+        /// The setting's name, as in Kafka
         name: String,
         #[command(flatten)]
         #[allow(missing_docs)]
         target: ConfigTarget,
     },
-    /// Change settings while the cluster runs, all or none
+    /// Change settings at run time; the changes are applied atomically
     Set {
         /// Numbers may have units: 30d, 1GiB
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = pair)]
@@ -58,9 +58,9 @@ pub enum ConfigCommand {
         #[arg(long)]
         validate_only: bool,
     },
-    /// Remove settings that were set while the cluster runs
+    /// Remove settings that were set at run time
     Unset {
-        /// Kafka's names of the settings
+        /// The settings' names, as in Kafka
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -76,13 +76,13 @@ pub enum ConfigCommand {
 #[derive(Args, Debug)]
 #[group(multiple = false)]
 pub struct ConfigTarget {
-    /// Of this topic, not of the cluster
+    /// Use this topic's settings instead of the cluster's
     #[arg(short, long)]
     topic: Option<String>,
-    /// Of this group
+    /// Use this group's settings
     #[arg(short, long, value_name = "ID")]
     group: Option<String>,
-    /// Of this broker
+    /// Use this broker's settings
     #[arg(short, long, value_name = "ID")]
     broker: Option<i32>,
 }
@@ -129,7 +129,7 @@ pub(crate) async fn run(command: ConfigCommand, global: &Global, io: &mut Io) ->
             };
             if let Some(name) = names.iter().find(is_fixed) {
                 return Err(Failure::other(format!(
-                    "{name} is given only by files: remove it there, and restart that node"
+                    "{name} is set only in configuration files: remove it there, and restart that node"
                 )));
             }
             change(
@@ -161,7 +161,7 @@ async fn in_force(cluster: &Cluster, resource: &Resource, io: &mut Io) -> Result
     if let Resource::Broker(id) = resource
         && cluster.brokers().iter().any(|broker| broker.id == *id && broker.fenced)
     {
-        return Err(Failure::other(format!("broker {id} is fenced, and only it knows all of its settings")));
+        return Err(Failure::other(format!("broker {id} is fenced, so its settings cannot be read")));
     }
     let entries = cluster.admin().describe_configs(resource).await?;
     if matches!(resource, Resource::Topic(_)) && cluster.brokers().len() > 1 {
@@ -242,7 +242,7 @@ fn unknown(name: &str, resource: &Resource) -> Failure {
     };
     Failure::other(match (kind, broker_setting(name), topic_setting(name)) {
         ("broker", Some(setting), _) => format!("{name} is not set. {}", setting.def.doc),
-        ("broker", None, Some(_)) => format!("{name} is a setting of topics: add --topic NAME"),
+        ("broker", None, Some(_)) => format!("{name} is a topic setting: add --topic NAME"),
         _ => format!("there is no {kind} setting {name}{}", suggestion(kind, name)),
     })
 }
@@ -311,7 +311,7 @@ async fn losses(
         .filter(|(name, _)| name.starts_with("log.retention.") || *name == "log.cleanup.policy");
     let loss = |(name, value): &(&str, Option<&str>)| {
         format!(
-            "change {name} of {resource} to {}, which may delete records of any topic without a value of its own",
+            "change {name} of {resource} to {}, which may delete records in any topic that does not override it",
             value.unwrap_or("its default")
         )
     };

@@ -146,9 +146,7 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
             if !group.describe().await?.members.is_empty() {
                 return Err(Failure::Other {
                     what: format!("group {id} has members"),
-                    next: Some(
-                        "stop its consumers first, and wait until their sessions have ended".to_owned(),
-                    ),
+                    next: Some("stop its consumers first, and wait for their sessions to expire".to_owned()),
                 });
             }
             let offsets = many(group.positions(Vec::new()).await?.len() as i64, "committed offset");
@@ -179,7 +177,7 @@ async fn actions(command: &Command, global: &Global) -> Result<Actions, Failure>
             {
                 return Err(Failure::Other {
                     what: format!("there is no open {transaction}"),
-                    next: Some("see which hang: semel txn find-hanging".to_owned()),
+                    next: Some("list hanging transactions: semel txn find-hanging".to_owned()),
                 });
             }
             Some(format!("abort the {transaction}"))

@@ -1,11 +1,11 @@
 //! `semel consume`: records out, in kcat's manner, alone or as a member of a group.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use semel_client::{Cluster, Consumer, ConsumerConfig, Isolation, ReadOptions, Record, v1};
-use semel_model::{Offset, PartitionIndex};
+use semel_model::Offset;
 use tokio_stream::{StreamExt as _, StreamMap};
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     position::Position,
     produce::Delimiter,
     topic::{IsolationArg, chosen},
-    uncommitted::UncommittedCheck,
+    uncommitted::{PartitionKey, UncommittedCheck},
 };
 
 /// Printed text gathered before it is written.
@@ -31,9 +31,10 @@ const LOOK: Duration = Duration::from_millis(50);
 /// The arguments of `consume`.
 #[derive(Args, Debug)]
 pub struct ConsumeArgs {
-    /// The topic
-    pub(crate) topic: String,
-    /// Only these partitions
+    /// The topics
+    #[arg(value_name = "TOPIC", required = true, value_delimiter = ',')]
+    pub(crate) topics: Vec<String>,
+    /// Only these partitions of each topic
     #[arg(short, long, value_name = "N", value_delimiter = ',')]
     partition: Vec<i32>,
     /// Where to start in each partition: earliest, latest, an offset, -N for the last N, -1h for an hour ago, or @TIME
@@ -57,17 +58,17 @@ pub struct ConsumeArgs {
     /// Exit at the end of all partitions
     #[arg(short, long)]
     exit_at_end: bool,
-    /// How a record is printed: %t topic, %p partition, %o offset, %k key, %s value, %K %S their lengths (-1 for
-    /// null), %R value's length as 4 bytes, %T time in ms, %h headers, %% percent; \n \r \t \xHH
+    /// The output format: %t topic, %p partition, %o offset, %k key, %s or %v value, %K key length, %S value length (-1 for
+    /// null), %R value length as 4 bytes, %T timestamp in ms, %h headers, %% percent sign; escapes: \n \r \t \xHH
     #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["json", "key_delimiter", "delimiter"], value_parser = Template::parse)]
     format: Option<Template>,
-    /// A line of JSON for each record, as `produce --json` reads it
+    /// Print each record as a line of JSON, in the format that `produce --json` reads
     #[arg(long, conflicts_with_all = ["key_delimiter", "delimiter", "null"])]
     json: bool,
-    /// Print the key and this before the value
+    /// Print the key and this delimiter before the value
     #[arg(short, long, value_name = "DELIMITER")]
     key_delimiter: Option<Delimiter>,
-    /// Print this after each record
+    /// Print this delimiter after each record
     #[arg(short = 'D', long, value_name = "DELIMITER", default_value = "\\n")]
     delimiter: Delimiter,
     /// Print this for a null key or value
@@ -76,7 +77,7 @@ pub struct ConsumeArgs {
     /// The isolation level; the default includes records of aborted and open transactions
     #[arg(long, value_enum, default_value_t)]
     isolation: IsolationArg,
-    /// No progress and no summary
+    /// Do not print progress or a summary
     #[arg(short, long)]
     quiet: bool,
 }
@@ -87,17 +88,29 @@ enum Printer {
 }
 
 pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    let mut seen = BTreeSet::new();
+    args.topics.retain(|topic| seen.insert(topic.clone()));
+    // rpk's spelling of --json.
+    args.json |= io.options.raw("format") == Some("json");
+    match io.options.raw("from") {
+        Some(from) if from.starts_with("e@") => {
+            io.tell_line("warning: -o sets where to start; to stop at this time as kcat does, use --to")
+        }
+        Some(from) if from.starts_with('+') => {
+            io.tell_line("warning: +N is the absolute offset N, not relative to the log start as in rpk")
+        }
+        _ => {}
+    }
     let cluster = global.connect().await?;
     // Whoever chose read_uncommitted knows what it shows.
     let is_unaware = args.isolation == IsolationArg::Uncommitted && !io.options.is_given("isolation");
-    let mut uncommitted = UncommittedCheck::new(&args.topic, is_unaware);
+    let mut uncommitted = UncommittedCheck::new(&args.topics, is_unaware);
     if let Some(group) = &args.group {
         return share(&args, global, io, &cluster, group, uncommitted).await;
     }
     args.from = args.from.for_reading(cluster.now(), io);
     args.to = args.to.map(|to| to.for_reading(cluster.now(), io));
-    let partitions = chosen(&cluster, &args.topic, &args.partition).await?;
-    let (mut readers, bounded) = start(&cluster, &args, &partitions).await?;
+    let (mut readers, bounded) = start(&cluster, &args).await?;
     let printer = Printer::new(&args, global);
     let expected = match (bounded, args.count) {
         (Some(bounded), Some(count)) => Some(bounded.min(count)),
@@ -156,7 +169,7 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
     uncommitted.run(&cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
-        io.tell(&format!("{} from {}\n", many(printed, "record"), args.topic));
+        io.tell(&format!("{} from {}\n", many(printed, "record"), args.topics.join(", ")));
     }
     Ok(())
 }
@@ -170,10 +183,17 @@ impl Printer {
         Self::Template(args.format.clone().unwrap_or_else(plain))
     }
 
-    fn write(&self, args: &ConsumeArgs, partition: i32, record: &v1::Record, text: &mut Vec<u8>) {
+    fn write(
+        &self,
+        args: &ConsumeArgs,
+        (topic, partition): PartitionKey,
+        record: &v1::Record,
+        text: &mut Vec<u8>,
+    ) {
+        let topic = &args.topics[topic];
         match self {
-            Self::Json => json::write(&args.topic, partition, record, text),
-            Self::Template(template) => template.write(&args.topic, partition, record, &args.null, text),
+            Self::Json => json::write(topic, partition, record, text),
+            Self::Template(template) => template.write(topic, partition, record, &args.null, text),
         }
     }
 }
@@ -189,7 +209,7 @@ async fn share(
 ) -> Result<(), Failure> {
     let config = ConsumerConfig { isolation: args.isolation.into(), ..ConsumerConfig::group(group) };
     let mut consumer = cluster.consumer(config).map_err(|error| Failure::other(error.to_string()))?;
-    consumer.subscribe([args.topic.as_str()])?;
+    consumer.subscribe(args.topics.iter().map(String::as_str))?;
     let printer = Printer::new(args, global);
     let limit = args.count.unwrap_or(u64::MAX);
     let (mut printed, mut text) = (0, Vec::new());
@@ -201,7 +221,11 @@ async fn share(
             () = &mut interrupted => break,
         };
         let Some(first) = records.first() else { break };
-        let partition = first.partition.partition.get();
+        let topic = args.topics.iter().position(|topic| **topic == *first.partition.topic);
+        let topic = topic.ok_or_else(|| {
+            Failure::other(format!("the group assigned {}, which was not requested", first.partition))
+        })?;
+        let partition = (topic, first.partition.partition.get());
         for record in records.iter().map(shown) {
             printer.write(args, partition, &record, &mut text);
             uncommitted.printed(partition, std::slice::from_ref(&record));
@@ -217,7 +241,7 @@ async fn share(
     uncommitted.run(cluster, true, io).await;
     if io.watched && !args.quiet {
         let printed = i64::try_from(printed).unwrap_or(i64::MAX);
-        io.tell(&format!("{} from {}\n", many(printed, "record"), args.topic));
+        io.tell(&format!("{} from {}\n", many(printed, "record"), args.topics.join(", ")));
     }
     Ok(())
 }
@@ -262,21 +286,22 @@ fn shown(record: &Record) -> v1::Record {
     }
 }
 
-type Readers = StreamMap<i32, semel_client::Reader>;
+type Readers = StreamMap<PartitionKey, semel_client::Reader>;
 
 /// A reader for each partition that has something to read, and how many offsets lie ahead if that is known.
-async fn start(
-    cluster: &Cluster,
-    args: &ConsumeArgs,
-    partitions: &[PartitionIndex],
-) -> Result<(Readers, Option<u64>), Failure> {
+async fn start(cluster: &Cluster, args: &ConsumeArgs) -> Result<(Readers, Option<u64>), Failure> {
     let isolation = Isolation::from(args.isolation);
     let ends = args.exit_at_end || args.to.is_some();
     let mut readers = StreamMap::new();
     let mut ahead = 0_u64;
-    for &partition in partitions {
+    let mut partitions = Vec::new();
+    for (index, topic) in args.topics.iter().enumerate() {
+        let chosen = chosen(cluster, topic, &args.partition).await?;
+        partitions.extend(chosen.into_iter().map(|partition| (index, topic, partition)));
+    }
+    for (index, topic, partition) in partitions {
         let resolve = async |position: Position| -> Result<Offset, Failure> {
-            Ok(position.resolve(cluster, &args.topic, partition, isolation).await?)
+            Ok(position.resolve(cluster, topic, partition, isolation).await?)
         };
         let from = resolve(args.from).await?;
         let until = match args.to {
@@ -294,9 +319,9 @@ async fn start(
             until,
             stop_at_end: args.exit_at_end,
             isolation,
-            ..ReadOptions::new(&args.topic, partition, from)
+            ..ReadOptions::new(topic, partition, from)
         };
-        readers.insert(partition.get(), cluster.read(options));
+        readers.insert((index, partition.get()), cluster.read(options));
     }
     Ok((readers, ends.then_some(ahead)))
 }

@@ -35,7 +35,7 @@ pub struct CopyArgs {
     /// Let the target check the records' idempotency keys and drop duplicates; by default every record is copied
     #[arg(long)]
     check_idempotency_keys: bool,
-    /// No summary
+    /// Do not print a summary
     #[arg(short, long)]
     quiet: bool,
 }
@@ -89,16 +89,21 @@ pub(crate) async fn run(args: CopyArgs, global: &Global, io: &mut Io) -> Result<
         }
         () = stop => {}
     }
+    let dead_letters = process.dead_letter_count();
+    let copied = copied - dead_letters;
     process.close().await?;
     if io.is_json {
-        return io.json(&json!({"from": args.from, "to": args.to, "group_id": group, "records": copied}));
+        return io.json(&json!({
+            "from": args.from, "to": args.to, "group_id": group, "records": copied, "dead_letters": dead_letters,
+        }));
     }
     if !args.quiet {
-        io.tell(&format!(
-            "{} copied to {}\n",
-            many(i64::try_from(copied).unwrap_or(i64::MAX), "record"),
-            args.to
-        ));
+        let mut summary = format!("{} copied to {}", many(copied as i64, "record"), args.to);
+        if let Some(topic) = args.dead_letters.as_ref().filter(|_| dead_letters > 0) {
+            summary +=
+                &format!(", and {} written to {topic}", many(dead_letters as i64, "dead-letter record"));
+        }
+        io.tell_line(&summary);
     }
     Ok(())
 }
@@ -118,9 +123,9 @@ async fn default_group(
         Err(error) if error.is_permission_denied() => {
             return Err(Failure::Other {
                 what: format!(
-                    "cannot tell whether this copy was begun in group {SHARED}, which may not be described"
+                    "cannot check whether this copy was started in group {SHARED}: permission to describe that group was denied"
                 ),
-                next: Some(format!("name the copy's group, such as --group {own}")),
+                next: Some(format!("specify the group, for example --group {own}")),
             });
         }
         shared => shared?,
@@ -138,7 +143,7 @@ async fn default_group(
         return Ok(own);
     }
     io.tell(&format!(
-        "going on in group {SHARED}; if that has copied {} to another topic, use --group {own}\n",
+        "continuing in group {SHARED}; if that group copied {} to another topic, use --group {own}\n",
         args.from
     ));
     Ok(SHARED.to_owned())

@@ -21,15 +21,15 @@ use crate::{
 /// What `sink` does.
 #[derive(Subcommand, Debug)]
 pub enum SinkCommand {
-    /// Read a sink's topics again and find gaps and duplicates; exit code 1 if there are any. The sink may run meanwhile
+    /// Compare a sink's database with its topics; exits with 1 if there are gaps or duplicates. The sink can keep running
     Verify {
         /// The sink's name, which is also its group id
         name: String,
         /// Where it writes.
         #[command(flatten)]
         database: Database,
-        /// Look at your own rows instead of the sink's journal: a query that gives topic, partition and offset of each record
-        /// that was applied, such as "SELECT 'payments', source_partition, source_offset FROM postings"
+        /// Check your own rows instead of the sink's journal. The query must return the topic, partition and offset of each applied
+        /// record, such as "SELECT 'payments', source_partition, source_offset FROM postings"
         #[arg(long, value_name = "SQL")]
         rows: Option<String>,
     },
@@ -40,7 +40,7 @@ pub enum SinkCommand {
 pub enum OutboxCommand {
     /// Produce the rows of the table semel_outbox, created if missing, until interrupted. Fences any earlier relay
     Relay {
-        /// The transactional id: one for each database, never changed. The relay keeps its state in the topic NAME.receipts
+        /// The transactional id; use one per database and never change it. The relay keeps its state in the topic NAME.receipts
         name: String,
         /// Where the outbox is.
         #[command(flatten)]
@@ -57,8 +57,7 @@ pub struct Database {
     /// postgres://user@host/database, or sqlite://file. For TLS add libpq's parameters: ?sslmode=verify-full&sslrootcert=ca.crt
     #[arg(long = "database", value_name = "URL", env = "DATABASE_URL", hide_env_values = true)]
     url: String,
-    /// How long the database may take for one connection, statement or commit, before a new connection is tried; as --timeout
-    /// by default
+    /// The timeout for each connection attempt, statement or commit, after which Semel reconnects; defaults to --timeout
     #[arg(long, value_name = "DURATION", value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
     database_timeout: Option<u64>,
 }
@@ -102,9 +101,9 @@ fn hint(error: &semel_sql::Error, what: &str) -> Option<&'static str> {
         ),
         Database(Error::Database(said)) if said.try_downcast_ref::<PgDatabaseError>().is_some() => None,
         Database(Error::Configuration(_)) => {
-            Some("name it like --database postgres://user@host/database, or sqlite://file")
+            Some("use the form --database postgres://user@host/database, or sqlite://file")
         }
-        _ => Some("is it running? name it like --database postgres://user@host/database, or sqlite://file"),
+        _ => Some("is it running? use the form --database postgres://user@host/database, or sqlite://file"),
     }
 }
 

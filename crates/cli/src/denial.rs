@@ -17,8 +17,7 @@ pub(crate) fn advice(error: &str, global: &Global) -> Option<String> {
     let (login, server) = (&global.login, global.server_flag());
     if error.contains("SASL_AUTHENTICATION_FAILED") {
         return Some(match (&login.credentials, &login.user) {
-            (None, _) => "the cluster needs a login: give --user and --password-file, --token-file, or a certificate in \
-                          --tls-dir; the first user is made with --node-secret-file"
+            (None, _) => "the cluster requires authentication: use --user and --password-file, --token-file, or a certificate in --tls-dir; to create the first user, use --node-secret-file"
                 .to_owned(),
             (Some(_), Some(user)) => format!(
                 "check the password and --mechanism; an administrator sets a password with: semel user set {}{server}",
@@ -38,7 +37,7 @@ pub(crate) fn advice(error: &str, global: &Global) -> Option<String> {
     });
     // A client looks a resource up before it uses it, so this is the first right to be missed, and seldom the one to grant.
     let also = if said.contains(" lacks DESCRIBE on ") && *resource != "--cluster" {
-        "DESCRIBE comes with READ or WRITE; "
+        "READ or WRITE implies DESCRIBE; "
     } else {
         ""
     };

@@ -79,7 +79,7 @@ async fn abort_unmarked(cluster: &Cluster, topic: &str, io: &mut Io) {
     };
     for one in aborted {
         io.tell(&format!(
-            "{topic}-{}: the transaction of producer {} from offset {} has lost its marker, and is aborted here\n",
+            "{topic}-{}: the transaction of producer {} from offset {} has lost its marker, and was aborted in this partition\n",
             one.partition, one.producer.producer_id, one.from
         ));
     }

@@ -58,7 +58,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
         "consume",
         &[
             "semel consume orders --from -1h --exit-at-end",
-            "semel consume orders --group billing --isolation committed",
+            "semel consume orders refunds --group billing --isolation committed",
             r"semel consume orders -f '%p@%o %k: %s\n'",
         ],
     ),

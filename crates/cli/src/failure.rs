@@ -64,7 +64,7 @@ impl Failure {
         // A cause may quote a name that a client chose.
         let mut text = format!("{}\n", escaped(&text));
         if self.client().is_some_and(Error::is_uncertain) {
-            text.push_str("  it may have been done all the same: look before you repeat it\n");
+            text.push_str("  the operation may still have succeeded: check before you retry\n");
         }
         if let Some(next) = self.advice(global, topic).or_else(|| denial::advice(&text, global)) {
             let _ = writeln!(text, "  {}", escaped(&next));
@@ -97,13 +97,12 @@ impl Failure {
         match error {
             Error::Unreachable { .. } => {
                 return Some(
-                    "is the node running? start one with `semel dev`, or name another with --server HOST:PORT \
-                     (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir"
+                    "is the node running? start one with `semel dev`, or use --server HOST:PORT (the gRPC port, 9190 by default, not the Kafka port); a node with TLS needs --tls-dir"
                         .to_owned(),
                 );
             }
             Error::Address { .. } | Error::NoServers => {
-                return Some(format!("write it like --server {DEFAULT_SERVER}"));
+                return Some(format!("use the form --server {DEFAULT_SERVER}"));
             }
             Error::NoSuchPartition { .. } => {
                 return Some(format!("see its partitions: semel topic describe {topic}{server}"));
@@ -123,20 +122,20 @@ impl Failure {
         Some(match error.code()? {
             E::UnknownTopicOrPartition | E::UnknownTopicId => {
                 format!(
-                    "see which topics there are: semel topic list{server}; or create it: semel topic create {topic}{server}"
+                    "list the topics: semel topic list{server}; or create it: semel topic create {topic}{server}"
                 )
             }
-            E::TopicAlreadyExists => format!("see it: semel topic describe {topic}{server}"),
+            E::TopicAlreadyExists => format!("for details: semel topic describe {topic}{server}"),
             E::InvalidTopicException => {
                 "a topic's name has 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'".to_owned()
             }
             E::InvalidReplicationFactor | E::InvalidReplicaAssignment | E::BrokerIdNotRegistered => {
-                format!("see which brokers there are: semel cluster brokers{server}")
+                format!("list the brokers: semel cluster brokers{server}")
             }
-            E::InvalidPartitions => format!("see how many it has: semel topic describe {topic}{server}"),
+            E::InvalidPartitions => format!("see its partition count: semel topic describe {topic}{server}"),
             E::InvalidConfig if topic == "TOPIC" => format!("see the names and values: semel config list{server}"),
             E::InvalidConfig => format!("see the names and values: semel topic configs {topic}{server}"),
-            E::OffsetOutOfRange => format!("see which offsets it has: semel topic offsets {topic}{server}"),
+            E::OffsetOutOfRange => format!("see its offset range: semel topic offsets {topic}{server}"),
             E::MessageTooLarge | E::RecordListTooLarge => {
                 format!("to allow it: semel topic alter {topic} --set max.message.bytes=BYTES{server}")
             }
@@ -147,14 +146,13 @@ impl Failure {
                 format!("see the leaders and the ISR: semel topic describe {topic}{server}")
             }
             E::KafkaStorageError => format!("see the log directories: semel cluster log-dirs{server}"),
-            E::GroupIdNotFound => format!("see which groups there are: semel group list{server}"),
+            E::GroupIdNotFound => format!("list the groups: semel group list{server}"),
             E::NonEmptyGroup | E::UnknownMemberId => {
-                "the group has members: stop its consumers first, and wait until their sessions have ended".to_owned()
+                "the group has members: stop its consumers first, and wait for their sessions to expire".to_owned()
             }
-            E::TransactionalIdNotFound => format!("see which there are: semel txn list{server}"),
+            E::TransactionalIdNotFound => format!("list the transactional ids: semel txn list{server}"),
             E::CoordinatorNotAvailable | E::CoordinatorLoadInProgress | E::NotCoordinator => {
-                "does a coordinator run? `semel dev` has both; elsewhere start semel-transaction-coordinator and \
-                 semel-group-coordinator"
+                "are the coordinators running? `semel dev` includes both; otherwise start semel-transaction-coordinator and semel-group-coordinator"
                     .to_owned()
             }
             E::SecurityDisabled => {
@@ -166,7 +164,7 @@ impl Failure {
                 format!("see which brokers are up: semel cluster status{server}")
             }
             E::UnsupportedVersion => {
-                "does a Semel broker listen there? its gRPC port is 9190 by default".to_owned()
+                "check that this is a Semel broker's gRPC port, which is 9190 by default".to_owned()
             }
             _ => return None,
         })
@@ -176,12 +174,16 @@ impl Failure {
 fn refusal_advice(refusal: Refusal, topic: &str, server: &str) -> Option<String> {
     Some(match refusal {
         Refusal::KeysOff => {
-            format!("to turn keys on: semel topic alter {topic} --set semel.idempotency.keys=true{server}")
+            format!(
+                "to enable idempotency keys: semel topic alter {topic} --set semel.idempotency.keys=true{server}"
+            )
         }
-        Refusal::KeyReused => "another record key or value needs another idempotency key".to_owned(),
+        Refusal::KeyReused => {
+            "use a new idempotency key for a record with a different key or value".to_owned()
+        }
         Refusal::KeyPending => format!("see the open transactions: semel txn list{server}"),
         Refusal::KeysFull => "give the brokers a larger semel.idempotency.disk.bytes".to_owned(),
-        Refusal::UnexpectedOffset => format!("see which offsets it has: semel topic offsets {topic}{server}"),
+        Refusal::UnexpectedOffset => format!("see its offset range: semel topic offsets {topic}{server}"),
         _ => return None,
     })
 }

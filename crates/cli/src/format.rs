@@ -3,7 +3,7 @@
 //! | token | prints |
 //! |---|---|
 //! | `%t` `%p` `%o` | topic, partition, offset |
-//! | `%k` `%s` | key, value |
+//! | `%k` `%s` | key, value; rpk's `%v` is the value too |
 //! | `%K` `%S` | length of key, of value in bytes; -1 for null |
 //! | `%R` | length of value as four bytes, big-endian; -1 for null |
 //! | `%T` | time in milliseconds since the Unix epoch; -1 if there is none |
@@ -38,16 +38,16 @@ enum Piece {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TemplateError {
     /// `%` and something that isn't a token.
-    #[error("%{0} is no token; there are %t %p %o %k %s %K %S %R %T %h and %%")]
+    #[error("unknown token %{0}; use %t %p %o %k %s %v %K %S %R %T %h or %%")]
     Token(char),
     /// `%` at the end.
-    #[error("a single % stands at the end; write %% for a percent sign")]
+    #[error("it ends with a single %; write %% for a percent sign")]
     LonePercent,
     /// `\` and something that isn't an escape.
-    #[error("\\{0} is no escape; there are \\n \\r \\t \\0 \\\\ and \\xHH")]
+    #[error("unknown escape \\{0}; use \\n \\r \\t \\0 \\\\ or \\xHH")]
     Escape(char),
     /// `\` at the end.
-    #[error("a single \\ stands at the end; write \\\\ for a backslash")]
+    #[error("it ends with a single \\; write \\\\ for a backslash")]
     LoneBackslash,
     /// `\x` without two hexadecimal digits.
     #[error("\\x needs two hexadecimal digits")]
@@ -75,7 +75,7 @@ impl Template {
                     'p' => Piece::Partition,
                     'o' => Piece::Offset,
                     'k' => Piece::Key,
-                    's' => Piece::Value,
+                    's' | 'v' => Piece::Value,
                     'K' => Piece::KeyLength,
                     'S' => Piece::ValueLength,
                     'R' => Piece::ValueLengthBinary,
@@ -237,10 +237,10 @@ mod tests {
     #[test]
     fn what_is_wrong_is_said() {
         for (template, error) in [
-            ("%x", "%x is no token; there are %t %p %o %k %s %K %S %R %T %h and %%"),
-            ("a%", "a single % stands at the end; write %% for a percent sign"),
-            ("\\q", "\\q is no escape; there are \\n \\r \\t \\0 \\\\ and \\xHH"),
-            ("a\\", "a single \\ stands at the end; write \\\\ for a backslash"),
+            ("%x", "unknown token %x; use %t %p %o %k %s %v %K %S %R %T %h or %%"),
+            ("a%", "it ends with a single %; write %% for a percent sign"),
+            ("\\q", "unknown escape \\q; use \\n \\r \\t \\0 \\\\ or \\xHH"),
+            ("a\\", "it ends with a single \\; write \\\\ for a backslash"),
             ("\\x4", "\\x needs two hexadecimal digits"),
         ] {
             assert_eq!(print(template, &v1::Record::default(), ""), format!("error: {error}"));

@@ -1,24 +1,24 @@
 //! `semel group …`
 
 mod describe;
+mod list;
 
 use clap::Subcommand;
-use semel_client::{Cluster, v1};
 use serde_json::json;
 
 use crate::{
     Global, Output,
     failure::Failure,
-    output::{Io, Table},
+    output::Io,
     reset::{self, ResetArgs},
 };
 
 /// What to do with consumer groups.
 #[derive(Subcommand, Debug)]
 pub enum GroupCommand {
-    /// Every group with its state
+    /// List groups with their state and total lag
     List,
-    /// Members, committed offsets and lag, and why the group last rebalanced
+    /// Show a group's members, committed offsets and lag, and why it last rebalanced
     Describe {
         /// The group's id
         group: String,
@@ -36,7 +36,7 @@ pub(crate) async fn run(command: GroupCommand, global: &Global, io: &mut Io) -> 
     let cluster = global.connect().await?;
     let json = global.output == Output::Json;
     match command {
-        GroupCommand::List => list(&cluster, json, io).await,
+        GroupCommand::List => list::run(&cluster, global.timeout(), io).await,
         GroupCommand::Describe { group } => describe::run(&cluster, &group, json, io).await,
         GroupCommand::ResetOffsets(args) => reset::run(&cluster, &args, json, io).await,
         GroupCommand::Delete { group } => {
@@ -44,22 +44,4 @@ pub(crate) async fn run(command: GroupCommand, global: &Global, io: &mut Io) -> 
             io.report(global, &format!("deleted group {group}"), &json!({"group_id": group, "deleted": true}))
         }
     }
-}
-
-async fn list(cluster: &Cluster, json: bool, io: &mut Io) -> Result<(), Failure> {
-    let groups = cluster.list_groups().await?;
-    if json {
-        let row = |group: &v1::list_groups_response::Group| {
-            json!({
-                "group_id": group.group_id, "type": group.r#type,
-                "protocol_type": group.protocol_type, "state": group.state,
-            })
-        };
-        return io.json(&groups.iter().map(row).collect());
-    }
-    let mut table = Table::new(&["GROUP", "PROTOCOL", "STATE"]);
-    for group in groups {
-        table.row([group.group_id, group.r#type, group.state]);
-    }
-    io.print(&table.render())
 }

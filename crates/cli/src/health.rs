@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// The thresholds of `semel cluster health`.
 #[derive(Args, Debug, Default)]
 pub struct HealthArgs {
-    /// How long a transaction may hold a last stable offset, such as 30s [default: 5m]
+    /// How long a transaction may block the last stable offset, such as 30s [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = millis)]
     max_transaction_age: Option<u64>,
     /// How long certificates must still be valid, such as 30d [default: 7d]
@@ -50,19 +50,33 @@ pub(crate) async fn run(args: HealthArgs, global: &Global, json: bool, io: &mut 
         Err(Failure::Client(Error::Unreachable { tried })) => (tried.iter().map(unreachable).collect(), None),
         Err(Failure::Client(error)) if error.code() == Some(ErrorCode::UnsupportedVersion) => {
             return Err(Failure::Other {
-                what: format!("{error}: it has no health check"),
+                what: format!("{error}: this broker does not support health checks"),
                 next: Some(
-                    "name the gRPC port of an upgraded broker with --server, or see: semel cluster status"
+                    "point --server at the gRPC port of an upgraded broker, or run: semel cluster status"
                         .into(),
                 ),
             });
         }
         Err(failure) => return Err(failure),
     };
-    let printed = if json {
-        io.json(&json!({"healthy": causes.is_empty(), "checked_by_broker": checked_by, "causes": causes_json(&causes)}))
+    // While a node fails or hangs, trying the addresses would delay the result.
+    let is_outage = |cause: &v1::HealthCause| {
+        cause.severity() != HealthSeverity::Warning
+            || matches!(&*cause.kind, "broker_fenced" | "controller_unreachable" | "disk_slow")
+    };
+    let notes = if !causes.iter().any(is_outage)
+        && let Ok(cluster) = crate::explain::connect(global).await
+    {
+        Some(Box::pin(semel_explain::address_notes(&cluster)).await)
     } else {
-        io.print(&render(&causes))
+        None
+    };
+    let printed = if json {
+        let note = |note: &v1::HealthCause| json!({"cause": note.kind, "subject": note.subject, "message": note.message, "remedy": note.remedy});
+        let notes = notes.map(|notes| notes.iter().map(note).collect::<Value>());
+        io.json(&json!({"healthy": causes.is_empty(), "checked_by_broker": checked_by, "causes": causes_json(&causes), "notes": notes}))
+    } else {
+        io.print(&render_with_notes(&causes, &notes.unwrap_or_default()))
     };
     let printed = printed.and_then(|()| io.flush());
     if causes.is_empty() {
@@ -93,8 +107,8 @@ fn unreachable(tried: &semel_client::Tried) -> v1::HealthCause {
         kind: "broker_unreachable".to_owned(),
         severity: HealthSeverity::Critical.into(),
         subject: tried.address.clone(),
-        message: format!("{}; no broker of --server responds, so nothing else was checked", tried.reason),
-        remedy: "check its process, and that this is its gRPC port; name more brokers with --server; TLS needs --tls-dir"
+        message: format!("{}; no broker in --server responds, so nothing else was checked", tried.reason),
+        remedy: "check that the broker is running and that this is its gRPC port, not its Kafka port; list more brokers in --server; TLS needs --tls-dir"
             .to_owned(),
         ..Default::default()
     }
@@ -127,6 +141,20 @@ pub(crate) fn causes_json(causes: &[v1::HealthCause]) -> Value {
         })
     };
     causes.iter().map(one).collect()
+}
+
+fn render_with_notes(causes: &[v1::HealthCause], notes: &[v1::HealthCause]) -> String {
+    let mut text = if causes.is_empty() && !notes.is_empty() {
+        "no fault found inside the cluster, but clients may be unable to connect\n".to_owned()
+    } else {
+        render(causes)
+    };
+    for note in notes {
+        let [kind, subject, message, remedy] =
+            [&note.kind, &note.subject, &note.message, &note.remedy].map(|text| escaped(text));
+        text += &format!("\nnote: {kind}: {subject}\n  what     {message}\n  remedy   {remedy}\n");
+    }
+    text
 }
 
 fn render(causes: &[v1::HealthCause]) -> String {

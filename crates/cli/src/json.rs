@@ -131,10 +131,10 @@ struct Binary {
 /// Why a line is no record.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum JsonError {
-    #[error("it is no record: {0}")]
+    #[error("invalid record: {0}")]
     Syntax(serde_json::Error),
     #[error(
-        "expected one JSON object on each line; `jq -c '.[]'` turns a list into that, `jq -c .` indented objects"
+        "expected one JSON object on each line; convert an array with `jq -c '.[]'`, or indented objects with `jq -c .`"
     )]
     NotOnePerLine,
     #[error("{field} has bad base64")]
@@ -276,7 +276,7 @@ mod tests {
         );
         assert!(error(r#"{"key":"k"}"#).contains("missing field `value`"));
         assert!(error(r#"{"value":"","payload":1}"#).contains("unknown field `payload`"));
-        assert!(error("nonsense").starts_with("it is no record: "));
+        assert!(error("nonsense").starts_with("invalid record: "));
     }
 
     #[test]

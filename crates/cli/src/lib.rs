@@ -34,10 +34,12 @@ mod failure;
 mod flags;
 mod format;
 mod group;
+mod habits;
 mod health;
 mod input;
 mod interrupt;
 mod json;
+mod kafka_port;
 mod lines;
 mod login;
 mod moves;
@@ -120,7 +122,7 @@ pub struct Cli {
 /// The flags of every subcommand.
 #[derive(Args, Clone, Debug)]
 pub struct Global {
-    /// Bootstrap brokers, by their gRPC addresses; the port is 9190 if not given
+    /// The gRPC addresses of the bootstrap brokers; the default port is 9190
     #[arg(
         long,
         value_name = "HOST:PORT,…",
@@ -131,14 +133,14 @@ pub struct Global {
  help_heading = GLOBAL_HEADING
     )]
     pub server: Vec<String>,
-    /// Text for people or JSON for programs
+    /// The output format
     #[arg(long, value_enum, default_value_t, global = true, help_heading = GLOBAL_HEADING)]
     pub output: Output,
-    /// How long an operation may take with all its retries: 30s, 2m; a bare number is seconds
+    /// The timeout for an operation including its retries: 30s, 2m; a bare number is seconds
     #[arg(long, value_name = "DURATION", default_value_t = 30, global = true, help_heading = GLOBAL_HEADING,
           value_parser = flags::seconds(1..=flags::DAY_SECONDS))]
     pub timeout: u64,
-    /// Use TLS, trusting ca.crt in this directory; tls.crt and tls.key, if there, are the client's certificate
+    /// Use TLS and trust ca.crt in this directory; tls.crt and tls.key, if present, are the client certificate and key
     #[arg(long, value_name = "DIR", env = "SEMEL_TLS__DIR", global = true, help_heading = GLOBAL_HEADING)]
     pub tls_dir: Option<PathBuf>,
     /// The name to verify in the nodes' certificates, if it is not their host name
@@ -155,7 +157,7 @@ pub enum Output {
     /// Aligned tables, rounded sizes and times.
     #[default]
     Text,
-    /// Exact values under stable names.
+    /// Exact values with stable field names.
     Json,
 }
 
@@ -171,36 +173,36 @@ pub enum Command {
     Consume(Box<ConsumeArgs>),
     /// Copy a topic's records into another, each exactly once
     Copy(CopyArgs),
-    /// List, inspect and replay dead letters: records that could not be delivered or processed
+    /// List, inspect and replay dead-letter records, which could not be delivered or processed
     #[command(subcommand)]
     Dlq(DlqCommand),
-    /// Check a database that a sink fills for missing and duplicate records
+    /// Check a sink's database for missing and duplicate records
     #[command(subcommand)]
     Sink(SinkCommand),
     /// Relay a database's outbox table to topics, each row exactly once
     #[command(subcommand)]
     Outbox(OutboxCommand),
-    /// Consumer groups: members, lag, committed offsets
+    /// List, describe and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     Group(GroupCommand),
     /// List, describe and abort transactions, and find hanging ones
     #[command(subcommand)]
     Txn(TxnCommand),
-    /// Say why a group, a topic or a transaction is stuck, and what mends it
+    /// Diagnose why a group, a topic or a transaction is stuck, and suggest a fix
     #[command(subcommand)]
     Explain(ExplainCommand),
-    /// Manage the users that log in by password
+    /// Manage users and their passwords
     #[command(subcommand)]
     User(UserCommand),
-    /// List, grant, remove and explain the rights of principals
+    /// List, grant, remove and explain permissions (ACLs)
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Show the principal that the cluster takes this login for
+    /// Show the principal that you are authenticated as
     Whoami,
     /// Show and change the settings of the cluster, a broker, a topic or a group
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Limit what users, client ids and addresses may use of each broker
+    /// Manage per-broker quotas for users, client ids and IP addresses
     #[command(subcommand)]
     Quota(QuotaCommand),
     /// Inspect brokers, controllers and log directories, and reassign partitions
@@ -267,6 +269,7 @@ async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
             if !command.waits_for_cluster() {
                 startup::wait_for_node(&global, &mut io).await;
             }
+            login::fall_back_to_legacy_password(&mut global, &mut io).await;
         }
         if confirm::clear(&command, &global, &mut io).await? {
             Box::pin(dispatch(command, &global, &mut io)).await?;
@@ -277,6 +280,7 @@ async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
         // Whoever read the output has seen enough.
         Ok(()) | Err(Failure::BrokenPipe) => 0,
         Err(failure) => {
+            let failure = kafka_port::diagnose(failure, &global).await;
             io.tell(&failure.explain(&global, topic.as_deref()));
             1
         }
@@ -328,7 +332,7 @@ impl Command {
         match self {
             Self::Topic(command) => command.topic(),
             Self::Produce(args) => Some(&args.topic),
-            Self::Consume(args) => Some(&args.topic),
+            Self::Consume(args) => args.topics.first().filter(|_| args.topics.len() == 1).map(String::as_str),
             Self::Copy(args) => Some(&args.from),
             Self::Bench(command) => Some(command.topic()),
             Self::Dlq(command) => Some(command.topic()),

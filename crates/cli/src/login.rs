@@ -3,13 +3,7 @@
 //! They are not clap's global flags: `user set` and `quota` have flags of the same names, and clap would merge the values. Each
 //! command on the way gets its own copy instead, unless the name is taken there.
 
-use std::{
-    ffi::OsString,
-    fmt,
-    fs::File,
-    io::Read as _,
-    path::{Path, PathBuf},
-};
+use std::{ffi::OsString, fmt, path::PathBuf};
 
 use clap::{Arg, ArgMatches, ValueHint, builder::OsStringValueParser, parser::ValueSource};
 use semel_client::Credentials;
@@ -28,25 +22,20 @@ const FLAGS: [[&str; 4]; 6] = [
         "password-file",
         "FILE",
         "SEMEL_PASSWORD_FILE",
-        "A file with that user's password; without it SEMEL_PASSWORD, or a hidden prompt at a terminal",
+        "A file with the user's password; by default SEMEL_PASSWORD is used, or you are prompted at a terminal",
     ],
-    [
-        "mechanism",
-        "NAME",
-        "SEMEL_MECHANISM",
-        "How that user logs in; PLAIN needs TLS [default: SCRAM-SHA-512]",
-    ],
+    ["mechanism", "NAME", "SEMEL_MECHANISM", "The SASL mechanism; PLAIN needs TLS [default: SCRAM-SHA-512]"],
     [
         "token-file",
         "FILE",
         "SEMEL_TOKEN_FILE",
-        "Log in with the bearer token in this file, which may be renewed meanwhile",
+        "Log in with the bearer token in this file, which is read again when it changes",
     ],
     [
         "node-secret-file",
         "FILE",
         "SEMEL_NODE_SECRET_FILE",
-        "Act as a node, which may do everything: the nodes' semel.node.secret.file",
+        "Authenticate as a node, with full access, using the nodes' semel.node.secret.file",
     ],
     ["client-id", "ID", "SEMEL_CLIENT_ID", "The client.id, for quotas and logs"],
 ];
@@ -76,6 +65,8 @@ pub(crate) struct LoginSources {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Login {
     pub(crate) credentials: Option<Credentials>,
+    /// The password as earlier releases read it from the same file, if that differs.
+    legacy_credentials: Option<Credentials>,
     pub(crate) client_id: Option<String>,
     /// If the login is by password.
     pub(crate) user: Option<String>,
@@ -156,7 +147,7 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
         return Err(Failure::Other {
             what: "more than one kind of login is given".to_owned(),
             next: Some(
-                "give one of --user, --token-file and --node-secret-file; a flag wins over the variables"
+                "use only one of --user, --token-file and --node-secret-file; flags override environment variables"
                     .to_owned(),
             ),
         });
@@ -164,20 +155,52 @@ pub(crate) fn resolve(io: &mut Io) -> Result<Login, Failure> {
     let given = &sources.command_line;
     if chosen.user.is_none() && (given.password_file.is_some() || given.mechanism.is_some()) {
         return Err(Failure::Other {
-            what: "--password-file and --mechanism need the user who logs in".to_owned(),
+            what: "--password-file and --mechanism require --user".to_owned(),
             next: Some(
-                "name it before the command: semel --user NAME --password-file FILE COMMAND".to_owned(),
+                "put it before the command: semel --user NAME --password-file FILE COMMAND".to_owned(),
             ),
         });
     }
+    let mut legacy_credentials = None;
     let credentials = match &chosen {
-        LoginFlags { user: Some(user), .. } => Some(by_password(user, &sources, io)?),
+        LoginFlags { user: Some(user), .. } if user.is_empty() => {
+            return Err(Failure::other("the user name is empty"));
+        }
+        LoginFlags { user: Some(user), .. } => {
+            let text = password(user, &sources, io)?;
+            let (password, legacy) = (semel_input::password(&text), text.trim_end_matches(['\r', '\n']));
+            if legacy != password {
+                legacy_credentials = Some(by_password(user, legacy, &sources)?);
+            }
+            Some(by_password(user, password, &sources)?)
+        }
+        // Standard input and pipes cannot be read again for a renewed token.
+        LoginFlags { token_file: Some(file), .. }
+            if file == "-" || file.metadata().is_ok_and(|file| !file.is_file()) =>
+        {
+            Some(Credentials::token(io.read(file)?))
+        }
         LoginFlags { token_file: Some(file), .. } => Some(Credentials::token_file(file)),
-        LoginFlags { node_secret_file: Some(file), .. } => Some(Credentials::node_secret(secret(file)?)),
+        LoginFlags { node_secret_file: Some(file), .. } => {
+            let secrets = io.read_with(file, |source| semel_input::read_bytes(source, SECRET_BYTES_MAX))?;
+            Some(Credentials::node_secret(secrets))
+        }
         _ => None,
     };
     let client_id = sources.all().into_iter().find_map(|flags| flags.client_id.clone());
-    Ok(Login { credentials, client_id, user: chosen.user })
+    Ok(Login { credentials, legacy_credentials, client_id, user: chosen.user })
+}
+
+/// Earlier releases stored the blank lines of a password file as part of the password. Such a file must still log in.
+pub(crate) async fn fall_back_to_legacy_password(global: &mut Global, io: &mut Io) {
+    let Some(credentials) = global.login.legacy_credentials.take() else { return };
+    if !matches!(global.connect().await, Err(Failure::Client(error)) if error.is_unauthenticated()) {
+        return;
+    }
+    global.login.credentials = Some(credentials);
+    if global.connect().await.is_ok() {
+        io.tell_line("warning: the stored password includes blank lines from its file; set it again with `semel user set`");
+    }
 }
 
 pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure> {
@@ -189,12 +212,7 @@ pub(crate) async fn who_am_i(global: &Global, io: &mut Io) -> Result<(), Failure
     io.print(&format!("{}\n", semel_input::escaped(principal.as_deref().unwrap_or("node"))))
 }
 
-fn by_password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<Credentials, Failure> {
-    if user.is_empty() {
-        return Err(Failure::other("the name of the user who logs in is empty"));
-    }
-    let password = password(user, sources, io)?;
-    let password = password.trim_end_matches(['\r', '\n']);
+fn by_password(user: &str, password: &str, sources: &LoginSources) -> Result<Credentials, Failure> {
     if password.is_empty() {
         return Err(Failure::other(format!("the password of user {user} is empty")));
     }
@@ -207,7 +225,9 @@ fn by_password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<Creden
         None | Some("SCRAM-SHA-512") => Ok(Credentials::scram_sha_512(user, password)),
         Some("SCRAM-SHA-256") => Ok(Credentials::scram_sha_256(user, password)),
         Some("PLAIN") => Ok(Credentials::plain(user, password)),
-        Some(other) => Err(Failure::other(format!("mechanism {other} is none of {}", MECHANISMS.join(", ")))),
+        Some(other) => {
+            Err(Failure::other(format!("mechanism {other} is not one of {}", MECHANISMS.join(", "))))
+        }
     }
 }
 
@@ -232,15 +252,6 @@ fn password(user: &str, sources: &LoginSources, io: &mut Io) -> Result<String, F
             )),
         }),
     }
-}
-
-/// The bytes as they are, as nodes read them.
-fn secret(file: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    File::open(file)
-        .and_then(|file| file.take(SECRET_BYTES_MAX).read_to_end(&mut bytes))
-        .map_err(|cause| Failure::Read { name: file.display().to_string(), cause })?;
-    Ok(bytes)
 }
 
 /// A flag's clap id, which no derived flag has: theirs are the names of fields, as `user` and `password_file`.

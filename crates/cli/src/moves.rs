@@ -31,7 +31,7 @@ pub struct Pace {
     /// Show the plan, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// The most partitions that are reassigned at the same time
+    /// The maximum number of partitions to reassign at the same time
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: u32,
     /// The replication throttle of each broker, per second: 50MB. After an interruption, run the command again to remove it
@@ -180,8 +180,7 @@ impl Obstacle {
                 format!("{name} keeps its old replicas until broker {} is back and in sync", list(brokers))
             }
             Self::Unscrubbed(broker) => format!(
-                "{name} keeps its old replicas until broker {broker} has scrubbed its log and found it intact; \
-                 semel cluster health names damage"
+                "{name} keeps its old replicas until broker {broker} has scrubbed its log and found it intact; semel cluster health reports any damage"
             ),
         }
     }
@@ -263,8 +262,7 @@ async fn copy(cluster: &Cluster, moves: &[Move], at_once: u32, io: &mut Io) -> R
             let is_over = one.looks_without_leader() > LEADERLESS_MAX;
             if is_over {
                 let next = format!(
-                    "start that broker, and the reassignment goes on; if it is gone for good: semel topic elect-leaders {} \
-                     --unclean, or delete the topic",
+                    "start that broker to continue the reassignment; if it is permanently lost: semel topic elect-leaders {} --unclean, or delete the topic",
                     one.planned.topic
                 );
                 leaderless.get_or_insert(Failure::Other { what: obstacle.describe(one.planned), next: Some(next) });
@@ -305,8 +303,7 @@ async fn begin(cluster: &Cluster, moves: &[&Move]) -> Result<Vec<Result<(), Fail
 
 /// Why a partition did not become what was asked for.
 pub(crate) fn refusal(topic: &str, partition: i32, error: Option<&v1::Error>) -> Failure {
-    let reason =
-        error.map_or_else(|| "the broker did not say what became of it".to_owned(), ToString::to_string);
+    let reason = error.map_or_else(|| "the broker did not report a result".to_owned(), ToString::to_string);
     Failure::other(format!("{topic}-{partition}: {reason}"))
 }
 
@@ -336,7 +333,7 @@ impl Moving<'_> {
                 if self.still > STILL_MAX {
                     let (topic, index) = (&self.planned.topic, self.planned.index);
                     let what = format!(
-                        "{topic}-{index}: its reassignment was cancelled or changed by somebody else"
+                        "{topic}-{index}: its reassignment was cancelled or changed by another client"
                     );
                     return Err(Failure::other(what));
                 }

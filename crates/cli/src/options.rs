@@ -5,7 +5,7 @@ use std::{any::TypeId, ffi::OsString, path::PathBuf, time::Duration};
 use clap::{Arg, ArgAction, ArgMatches, Parser, Subcommand as _, parser::ValueSource};
 
 use crate::{
-    Command, confirm, examples, flags,
+    Command, confirm, examples, flags, habits,
     login::{self, LoginFlags, LoginSources},
     profile,
 };
@@ -20,6 +20,8 @@ pub struct Options {
     pub(crate) dry_run: bool,
     /// Whether a user at a terminal is asked before something is destroyed.
     pub(crate) asks: bool,
+    /// Whether `--key-delimiter` was spelled out. Its short form, `-k`, is the key in rpk and kcat.
+    pub(crate) has_long_key_delimiter: bool,
     /// How long to wait for a node that is starting; `None`: the default.
     pub(crate) connect_wait: Option<Duration>,
     /// The profile named by flag or variable.
@@ -41,7 +43,10 @@ pub fn parse<P: Parser>(
     words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
 ) -> Result<(P, Options), clap::Error> {
     let mut command = refine(P::command());
-    let matches = command.try_get_matches_from_mut(words)?;
+    let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+    let matches = command
+        .try_get_matches_from_mut(&words)
+        .or_else(|error| habits::reparse(&mut refine(P::command()), &words, error))?;
     let parsed = P::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
     let mut leaf = &matches;
     while let Some((_, inner)) = leaf.subcommand() {
@@ -50,6 +55,9 @@ pub fn parse<P: Parser>(
     let mut options = Options {
         connect_wait: leaf.get_one("connect_wait").copied(),
         profile: leaf.get_one::<String>("profile").filter(|name| !name.is_empty()).cloned(),
+        has_long_key_delimiter: words
+            .iter()
+            .any(|word| word.as_encoded_bytes().starts_with(b"--key-delimiter")),
         profile_file: profile::default_file(),
         login: LoginSources::of(&matches),
         declaration: Some(P::command),
@@ -90,6 +98,11 @@ impl Options {
     #[must_use]
     pub fn has_login_flag(&self) -> bool {
         self.login.command_line != LoginFlags::default()
+    }
+
+    /// An argument's first value as it was typed.
+    pub(crate) fn raw(&self, id: &str) -> Option<&str> {
+        self.leaf.try_get_raw(id).ok()??.next()?.to_str()
     }
 
     /// Where an argument's value is from; `None` if it has none, or the command has no such argument.

@@ -68,20 +68,23 @@ impl Io {
 
     /// The text of a file of up to 256 MiB, however an editor saved it; `-` is standard input.
     pub(crate) fn read(&mut self, path: &std::path::Path) -> Result<String, Failure> {
-        const BYTES_MAX: u64 = 256 << 20;
-        let (name, mut bytes) = (path.display().to_string(), Vec::new());
-        let read = if name == "-" {
-            self.stdin.take().map_or(Ok(0), |stdin| stdin.take(BYTES_MAX + 1).read_to_end(&mut bytes))
+        self.read_with(path, |source| semel_input::read_text(source, 256 << 20))
+    }
+
+    /// Opens a file, or standard input for `-`, and passes it to `read`.
+    pub(crate) fn read_with<T>(
+        &mut self,
+        path: &std::path::Path,
+        read: impl FnOnce(Box<dyn Read + Send>) -> io::Result<T>,
+    ) -> Result<T, Failure> {
+        let (name, source) = if path == "-" {
+            let stdin =
+                self.stdin.take().ok_or_else(|| io::Error::other("another argument has already read it"));
+            ("standard input".to_owned(), stdin)
         } else {
-            std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes))
+            (path.display().to_string(), std::fs::File::open(path).map(|file| Box::new(file) as _))
         };
-        let text = read.and_then(|length| {
-            if length as u64 > BYTES_MAX {
-                return Err(io::Error::other("it is larger than 256 MiB"));
-            }
-            semel_input::decode(&bytes).map_err(io::Error::other)
-        });
-        text.map_err(|cause| Failure::Read { name, cause })
+        source.and_then(read).map_err(|cause| Failure::Read { name, cause })
     }
 
     pub(crate) fn will_ask(&self) -> bool {

@@ -94,7 +94,7 @@ impl Position {
         let time = time::format(time);
         Err(Failure::Other {
             what: format!(
-                "a number after @ counts milliseconds, but this one looks like {unit}; nothing was deleted"
+                "a number after @ is in milliseconds, but this one looks like {unit}; nothing was deleted"
             ),
             next: Some(format!("if you mean {time}, write --before @{time}")),
         })

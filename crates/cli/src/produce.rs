@@ -51,28 +51,29 @@ pub struct ProduceArgs {
     /// The partition; by default it is chosen by the key's hash, or round-robin
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// The delimiter between key and value (escapes such as \t and \x00 work); a line without it has no key
+    /// Split each line into key and value at this delimiter (escapes such as \t and \x00 work); a line without it has no key. For
+    /// a fixed key, use --key
     #[arg(short, long, value_name = "DELIMITER", conflicts_with_all = ["key", "json"])]
     key_delimiter: Option<Delimiter>,
     /// The key of every record
     #[arg(long, conflicts_with = "json")]
     key: Option<String>,
-    /// A header of every record; may be given again
+    /// Add this header to every record; may be repeated
     #[arg(short = 'H', long, value_name = "NAME=VALUE", value_parser = pair)]
     header: Vec<(String, String)>,
     /// Compression: none, gzip, snappy, lz4, zstd
     #[arg(short = 'z', long, default_value = "none", value_parser = codec)]
     codec: Codec,
-    /// The compression's level, for gzip and zstd
+    /// The compression level, for gzip and zstd
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     level: Option<i32>,
     /// Which replicas must acknowledge a record
     #[arg(long, value_enum, default_value_t, allow_negative_numbers = true)]
     acks: AcksArg,
-    /// Read this file instead of standard input (which is `-`); may be given again
+    /// Read this file instead of standard input (`-`); may be repeated
     #[arg(short = 'l', long, value_name = "PATH")]
     file: Vec<PathBuf>,
-    /// Each file is one record
+    /// Produce each file as one record
     #[arg(long, requires = "file", conflicts_with_all = ["key_delimiter", "json", "delimiter"])]
     whole: bool,
     /// The delimiter between records
@@ -98,7 +99,7 @@ pub struct ProduceArgs {
     linger_ms: u64,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Store the whole input as one batch at this offset, or nothing if the partition ends elsewhere
+    /// Store the whole input as one batch at this offset; store nothing if the partition's end offset differs
     #[arg(
         long,
         value_name = "OFFSET",
@@ -106,7 +107,7 @@ pub struct ProduceArgs {
         conflicts_with_all = ["acks", "codec", "level", "batch_bytes", "linger_ms"]
     )]
     expect_offset: Option<i64>,
-    /// No progress and no summary
+    /// Do not print progress or a summary
     #[arg(short, long)]
     quiet: bool,
 }
@@ -187,6 +188,15 @@ impl Oddities {
 }
 
 pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Result<(), Failure> {
+    if let Some(Delimiter(delimiter)) =
+        args.key_delimiter.as_ref().filter(|_| !io.options.has_long_key_delimiter)
+        && let Ok(text) = str::from_utf8(delimiter)
+        && text.contains(char::is_alphanumeric)
+    {
+        io.tell_line(&format!(
+            "warning: each line is split at {text:?}, because -k is the key delimiter in Semel; to set the key as in rpk and kcat, use --key {text:?}; to hide this warning, write --key-delimiter"
+        ));
+    }
     let cluster = global.connect().await?;
     // A topic that isn't there should not cost a read of the input.
     cluster.topic(&args.topic).await?;
@@ -319,9 +329,9 @@ impl<'a> Input<'a> {
         // Before the first is sent: it would take the key.
         if self.args.keys.is_single() && self.read(io).await?.is_some() {
             return Err(Failure::Other {
-                what: "--idempotency-key is the key of one record, and the input has more".to_owned(),
+                what: "--idempotency-key applies to a single record, but the input has several".to_owned(),
                 next: Some(
-                    "give each its own: --idempotency-key-field FIELD or --idempotency-key-prefix PREFIX"
+                    "give each record its own key: --idempotency-key-field FIELD or --idempotency-key-prefix PREFIX"
                         .to_owned(),
                 ),
             });
@@ -637,7 +647,7 @@ impl Sources {
         // Without a thread the channel closes at once, and that is told as an empty input.
         if let Err(cause) = std::thread::Builder::new().name("input".to_owned()).spawn(read) {
             let (to, chunks) = mpsc::channel(1);
-            let name = "the input: no thread for it".to_owned();
+            let name = "the input, because its reader thread did not start".to_owned();
             let _ = to.try_send(Err(Failure::Read { name, cause }));
             return chunks;
         }

@@ -156,7 +156,7 @@ pub(crate) fn run(command: ProfileCommand, global: &Global, io: &mut Io) -> Resu
         ProfileCommand::Show { name } => {
             let name = name.or_else(|| file.in_use(io)).ok_or_else(|| Failure::Other {
                 what: "no profile is in use".to_owned(),
-                next: Some("name one, or choose one: semel profile use NAME".to_owned()),
+                next: Some("give a profile name, or set a default: semel profile use NAME".to_owned()),
             })?;
             file.get(&name, &path)?;
             return file.print(Some(&name), &path, json, io);
@@ -279,7 +279,7 @@ impl Profile {
             && !["server", "tls_dir", "tls_server_name", "timeout"].into_iter().any(is_given)
         {
             return Err(Failure::other(
-                "nothing to save: give --server, --tls-dir, --tls-server-name, --timeout or a flag of the login",
+                "nothing to save: give --server, --tls-dir, --tls-server-name, --timeout or a login flag",
             ));
         }
         let is_unset = |name: &str| unset.iter().any(|one| one.eq_ignore_ascii_case(name));
@@ -366,5 +366,5 @@ fn located(path: &Path, file: &Path) -> PathBuf {
 }
 
 fn no_home() -> Failure {
-    Failure::other("cannot find the file of profiles: set HOME or XDG_CONFIG_HOME")
+    Failure::other("cannot find the profiles file: set HOME or XDG_CONFIG_HOME")
 }

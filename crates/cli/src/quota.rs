@@ -22,28 +22,28 @@ use crate::{
 pub enum QuotaCommand {
     /// Show every quota
     List,
-    /// Limit what a user, a client id or an address may use of each broker
+    /// Set a per-broker quota for a user, a client id or an IP address
     #[command(group(ArgGroup::new("rates").required(true).multiple(true)))]
     Set {
         #[command(flatten)]
         #[allow(missing_docs)] // clap would print it as the help of the flags
         entity: QuotaEntity,
-        /// Bytes a second that may be produced, such as 10MB
+        /// The produce rate in bytes per second, such as 10MB
         #[arg(long, value_name = "RATE", group = "rates", value_parser = flags::byte_rate)]
         produce: Option<u64>,
-        /// Bytes a second that may be consumed
+        /// The consume rate in bytes per second
         #[arg(long, value_name = "RATE", group = "rates", value_parser = flags::byte_rate)]
         consume: Option<u64>,
-        /// The time that its requests may take, in percent of one thread's
+        /// Request handling time, as a percentage of one thread
         #[arg(long, value_name = "PERCENT", group = "rates", value_parser = percentage)]
         request_percentage: Option<f64>,
-        /// Partitions a second that may be created or deleted
+        /// Partitions created or deleted per second
         #[arg(long, value_name = "RATE", group = "rates", value_parser = positive)]
         controller_mutations: Option<f64>,
-        /// New producer ids an hour
+        /// New producer ids per hour
         #[arg(long, value_name = "RATE", group = "rates", value_parser = positive)]
         producer_ids: Option<f64>,
-        /// New Kafka connections a second, for --ip or --default-ip
+        /// New Kafka connections per second, for --ip or --default-ip
         #[arg(long, value_name = "RATE", group = "rates", value_parser = positive, conflicts_with_all = CLIENT_FLAGS)]
         connections: Option<f64>,
     },
@@ -77,16 +77,16 @@ pub enum QuotaCommand {
 #[derive(Args, Debug)]
 #[group(required = true, multiple = true)]
 pub struct QuotaEntity {
-    /// For this user; ANONYMOUS without a login. The --user of the login goes before `quota`
+    /// For this user; unauthenticated clients are ANONYMOUS. To log in, put your own --user before `quota`
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// For each user that has no quota by name
+    /// For each user without its own quota
     #[arg(long, conflicts_with = "user")]
     default_user: bool,
     /// For this client.id
     #[arg(long, value_name = "ID")]
     client: Option<String>,
-    /// For each client.id that has no quota by name
+    /// For each client.id without its own quota
     #[arg(long, conflicts_with = "client")]
     default_client: bool,
     /// For the clients at this IP address

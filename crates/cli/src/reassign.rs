@@ -128,7 +128,7 @@ pub(crate) async fn give_replicas(
     let layout = moves::layout(cluster).await?;
     let planned = layout.resize(topic, usize::from(factor)).map_err(|error| Failure::Other {
         what: error.to_string(),
-        next: Some("see which brokers there are: semel cluster brokers".to_owned()),
+        next: Some("list the brokers: semel cluster brokers".to_owned()),
     })?;
     if !dry_run {
         moves::carry_out(cluster, &planned, pace, io).await?;

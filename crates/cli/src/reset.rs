@@ -59,7 +59,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ResetArgs, json: bool, io: &mu
             match log.await {
                 Ok(Ok(log)) => check_range(offset, &log, &name, io)?,
                 _ => io.tell_line(&format!(
-                    "warning: the leader of {name} does not tell whether it has offset {offset}"
+                    "warning: cannot check that {name} has offset {offset}, because the request to its leader failed"
                 )),
             }
         }
@@ -128,6 +128,8 @@ fn check_range(offset: Offset, log: &Range<Offset>, partition: &str, io: &mut Io
         );
         return Err(Failure::Other { what, next: Some(next) });
     }
-    io.tell_line(&format!("warning: {what}; a consumer that finds it so follows its auto.offset.reset"));
+    io.tell_line(&format!(
+        "warning: {what}; consumers will apply auto.offset.reset while it is out of range"
+    ));
     Ok(())
 }

@@ -43,10 +43,10 @@ pub struct Size {
 pub struct MakeWayArgs {
     #[command(flatten)]
     size: Size,
-    /// A rolling restart follows, highest id first: fail while a node with a lower id is down or out of sync
+    /// Prepare for a rolling restart, highest id first: fail if a node with a lower id is down or out of sync
     #[arg(long)]
     rolling: bool,
-    /// How long to wait for such a node; a bare number is seconds
+    /// How long to wait for nodes that are down or out of sync; a bare number is seconds
     #[arg(long, visible_alias = "max-wait", value_name = "DURATION", default_value_t = 60, value_parser = flags::seconds(0..=flags::DAY_SECONDS))]
     patience: u64,
     #[command(flatten)]
@@ -58,7 +58,7 @@ pub struct MakeWayArgs {
 pub struct SettleArgs {
     #[command(flatten)]
     size: Size,
-    /// The controllers' gRPC address; {id} stands for a controller's id
+    /// The controllers' gRPC address; {id} is replaced by each controller's id
     #[arg(long, value_name = "HOST:PORT", requires = "controllers")]
     controller_address: Option<String>,
     /// How long to wait for the nodes; a bare number is seconds
@@ -85,11 +85,8 @@ pub(crate) async fn make_way(
     let mut wait = Wait::new(patience);
     while rolling && let Some(lacks) = in_danger(cluster, size).await? {
         let failure = || Failure::Other {
-            what: format!("{lacks}: to replace others now would stop one too many"),
-            next: Some(
-                "bring it back first; to go on all the same, leave this check out: helm upgrade --no-hooks"
-                    .to_owned(),
-            ),
+            what: format!("{lacks}: a rolling restart now would take too many nodes down"),
+            next: Some("restore that node first, or skip this check: helm upgrade --no-hooks".to_owned()),
         };
         wait.longer(&lacks, failure, io).await?;
     }
@@ -206,7 +203,7 @@ async fn serving(count: i32, wait: &mut Wait, global: &Global, io: &mut Io) -> R
             Ok((_, Some(lacks))) => lacks,
             Err(failure) if failure.is_denial() => return Err(failure),
             Err(failure) => {
-                wait.longer("no broker answers", || failure, io).await?;
+                wait.longer("no broker responds", || failure, io).await?;
                 continue;
             }
         };
@@ -263,7 +260,7 @@ async fn in_danger(cluster: &Cluster, size: Size) -> Result<Option<String>, Fail
     }
     // The leader hears itself.
     let Some(now) = described.controllers.iter().find(|one| one.leader).map(|one| one.last_heard_ms) else {
-        return Ok(Some("no controller leads".to_owned()));
+        return Ok(Some("the controller quorum has no leader".to_owned()));
     };
     let stays = |one: &&v1::describe_cluster_response::Controller| {
         !one.observer && size.controllers.is_none_or(|count| one.id <= count)

@@ -138,10 +138,10 @@ async fn topics_live_and_die() {
             topic orders created: 3 partitions, 1 replica of each
             $ semel topic create orders
             ! semel: cannot create topic orders at BROKER0: TOPIC_ALREADY_EXISTS: topic orders already exists
-            !   see it: semel topic describe orders --server BROKER0,BROKER1
+            !   for details: semel topic describe orders --server BROKER0,BROKER1
             exit 1
             $ semel topic create orders --if-not-exists
-            topic orders exists already
+            topic orders already exists
             $ semel topic create other --validate-only
             topic other could be created: 1 partition, 1 replica of each
             $ semel topic ls
@@ -157,7 +157,7 @@ async fn topics_live_and_die() {
             topic orders has 4 partitions
             $ semel topic add-partitions orders --total 2
             ! semel: cannot add partitions to topic orders at BROKER0: INVALID_PARTITIONS: topic orders has 4 partitions already
-            !   see how many it has: semel topic describe orders --server BROKER0,BROKER1
+            !   see its partition count: semel topic describe orders --server BROKER0,BROKER1
             exit 1
             $ semel topic alter orders --set max.message.bytes=2097152 --unset retention.ms
             topic orders: 2 entries changed
@@ -171,10 +171,10 @@ async fn topics_live_and_die() {
             $ semel topic delete orders
             topic orders deleted
             $ semel topic delete orders --if-exists
-            topic orders was not there
+            topic orders does not exist
             $ semel topic describe orders
             ! semel: cannot describe topic orders at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic orders does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create orders --server BROKER0,BROKER1
+            !   list the topics: semel topic list --server BROKER0,BROKER1; or create it: semel topic create orders --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -378,7 +378,7 @@ async fn the_cluster_is_shown() {
                  1  t-1            0 B      0    0  /data/1
             $ semel cluster log-dirs -b 7
             ! semel: cannot describe the log directories of broker 7 at BROKER0: BROKER_ID_NOT_REGISTERED: there is no broker 7
-            !   see which brokers there are: semel cluster brokers --server BROKER0,BROKER1
+            !   list the brokers: semel cluster brokers --server BROKER0,BROKER1
             exit 1
             $ semel cluster watch -c 1
             9  controller epoch 3
@@ -428,14 +428,14 @@ async fn offsets_are_looked_up_and_records_deleted() {
             t-0 now starts at offset 4
             $ semel topic delete-records t -p 0 --before 99
             ! semel: cannot delete records of t-0 at BROKER0: OFFSET_OUT_OF_RANGE: offset 99 is past the high watermark 10
-            !   see which offsets it has: semel topic offsets t --server BROKER0,BROKER1
+            !   see its offset range: semel topic offsets t --server BROKER0,BROKER1
             exit 1
             $ semel topic delete-records t --all-partitions --before end
             t-0 now starts at offset 10
             t-1 now starts at offset 0
             $ semel topic offsets absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1; or create it: semel topic create absent --server BROKER0,BROKER1
+            !   list the topics: semel topic list --server BROKER0,BROKER1; or create it: semel topic create absent --server BROKER0,BROKER1
             exit 1
         "#]],
     )
@@ -494,7 +494,7 @@ async fn lines_go_in_and_come_out() {
             1,2,$ semel consume t -o end -e
             $ semel consume t -o 99 -e
             ! semel: cannot read t-0 at offset 99 at BROKER0: OFFSET_OUT_OF_RANGE: the log has offsets 0 to 9
-            !   see which offsets it has: semel topic offsets t --server BROKER0
+            !   see its offset range: semel topic offsets t --server BROKER0
             exit 1
             $ semel consume t -p 1
             ! semel: topic t has partitions 0 to 0, not 1
@@ -502,11 +502,11 @@ async fn lines_go_in_and_come_out() {
             exit 1
             $ semel consume absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
+            !   list the topics: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce absent
             ! semel: cannot find topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
+            !   list the topics: semel topic list --server BROKER0; or create it: semel topic create absent --server BROKER0
             exit 1
             $ semel produce t -p 3
             ! semel: not all of the input was produced (0 records acknowledged): topic t has partitions 0 to 0, not 3
@@ -551,7 +551,7 @@ async fn what_consume_prints_as_json_produce_takes() {
         ],
         expect![[r#"
             $ semel produce b --json
-            ! semel: not all of the input was produced (1 record acknowledged): line 3: it is no record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `idempotency_key`, `topic`, `offset`, `transaction` at line 1 column 8
+            ! semel: not all of the input was produced (1 record acknowledged): line 3: invalid record: unknown field `vaule`, expected one of `key`, `value`, `headers`, `partition`, `timestamp`, `idempotency_key`, `topic`, `offset`, `transaction` at line 1 column 8
             !   a line looks like {"key":"k","value":"v","headers":[{"key":"h","value":"x"}]}
             exit 1
             $ semel consume b -e -o -1
@@ -627,7 +627,7 @@ async fn a_failure_tells_how_far_it_came() {
     assert_eq!(ran.code, 1);
     let (_, error) = ran.err.split_once('\n').unwrap();
     expect![[r#"
-        semel: 1 record failed (1 record acknowledged): cannot append to t-0: BROKER0 refuses it, and trying again won't help: MESSAGE_TOO_LARGE: 270 bytes are more than 100
+        semel: 1 record failed (1 record acknowledged): cannot append to t-0: BROKER0 rejected it, and the error is not retriable: MESSAGE_TOO_LARGE: 270 bytes are more than 100
           to allow it: semel topic alter t --set max.message.bytes=BYTES --server BROKER0
     "#]].assert_eq(error);
 
@@ -635,7 +635,7 @@ async fn a_failure_tells_how_far_it_came() {
     let ran = semel(&fake, "topic delete t", "").await;
     expect![[r#"
         semel: cannot delete topic t at BROKER0: NETWORK_EXCEPTION: ordered by the test
-          it may have been done all the same: look before you repeat it
+          the operation may still have succeeded: check before you retry
           see which brokers are up: semel cluster status --server BROKER0
     "#]]
     .assert_eq(&ran.err);
@@ -658,12 +658,12 @@ async fn nobody_there_is_said_with_what_to_do() {
     assert_eq!(ran.code, 1);
     expect![[r#"
         semel: no server answers: tried NOBODY (Connection refused (os error 111))
-          is the node running? start one with `semel dev`, or name another with --server HOST:PORT (its gRPC port, 9190 by default; 9092 is Kafka's); a node with TLS needs --tls-dir
+          is the node running? start one with `semel dev`, or use --server HOST:PORT (the gRPC port, 9190 by default, not the Kafka port); a node with TLS needs --tls-dir
     "#]].assert_eq(&ran.err.replace(&nobody, "NOBODY"));
     let ran = semel_with(&["non sense".to_owned()], &["topic", "list"], b"").await;
     expect![[r#"
         semel: "non sense" is not an address of the form HOST:PORT
-          write it like --server 127.0.0.1:9190
+          use the form --server 127.0.0.1:9190
     "#]]
     .assert_eq(&ran.err);
 }

@@ -34,7 +34,7 @@ pub enum TopicCommand {
     },
     /// Show partitions, leaders and replicas
     Describe {
-        /// The topics; all if none is named
+        /// The topics; by default all topics
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
     },
@@ -56,7 +56,7 @@ pub enum TopicCommand {
     Purge {
         /// The topic; every deleted topic of this name is purged
         topic: String,
-        /// Only the one with this id
+        /// Only the deleted topic with this id
         #[arg(long, value_name = "ID", allow_hyphen_values = true)]
         id: Option<String>,
     },
@@ -67,7 +67,8 @@ pub enum TopicCommand {
         /// Only partitions of these topics
         #[arg(value_name = "TOPIC")]
         topics: Vec<String>,
-        /// Unclean election: where no replica leads, elect the most complete live one, and overrule followers that refuse to truncate. RECORDS MAY BE LOST; --dry-run shows how many
+        /// Unclean election: elect the most complete live replica of each leaderless partition, and force followers to truncate.
+        /// RECORDS MAY BE LOST; --dry-run shows how many
         #[arg(long)]
         unclean: bool,
     },
@@ -151,7 +152,7 @@ pub struct CreateArgs {
     /// A topic setting, such as retention.ms=7d; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     set: Vec<(String, String)>,
-    /// Brokers of a partition, the preferred leader first: 0=1,2 (then for each partition)
+    /// Brokers of a partition, the preferred leader first: 0=1,2; repeat for each partition
     #[arg(
         long,
         value_name = "PARTITION=BROKER,…",
@@ -367,7 +368,7 @@ async fn create(cluster: &Cluster, args: CreateArgs, json: bool, io: &mut Io) ->
             }
             Err(error) if args.if_not_exists && error.code() == Some(v1::ErrorCode::TopicAlreadyExists) => {
                 if !json {
-                    io.print(&format!("topic {name} exists already\n"))?;
+                    io.print(&format!("topic {name} already exists\n"))?;
                 }
                 made.push(json!({"name": name, "created": false}));
             }
@@ -502,7 +503,7 @@ async fn delete(
             Err(error) => return Err(error.into()),
         };
         if !json {
-            io.print(&format!("topic {name} {}\n", if deleted { "deleted" } else { "was not there" }))?;
+            io.print(&format!("topic {name} {}\n", if deleted { "deleted" } else { "does not exist" }))?;
         }
         gone.push(json!({"name": name, "deleted": deleted}));
     }
@@ -513,7 +514,7 @@ async fn delete(
     let restorable = cluster.admin().list_deleted_topics().await.unwrap_or_default();
     for topic in names.iter().filter_map(|name| restorable.iter().find(|topic| topic.name == *name)) {
         io.tell(&format!(
-            "`semel topic restore {}` brings it back until {}\n",
+            "you can undo this with `semel topic restore {}` until {}\n",
             topic.name,
             trash::until(topic)
         ));
@@ -571,8 +572,7 @@ async fn warn_of_moved_keys(cluster: &Cluster, topic: &str, io: &mut Io) {
         .any(|one| one.name == "semel.idempotency.keys" && one.value.eq_ignore_ascii_case("true"))
     {
         io.tell_line(&format!(
-            "warning: with more partitions, most idempotency keys of {topic} go to a partition that does not know them: \
-             a Kafka client's repeat of an earlier record is stored again"
+            "warning: adding partitions maps most idempotency keys of {topic} to a different partition, so a Kafka client that resends an earlier record will create a duplicate"
         ));
     }
 }

@@ -22,7 +22,7 @@ pub struct RestoreArgs {
     /// The topic id, if several topics of this name were deleted; `semel topic deleted` lists them
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     id: Option<String>,
-    /// Delete the topic that has this name now, in the same step
+    /// Also delete the existing topic with this name, in the same step
     #[arg(long)]
     pub(crate) replace: bool,
 }
@@ -95,7 +95,7 @@ pub(crate) async fn restore(
     io.print(&format!("topic {name} restored: {}\n", many(topic.partitions.into(), "partition")))?;
     aborted.iter().try_for_each(|one| {
         io.print(&format!(
-            "{name}-{}: the transaction of producer {} from offset {} ended while the topic was deleted, and is aborted here\n",
+            "{name}-{}: the transaction of producer {} from offset {} ended while the topic was deleted, and was aborted in this partition\n",
             one.partition, one.producer.producer_id, one.from
         ))
     })
@@ -113,7 +113,7 @@ pub(crate) async fn one(cluster: &Cluster, args: &RestoreArgs) -> Result<Topic, 
 }
 
 pub(crate) fn name_taken(what: String) -> Failure {
-    let next = "to delete that one and restore the earlier one in one step, add --replace";
+    let next = "to delete the existing topic and restore the deleted one in one step, add --replace";
     Failure::Other { what, next: Some(next.to_owned()) }
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn purge(
     for topic in &topics {
         cluster.admin().purge_topic(&topic.topic_id).await?;
         if !json {
-            io.print(&format!("deleted topic {name} ({}) is gone for good\n", topic.topic_id))?;
+            io.print(&format!("deleted topic {name} ({}) was permanently removed\n", topic.topic_id))?;
         }
     }
     let row = |topic: &Topic| json!({"name": topic.name, "topic_id": topic.topic_id});
@@ -170,9 +170,9 @@ pub(crate) async fn named(cluster: &Cluster, name: &str, id: Option<&str>) -> Re
         return Ok(topics);
     }
     let next = if crate::upgrade::level(cluster).await? < i32::from(semel_metadata::version::TRASH) {
-        "this cluster deletes topics for good until `semel cluster upgrade` has been run"
+        "topic deletion is permanent in this cluster until you run `semel cluster upgrade`"
     } else {
-        "`semel topic deleted` lists those that can, with their ids; the broker setting semel.topic.restore.window.ms says for how long"
+        "`semel topic deleted` lists restorable topics and their ids; the broker setting semel.topic.restore.window.ms sets how long they are kept"
     };
     let which = id.map_or_else(String::new, |id| format!(" with id {id}"));
     Err(Failure::Other {

@@ -38,7 +38,7 @@ pub enum TxnCommand {
         /// Only in this topic
         #[arg(short, long)]
         topic: Option<String>,
-        /// Only those with no record for this long, such as 900 (seconds) or 15m; use at least the longest transaction timeout
+        /// Only transactions idle for this long, such as 900 (seconds) or 15m; use at least the longest transaction timeout
         #[arg(long, value_name = "DURATION", default_value_t = 900, value_parser = crate::flags::any_seconds)]
         open_for: u64,
     },
@@ -86,7 +86,7 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
                 (topic, partition, producer, offset)
             else {
                 return Err(Failure::other(
-                    "name a transactional id, or topic, partition, producer and offset",
+                    "specify a transactional id, or --topic, --partition, --producer and --offset",
                 ));
             };
             // A coordinator that does not answer must not keep the operator from ending what hangs.
@@ -94,7 +94,7 @@ pub(crate) async fn run(command: TxnCommand, global: &Global, io: &mut Io) -> Re
                 Some(id) if cluster.abort_transaction(&id).await? => io.tell_line(&format!(
                     "the transaction is still open at its coordinator: it is aborted in all its partitions, and {} is fenced", escaped(&id)
                 )),
-                Some(id) => return Err(Failure::other(format!("the coordinator is ending the transaction of {}: it does not hang", escaped(&id)))),
+                Some(id) => return Err(Failure::other(format!("the coordinator is completing the transaction of {}, so it is not hanging", escaped(&id)))),
                 None => cluster.abort_hanging(&topic, PartitionIndex(partition), producer, Offset(offset)).await?,
             }
             let result = json!({
@@ -330,7 +330,7 @@ async fn still_open(cluster: &Cluster, open: &mut [Open], now: i64) -> String {
         let whose = owners.explain(one.producer.producer_id, &one.topic, one.partition, now);
         text += &format!("  {}-{} from offset {}: {whose}\n", one.topic, one.partition, one.from);
     }
-    text + "see all with their age: semel txn list; end one: semel txn abort ID\n"
+    text + "to list them with their age: semel txn list; to abort one: semel txn abort ID\n"
 }
 
 async fn find_hanging(
@@ -364,7 +364,7 @@ async fn find_hanging(
     }
     if hanging.is_empty() {
         if open.is_empty() {
-            io.tell("nothing hangs: no transaction is open\n");
+            io.tell("no hanging transactions: no transaction is open\n");
         }
         return Ok(());
     }
@@ -382,7 +382,7 @@ async fn find_hanging(
     }
     io.print(&table.render())?;
     io.tell(
-        "to end one: semel txn abort --topic TOPIC --partition NUMBER --producer ID --offset OPEN-FROM\n",
+        "to abort one: semel txn abort --topic TOPIC --partition NUMBER --producer ID --offset OPEN-FROM\n",
     );
     Ok(())
 }

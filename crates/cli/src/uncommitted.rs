@@ -18,11 +18,14 @@ const REREAD_BYTES_MIN: usize = 64 << 10;
 /// The longest that output waits for a check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Follows what was printed of one topic, and warns once.
+/// A topic's index among the consumed topics, and a partition of that topic.
+pub(crate) type PartitionKey = (usize, i32);
+
+/// Follows what was printed of some topics, and warns once.
 pub(crate) struct UncommittedCheck {
-    topic: String,
+    topics: Vec<String>,
     /// Printed and not yet checked, by partition.
-    ranges: BTreeMap<i32, PrintedRange>,
+    ranges: BTreeMap<PartitionKey, PrintedRange>,
     /// Bytes that may still be read again; `None`: there is nothing more to say.
     budget: Option<usize>,
 }
@@ -40,15 +43,15 @@ struct PrintedRange {
 }
 
 impl UncommittedCheck {
-    pub(crate) fn new(topic: &str, is_wanted: bool) -> Self {
+    pub(crate) fn new(topics: &[String], is_wanted: bool) -> Self {
         Self {
-            topic: topic.to_owned(),
+            topics: topics.to_vec(),
             ranges: BTreeMap::new(),
             budget: is_wanted.then_some(REREAD_BYTES_MAX),
         }
     }
 
-    pub(crate) fn printed(&mut self, partition: i32, records: &[v1::Record]) {
+    pub(crate) fn printed(&mut self, partition: PartitionKey, records: &[v1::Record]) {
         let (Some(first), Some(last), Some(_)) = (records.first(), records.last(), self.budget) else {
             return;
         };
@@ -73,7 +76,7 @@ impl UncommittedCheck {
     }
 
     /// Takes in the offsets of a fetch whose records were all printed.
-    pub(crate) fn fetched(&mut self, partition: i32, response: &v1::FetchResponse) {
+    pub(crate) fn fetched(&mut self, partition: PartitionKey, response: &v1::FetchResponse) {
         if let Some(range) = self.ranges.get_mut(&partition) {
             range.is_suspect |=
                 response.next_offset > range.until || response.last_stable_offset < range.until;
@@ -83,16 +86,17 @@ impl UncommittedCheck {
 
     /// Checks the ranges with signs of transactions; `is_last`: also those whose markers may come after them.
     pub(crate) async fn run(&mut self, cluster: &Cluster, is_last: bool, io: &mut Io) {
-        let is_due = |_: &i32, range: &mut PrintedRange| range.has_signs() || is_last && !range.is_at_end;
+        let is_due =
+            |_: &PartitionKey, range: &mut PrintedRange| range.has_signs() || is_last && !range.is_at_end;
         let due: Vec<_> = self.ranges.extract_if(.., is_due).collect();
-        for (partition, range) in due {
-            let checking = self.check(cluster, PartitionIndex(partition), &range);
+        for ((topic, partition), range) in due {
+            let topic = self.topics[topic].clone();
+            let checking = self.check(cluster, &topic, PartitionIndex(partition), &range);
             // Only advice: the records are printed whatever becomes of this.
             let Ok(Ok(finding)) = tokio::time::timeout(CHECK_TIMEOUT, checking).await else {
                 return self.stop();
             };
             if let Some(finding) = finding {
-                let topic = &self.topic;
                 io.tell_line(&format!(
                     "note: the output of {topic}-{partition} {finding}; --isolation committed leaves them out"
                 ));
@@ -109,6 +113,7 @@ impl UncommittedCheck {
     async fn check(
         &mut self,
         cluster: &Cluster,
+        topic: &str,
         partition: PartitionIndex,
         range: &PrintedRange,
     ) -> Result<Option<&'static str>, Error> {
@@ -117,11 +122,11 @@ impl UncommittedCheck {
             return Ok(range.has_signs().then_some("may include records of aborted transactions"));
         }
         let (isolation, until) = (Isolation::ReadCommitted, Offset(range.until));
-        let query = OffsetQuery { topic: self.topic.clone(), partition, at: At::Latest };
+        let query = OffsetQuery { topic: topic.to_owned(), partition, at: At::Latest };
         if cluster.find_offset(&query, isolation).await?.offset.is_some_and(|stable| stable < until) {
             return Ok(Some("includes records that wait for an open transaction, which may be aborted"));
         }
-        let options = ReadOptions::new(&self.topic, partition, Offset(range.from));
+        let options = ReadOptions::new(topic, partition, Offset(range.from));
         let mut reader =
             cluster.read(ReadOptions { until: Some(until), stop_at_end: true, isolation, ..options });
         let mut committed = 0;

@@ -21,14 +21,14 @@ pub enum UserCommand {
     Set {
         /// The user name, as in sasl.username
         name: String,
-        /// A file with the new password; - is standard input, or a hidden prompt at a terminal. The --password-file of the login
-        /// goes before `user set`
+        /// A file with the new password; - is standard input, or a hidden prompt at a terminal. To log in, put your own
+        /// --password-file before `user set`
         #[arg(long, value_name = "FILE", default_value = "-")]
         password_file: PathBuf,
     },
     /// Set a user for each file in a directory, such as a mounted Secret; other users are left unchanged
     Apply {
-        /// Each file is named as its user, and holds the password
+        /// The directory; each file's name is a user name, and its content is the password
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
@@ -90,7 +90,7 @@ async fn list(admin: &Admin, output: Output, io: &mut Io) -> Result<(), Failure>
 
 async fn set(admin: &Admin, name: &str, file: &Path, io: &mut Io) -> Result<Value, Failure> {
     let password = if io.is_interactive && file == "-" { prompt(name, io)? } else { io.read(file)? };
-    let changes = ConfigChange::password(password.trim_end_matches(['\r', '\n']).as_bytes())
+    let changes = ConfigChange::password(semel_input::password(&password).as_bytes())
         .map_err(|_| Failure::other(format!("the password of user {name} is empty")))?;
     admin.alter_configs(&Resource::User(name.to_owned()), &changes, false).await?;
     io.tell_line(&format!("user {name}: password set"));

@@ -43,7 +43,7 @@ impl Change {
             return Err(Failure::Other {
                 what: "there is no such rule".to_owned(),
                 next: Some(
-                    "see the rules: semel acl list; a prefixed one needs --prefixed, one that denies --deny"
+                    "list the rules with `semel acl list`; add --prefixed to match a prefixed rule, or --deny to match a deny rule"
                         .to_owned(),
                 ),
             });
@@ -73,7 +73,7 @@ fn report(changed: v1::AlterAclsResponse, dry_run: bool, io: &mut Io) -> Result<
     let principals: BTreeSet<_> = created.iter().map(|acl| &acl.principal).collect();
     for principal in principals.into_iter().filter(|principal| !principal.starts_with(rule::USER)) {
         io.tell_line(&format!(
-            "warning: the rules of {principal} apply to nobody: every client's principal begins with User:"
+            "warning: the rules for {principal} match no client, because every client's principal begins with User:"
         ));
     }
     if io.is_json {
@@ -82,7 +82,7 @@ fn report(changed: v1::AlterAclsResponse, dry_run: bool, io: &mut Io) -> Result<
         return io.json(&json!({"created": created, "deleted": deleted, "dry_run": dry_run}));
     }
     if created.is_empty() && deleted.is_empty() {
-        io.tell_line("nothing to change: the rules are as asked for");
+        io.tell_line("nothing to change: the rules are already up to date");
         return Ok(());
     }
     let mut table = Table::new(&[&["CHANGE"][..], &rule::TITLES].concat());

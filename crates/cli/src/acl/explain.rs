@@ -21,7 +21,7 @@ use crate::{
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("resource").required(true)))]
 pub struct ExplainArgs {
-    /// NAME or User:NAME; to ask about others needs describe on the cluster
+    /// NAME or User:NAME; checking another principal requires describe permission on the cluster
     #[arg(value_parser = rule::principal)]
     principal: String,
     /// read, write, create, delete, alter, describe, describe-configs, alter-configs, …

@@ -34,18 +34,18 @@ struct RuleLists(Vec<(Option<String>, Vec<Rule>)>);
 pub(super) fn read(path: &Path, only: Option<&str>, io: &mut Io) -> Result<Change, Failure> {
     parse(&io.read(path)?, only).map_err(|why| Failure::Other {
         what: format!("{}: {why}", if path == "-" { Path::new("standard input") } else { path }.display()),
-        next: Some("nothing was changed; see the form of a rule: semel acl list --output json".to_owned()),
+        next: Some("nothing was changed; for the rule format, see: semel acl list --output json".to_owned()),
     })
 }
 
 fn parse(text: &str, only: Option<&str>) -> Result<Change, String> {
     // A failed command before a pipe must not take a principal's rights away.
     if text.trim().is_empty() {
-        return Err("it is empty; [] stands for no rules".to_owned());
+        return Err("it is empty; use [] for no rules".to_owned());
     }
     let RuleLists(lists) = serde_json::from_str(text).map_err(|error| error.to_string())?;
     if lists.is_empty() && only.is_some() {
-        return Err("it names no principal; [] stands for no rules".to_owned());
+        return Err("it lists no principal; use [] for no rules".to_owned());
     }
     let mut principals: BTreeSet<String> = only.map(str::to_owned).into_iter().collect();
     let mut create = Vec::new();
@@ -66,7 +66,7 @@ fn parse(text: &str, only: Option<&str>) -> Result<Change, String> {
 fn principal(named: Option<&str>, owner: Option<&str>) -> Result<Option<String>, String> {
     match (named.map(rule::principal).transpose()?, owner) {
         (Some(named), Some(owner)) if named != owner => {
-            Err(format!("{named} is not {owner}, whose rules these are"))
+            Err(format!("the rule is for {named}, but these are the rules of {owner}"))
         }
         (named, owner) => Ok(named.or(owner.map(str::to_owned))),
     }
@@ -162,9 +162,9 @@ mod tests {
             ("null".to_owned(), "expected an array of rules"),
             (rule(""), "rule 1: it has no name"),
             (rule(r#", "name": "t", "permision": "deny""#), "unknown field `permision`"),
-            (rule(r#", "name": "t", "pattern_type": "match""#), "none of literal, prefixed"),
-            (rule(r#", "name": "t", "principal": "bob""#), "User:bob is not User:alice"),
-            (r#"{"bob": []}"#.to_owned(), "User:bob is not User:alice"),
+            (rule(r#", "name": "t", "pattern_type": "match""#), "not one of literal, prefixed"),
+            (rule(r#", "name": "t", "principal": "bob""#), "is for User:bob, but"),
+            (r#"{"bob": []}"#.to_owned(), "is for User:bob, but"),
         ] {
             let error = summary(&text, Some("User:alice")).unwrap_err();
             assert!(error.contains(expected), "{text}: {error}");

@@ -18,27 +18,27 @@ pub struct GrantArgs {
     /// NAME or User:NAME
     #[arg(value_parser = rule::principal)]
     principal: String,
-    /// Produce to --topic; with --transactional-id in transactions
+    /// Allow producing to --topic; add --transactional-id to allow transactions
     #[arg(long, group = "preset", requires = "topic", conflicts_with_all = ["group", "from", "to"])]
     producer: bool,
-    /// Consume from --topic; with --group as a member, committing offsets
+    /// Allow consuming from --topic; add --group to allow joining a group and committing offsets
     #[arg(long, group = "preset", requires = "topic", conflicts_with_all = ["transactional_id", "from", "to"])]
     consumer: bool,
-    /// Consume --from in --group and produce --to, exactly once by --transactional-id
+    /// Allow exactly-once processing: consuming --from as --group, and producing --to with --transactional-id
     #[arg(long, group = "preset", requires_all = ["from", "to", "group", "transactional_id"], conflicts_with = "topic")]
     processor: bool,
-    /// Run the Kafka Streams application with this application.id on --from and --to, also exactly once; it gets all topics and
-    /// transactional ids that begin with APP_ID-
+    /// Allow the Kafka Streams application with this application.id to read --from and write --to, with or without transactions.
+    /// Also grants all topics and transactional ids that begin with APP_ID-
     #[arg(long, value_name = "APP_ID", group = "preset", requires = "from",
           conflicts_with_all = ["topic", "group", "transactional_id"])]
     streams: Option<String>,
     /// A topic of a producer or a consumer; '*' is every topic
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     topic: Vec<String>,
-    /// A topic that is read
+    /// An input topic
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     from: Vec<String>,
-    /// A topic that is written
+    /// An output topic
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     to: Vec<String>,
     /// A consumer or share group
@@ -47,7 +47,7 @@ pub struct GrantArgs {
     /// A transactional id
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
-    /// The names are prefixes: all of them, or those of these kinds
+    /// Treat names as prefixes, for all resource types or only the listed ones
     #[arg(long, value_name = "KIND,…", num_args = 0..=1, require_equals = true, value_delimiter = ',',
           default_missing_value = "topic,group,transactional-id")]
     prefixed: Vec<NamedResource>,

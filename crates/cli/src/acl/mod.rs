@@ -25,17 +25,17 @@ pub enum AclCommand {
     /// List rules: all, those of a principal, or those that apply to a resource
     #[command(visible_alias = "ls")]
     List {
-        /// Only this principal's: NAME or User:NAME
+        /// Only rules for this principal: NAME or User:NAME
         #[arg(value_parser = rule::principal)]
         principal: Option<String>,
         #[command(flatten)]
         #[allow(missing_docs)] // clap would print it as the help of the flags
         resources: AclResources,
     },
-    /// Allow or deny a principal operations on resources
+    /// Add rules that allow or deny operations on resources
     #[command(group(ArgGroup::new("what").required(true).multiple(true).args(RESOURCE_FLAGS)))]
     Add {
-        /// NAME or User:NAME; '*' is everybody
+        /// NAME or User:NAME; '*' matches every principal
         #[arg(value_parser = rule::principal)]
         principal: String,
         /// read, write, create, delete, alter, describe, describe-configs, alter-configs, cluster-action, idempotent-write,
@@ -45,20 +45,20 @@ pub enum AclCommand {
         #[command(flatten)]
         #[allow(missing_docs)]
         resources: AclResources,
-        /// The names are prefixes: the rules are for all names that begin so
+        /// Treat the resource names as prefixes
         #[arg(long)]
         prefixed: bool,
         /// Only for clients at this IP address, or in a range such as 10.0.0.0/8
         #[arg(long, value_name = "HOST", default_value = "*", value_parser = host)]
         host: String,
-        /// Deny; that wins over every rule that allows
+        /// Add deny rules, which take precedence over allow rules
         #[arg(long)]
         deny: bool,
         /// Show what would be done, and change nothing
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove rules, named as `add` names them
+    /// Remove rules; accepts the same arguments as `add`
     #[command(visible_alias = "rm")]
     #[command(group(ArgGroup::new("what").required(true).multiple(true).args(RESOURCE_FLAGS).arg("all")))]
     Remove {
@@ -71,16 +71,16 @@ pub enum AclCommand {
         #[command(flatten)]
         #[allow(missing_docs)]
         resources: AclResources,
-        /// The rules for these names as prefixes, not the literal ones
+        /// Remove prefixed rules instead of literal rules
         #[arg(long)]
         prefixed: bool,
         /// Only the rules with this host
         #[arg(long, value_name = "HOST")]
         host: Option<String>,
-        /// The rules that deny, not those that allow
+        /// Remove deny rules instead of allow rules
         #[arg(long)]
         deny: bool,
-        /// Every rule of the principal, those that deny too
+        /// Remove all of the principal's rules, including deny rules
         #[arg(long, conflicts_with_all = RESOURCE_FLAGS, conflicts_with_all = ["operations", "prefixed", "host", "deny"])]
         all: bool,
         /// Succeed if there is no such rule
@@ -92,7 +92,7 @@ pub enum AclCommand {
     },
     /// Allow what a producer, a consumer, an exactly-once processor or a Kafka Streams application needs
     Grant(Box<GrantArgs>),
-    /// Replace all rules of a principal in one step; the rules that stay never stop counting
+    /// Replace all of a principal's rules atomically; unchanged rules stay in effect throughout
     Replace {
         /// NAME or User:NAME
         #[arg(value_parser = rule::principal)]
@@ -104,7 +104,7 @@ pub enum AclCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Replace the rules of every principal that a file names, in one step; other principals are left unchanged
+    /// Atomically replace the rules of every principal listed in a file; other principals are left unchanged
     Apply {
         /// JSON: {"PRINCIPAL": [RULE, …], …}, or what `semel acl list --output json` prints; - is standard input
         file: PathBuf,
@@ -112,7 +112,7 @@ pub enum AclCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Name the rule that allows or denies an operation, or the one that is missing; exit code 1 if it is denied
+    /// Show which rule allows or denies an operation, or which rule is missing; exits with 1 if it is denied
     Explain(ExplainArgs),
 }
 

@@ -52,7 +52,7 @@ impl<T: Copy + PartialEq> Names<T> {
         let found = self.0.iter().find(|(_, name)| letters(name) == letters(text));
         found.map(|(value, _)| *value).ok_or_else(|| {
             let names: Vec<_> = self.0.iter().map(|(_, name)| *name).collect();
-            format!("{text:?} is none of {}", names.join(", "))
+            format!("{text:?} is not one of {}", names.join(", "))
         })
     }
 
@@ -96,8 +96,8 @@ pub(super) fn rules(
     let resource = RESOURCE_TYPES.word(kind);
     if name.ends_with(ANY) && (is_prefixed || name != ANY) {
         return Err(Failure::Other {
-            what: format!("the * of {resource} {name} would be no wildcard"),
-            next: Some("for all names give '*' alone; for names that begin alike give their beginning and --prefixed".to_owned()),
+            what: format!("the * in {resource} {name} is not a wildcard"),
+            next: Some("use '*' alone to match all names, or give a prefix with --prefixed".to_owned()),
         });
     }
     let known = operations_on(kind);
@@ -105,7 +105,7 @@ pub(super) fn rules(
     {
         let known: Vec<_> = known.iter().map(|&one| OPERATIONS.word(one)).collect();
         return Err(Failure::Other {
-            what: format!("no request needs {} on a {resource}", OPERATIONS.word(operation)),
+            what: format!("the operation {} does not apply to a {resource}", OPERATIONS.word(operation)),
             next: Some(format!("the operations on a {resource} are {}, all", known.join(", "))),
         });
     }

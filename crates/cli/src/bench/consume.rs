@@ -23,16 +23,16 @@ const LOOK: Duration = Duration::from_millis(50);
 pub struct BenchConsumeArgs {
     /// The topic
     pub(crate) topic: String,
-    /// How many records; else all that there are, or as many as come in --seconds
+    /// The number of records to read; by default all existing records, or all that arrive within --seconds
     #[arg(short = 'n', long, value_name = "N", value_parser = flags::integer::<u64>)]
     records: Option<u64>,
     /// Consume for this long, including new records; a bare number is seconds
     #[arg(long, value_name = "DURATION", value_parser = flags::any_seconds)]
     seconds: Option<u64>,
-    /// Start at the latest offset: beside `bench produce` this measures end-to-end latency
+    /// Start at the latest offset; run it alongside `bench produce` to measure end-to-end latency
     #[arg(long, requires = "seconds")]
     new: bool,
-    /// The most records in one poll, as max.poll.records
+    /// The maximum number of records per poll, like max.poll.records
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     at_once: u32,
     /// The isolation level

@@ -15,9 +15,9 @@ use produce::BenchProduceArgs;
 /// The kinds of load.
 #[derive(Subcommand, Debug)]
 pub enum BenchCommand {
-    /// Send records of one size as fast as the cluster takes them, or at a rate
+    /// Produce fixed-size records at full speed or at a given rate
     Produce(BenchProduceArgs),
-    /// Read records as fast as they come
+    /// Consume records at full speed
     Consume(BenchConsumeArgs),
 }
 

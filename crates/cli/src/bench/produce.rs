@@ -32,7 +32,7 @@ const BURST: Duration = Duration::from_millis(1);
 pub struct BenchProduceArgs {
     /// The topic, which must exist
     pub(crate) topic: String,
-    /// How many records
+    /// The number of records to produce
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1_000_000, value_parser = flags::integer::<u64>)]
     records: u64,
     /// Stop after this time even if records are left; a bare number is seconds
@@ -56,10 +56,10 @@ pub struct BenchProduceArgs {
     /// How long a batch waits for more records; a bare number is milliseconds
     #[arg(long, value_name = "DURATION", default_value_t = 5, value_parser = flags::millis(0..=60_000))]
     linger_ms: u64,
-    /// The latency of one record in so many is measured
+    /// Measure the latency of every Nth record
     #[arg(long, value_name = "N", default_value_t = 97, value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
-    /// Give every record an idempotency key of its own; the topic must check keys
+    /// Give every record a unique idempotency key; the topic must have idempotency keys enabled
     #[arg(long)]
     idempotency_keys: bool,
 }

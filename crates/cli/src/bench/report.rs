@@ -109,7 +109,7 @@ impl Report {
         let rounded = |rate: f64| rate as i64;
         let amount = |amount: u64| i64::try_from(amount).unwrap_or(i64::MAX);
         let latency = if self.latency.is_empty() {
-            "not measured: no record was new".to_owned()
+            "not measured: no record was produced during the run".to_owned()
         } else {
             format!(
                 "p50 {:.1} ms, p99 {:.1} ms, p99.9 {:.1} ms, max {:.1} ms",

@@ -89,10 +89,10 @@ pub(super) async fn run(
         io.print(&table.render())?;
     }
     if others > 0 {
-        io.tell(&format!("not counted: {} without a dead letter's headers\n", many(others, "record")));
+        io.tell(&format!("not counted: {} without dead-letter headers\n", many(others, "record")));
     }
     if all == 0 && !json {
-        io.tell(&format!("no dead letter of {topic} fits\n"));
+        io.tell(&format!("no dead-letter record in {topic} matches\n"));
     }
     Ok(())
 }
@@ -104,7 +104,7 @@ fn origin(letter: &DeadLetter) -> String {
 }
 
 const fn state(is_back: bool) -> &'static str {
-    if is_back { "put back" } else { "waits" }
+    if is_back { "replayed" } else { "waiting" }
 }
 
 fn row(found: &Found, is_back: bool) -> [String; 6] {
@@ -149,7 +149,7 @@ fn text(bytes: Option<&[u8]>) -> String {
     match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => "(null)".to_owned(),
         Some((_, Ok(text))) => escaped(text).into_owned(),
-        Some((bytes, Err(_))) => format!("({} bytes, no text) {}", bytes.len(), bytes.escape_ascii()),
+        Some((bytes, Err(_))) => format!("({} bytes, binary) {}", bytes.len(), bytes.escape_ascii()),
     }
 }
 
@@ -166,8 +166,8 @@ pub(super) async fn show(
         span.partition.get() == place.partition && is_within
     });
     let missing = || Failure::Other {
-        what: format!("there is no dead letter at {place} of {topic}"),
-        next: Some(format!("see which there are: semel dlq list {topic} --each")),
+        what: format!("there is no dead-letter record at {place} of {topic}"),
+        next: Some(format!("list them: semel dlq list {topic} --each")),
     };
     let span = span.ok_or_else(missing)?;
     let progress = Progress::load(cluster, topic, &[span]).await?;
@@ -182,11 +182,13 @@ pub(super) async fn show(
     let when = |time: Option<Timestamp>| time.map_or_else(|| "-".to_owned(), time::format);
     let who = match &letter.group {
         Some(group) => format!("group {} could not handle it", escaped(group)),
-        None if letter.is_uncertain => "its producer gave it up; it may have arrived all the same".to_owned(),
+        None if letter.is_uncertain => {
+            "its producer stopped retrying; it may still have been delivered".to_owned()
+        }
         None => "its producer could not deliver it".to_owned(),
     };
     let mut said = format!(
-        "letter   {place} of {topic}, {}\nfrom     {}, of {}\ndied     {}, after {}\nwhy      {who}\nerror    {}\nkey      {}\n",
+        "record   {place} of {topic}, {}\nfrom     {}, timestamp {}\nfailed   {}, after {}\nwhy      {who}\nerror    {}\nkey      {}\n",
         state(is_back),
         escaped(&origin(letter)),
         when(letter.record.timestamp),

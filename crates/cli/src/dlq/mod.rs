@@ -13,15 +13,15 @@ use crate::{Global, failure::Failure, output::Io};
 pub enum DlqCommand {
     /// Summarize a dead-letter topic by source topic, group and cause
     List(ListArgs),
-    /// Show one dead letter: the record, its source and its error
+    /// Show a dead-letter record with its source and its error
     Show {
         /// The dead-letter topic
         topic: String,
-        /// The dead letter, as `list` shows it
+        /// The record's position, as shown by `dlq list --each`
         #[arg(value_name = "PARTITION/OFFSET")]
         letter: Place,
     },
-    /// Replay dead letters to their source topics, each exactly once, even if this is killed and run again
+    /// Replay dead-letter records to their source topics exactly once, even if the command is killed and run again
     Replay(ReplayArgs),
 }
 
@@ -32,7 +32,7 @@ pub struct ListArgs {
     topic: String,
     #[command(flatten)]
     which: Which,
-    /// List each dead letter instead of a summary
+    /// List each record instead of a summary
     #[arg(short, long)]
     each: bool,
 }
@@ -44,13 +44,13 @@ pub struct ReplayArgs {
     topic: String,
     #[command(flatten)]
     which: Which,
-    /// Replay to this topic instead. Every group that consumes a topic gets what is replayed to it, not only the one that failed
+    /// Replay to this topic instead. Every group that consumes the target receives the records, not only the group that failed
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
     /// Include records whose delivery had an unknown outcome; they may then be duplicated
     #[arg(long)]
     uncertain: bool,
-    /// The most dead letters in one transaction
+    /// The maximum number of records per transaction
     #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     at_once: u32,
     /// Show what would be replayed, and change nothing
@@ -61,16 +61,16 @@ pub struct ReplayArgs {
 /// Which letters are meant: those that fit everything that is given.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Which {
-    /// Only dead letters from this source topic
+    /// Only records from this source topic
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
-    /// Only dead letters of this consumer group
+    /// Only records that failed in this consumer group
     #[arg(short, long, value_name = "GROUP")]
     group: Option<String>,
-    /// Only dead letters with this text in their cause or error
+    /// Only records with this text in their cause or error
     #[arg(short, long, value_name = "TEXT")]
     cause: Option<String>,
-    /// Only these dead letters; may be repeated
+    /// Only the records at these positions; may be repeated
     #[arg(short, long, value_name = "PARTITION/OFFSET", value_delimiter = ',')]
     letter: Vec<Place>,
 }

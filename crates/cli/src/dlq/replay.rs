@@ -37,8 +37,7 @@ pub(super) async fn run(
             }
             // What a header claims is not put into a command that is ready to paste.
             let next = format!(
-                "inspect them with `semel dlq show`; if you trust them, name their target: \
-                 semel dlq replay {} --from TOPIC --to TOPIC{}",
+                "inspect them with `semel dlq show`; if you trust them, specify their target: semel dlq replay {} --from TOPIC --to TOPIC{}",
                 args.topic,
                 global.server_flag()
             );
@@ -48,7 +47,7 @@ pub(super) async fn run(
         Err(ReplayError::TooScattered(cause)) => Failure::Other {
             what: cause.to_string(),
             next: Some(
-                "put those between them back too, or delete them: semel topic delete-records".to_owned(),
+                "replay the skipped records too, or delete them: semel topic delete-records".to_owned(),
             ),
         },
         Err(error @ (ReplayError::Transaction(_) | ReplayError::Fenced | ReplayError::Cancelled)) => {
@@ -56,7 +55,7 @@ pub(super) async fn run(
         }
     };
     let done =
-        format!("not all dead letters were put back ({} were; run it again for the others)", tally.count());
+        format!("the replay is incomplete ({} replayed; run the command again for the rest)", tally.count());
     Err(Failure::Partly { done, cause: Box::new(cause) })
 }
 
@@ -74,25 +73,25 @@ fn tell(tally: &Tally, args: &ReplayArgs, global: &Global, io: &mut Io) -> Resul
         tally.topics.iter().map(|(topic, count)| format!("{} to {}", many(*count, "record"), escaped(topic)));
     let each: Vec<String> = each.collect();
     match (each.is_empty(), args.dry_run) {
-        (true, _) => io.tell(&format!("nothing waits in {} that fits\n", args.topic)),
+        (true, _) => io.tell(&format!("no matching records are waiting in {}\n", args.topic)),
         (false, true) => {
-            io.tell(&format!("would go back: {}; nothing was changed (--dry-run)\n", each.join(", ")))
+            io.tell(&format!("would replay: {}; nothing was changed (--dry-run)\n", each.join(", ")))
         }
-        (false, false) => io.tell(&format!("put back: {}\n", each.join(", "))),
+        (false, false) => io.tell(&format!("replayed: {}\n", each.join(", "))),
     }
     if !tally.groups.is_empty() && args.dry_run {
         let groups: Vec<&str> = tally.groups.iter().map(String::as_str).collect();
         io.tell(&format!(
-            "every group that reads these topics gets the records again, not only {}; --to TOPIC puts them elsewhere\n",
+            "every group that reads these topics gets the records again, not only {}; use --to TOPIC to replay them elsewhere\n",
             escaped(&groups.join(", "))
         ));
     }
     if tally.without_copy > 0 {
-        io.tell(&format!("left out: {} without a copy of the record (a group's errors.deadletterqueue.copy.record.enable)\n", many(tally.without_copy, "letter")));
+        io.tell(&format!("skipped: {} without a copy of the record (see the group setting errors.deadletterqueue.copy.record.enable)\n", many(tally.without_copy, "record")));
     }
     if tally.uncertain > 0 {
         io.tell(&format!(
-            "left out: {} that may have arrived (--uncertain puts them back too)\n",
+            "skipped: {} that may have been delivered (add --uncertain to replay them)\n",
             many(tally.uncertain, "record")
         ));
     }

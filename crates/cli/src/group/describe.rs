@@ -59,7 +59,24 @@ impl Row {
     }
 }
 
-pub(super) async fn run(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Result<(), Failure> {
+/// A group's lag, summed over its partitions.
+#[derive(Clone, Copy)]
+pub(super) struct TotalLag {
+    pub(super) readable: i64,
+    /// Behind open transactions.
+    pub(super) blocked: i64,
+}
+
+/// Returns `None` if the group has no committed offset, or if any part of its lag cannot be read.
+pub(super) async fn total_lag(cluster: &Cluster, id: &str) -> Option<TotalLag> {
+    let (_, rows) = load(cluster, id).await.ok()?;
+    let mut committed = rows.iter().filter(|row| row.committed.is_some()).peekable();
+    committed.peek()?;
+    let readable = committed.map(Row::lag).sum::<Option<i64>>()?;
+    Some(TotalLag { readable, blocked: rows.iter().filter_map(Row::blocked).sum() })
+}
+
+async fn load(cluster: &Cluster, id: &str) -> Result<(v1::DescribeGroupResponse, Vec<Row>), Failure> {
     let group = cluster.group(id);
     let described = group.describe().await?;
     let mut positions = group.positions(Vec::new()).await?;
@@ -68,6 +85,11 @@ pub(super) async fn run(cluster: &Cluster, id: &str, json: bool, io: &mut Io) ->
         starts.map(|one| GroupPosition::new(&one.topic, PartitionIndex(one.partition), Offset(one.offset))),
     );
     let rows = rows(cluster, &described, positions).await;
+    Ok((described, rows))
+}
+
+pub(super) async fn run(cluster: &Cluster, id: &str, json: bool, io: &mut Io) -> Result<(), Failure> {
+    let (described, rows) = load(cluster, id).await?;
     let total: i64 = rows.iter().filter_map(Row::lag).sum();
     let blocked: i64 = rows.iter().filter_map(Row::blocked).sum();
     let owners = Owners::look_up(cluster, rows.iter().filter_map(|row| Some(row.blocker?.0)).collect()).await;

@@ -23,8 +23,8 @@ pub(super) async fn append(
         Some(partition) => PartitionIndex(partition),
         None if cluster.topic(topic).await?.partitions.len() == 1 => PartitionIndex(0),
         None => {
-            let what = format!("an offset belongs to one partition, and {topic} has several");
-            return Err(Failure::Other { what, next: Some("name one with --partition N".to_owned()) });
+            let what = format!("--expect-offset applies to one partition, but {topic} has several");
+            return Err(Failure::Other { what, next: Some("choose one with --partition N".to_owned()) });
         }
     };
     let records = read_all(input, partition, bytes_max, io).await?;
@@ -37,8 +37,7 @@ pub(super) async fn append(
         Err(error) => {
             let (what, server) =
                 (format!("nothing was stored in {topic}-{partition}: {error}"), global.server_flag());
-            let next =
-                format!("see what it holds: semel consume {topic} -p {partition} --exit-at-end{server}");
+            let next = format!("see its records: semel consume {topic} -p {partition} --exit-at-end{server}");
             return Err(Failure::Other { what, next: Some(next) });
         }
     };
@@ -64,7 +63,7 @@ async fn read_all(
     while let Some(Line { number, partition: named, mut record, idempotency_key }) = input.next(io).await? {
         if let Some(other) = named.filter(|named| *named != partition) {
             return Err(Failure::other(format!(
-                "line {number} is for partition {other}, and the batch for {partition}"
+                "line {number} is for partition {other}, but the batch is for partition {partition}"
             )));
         }
         if let Some(key) = idempotency_key {

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 #[derive(Args, Debug)]
 #[group(multiple = false)]
 pub(super) struct KeyArgs {
-    /// The idempotency key of the input's only record: sent again, it is not stored again
+    /// The idempotency key for a single-record input; a retry with the same key is not stored again
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
     idempotency_key: Option<String>,
     /// Take each record's idempotency key from this field of its JSON value, such as id or order.id

@@ -75,45 +75,45 @@ async fn dead_letters_are_listed_and_shown() {
             orders  -              1         0  2023-11-14T22:15:00.000Z  1/0      MESSAGE_TOO_LARGE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
-            ! not counted: 1 record without a dead letter's headers
+            ! not counted: 1 record without dead-letter headers
             $ semel dlq list dead --each --group mail
-            LETTER  FROM            GROUP  DIED                      STATE  CAUSE
-            0/2     orders-1 at 42  mail   2023-11-14T22:15:00.000Z  waits  no address
-            1/1     orders-1 at 42  mail   2023-11-14T22:15:00.000Z  waits  no address
-            ! not counted: 1 record without a dead letter's headers
+            LETTER  FROM            GROUP  DIED                      STATE    CAUSE
+            0/2     orders-1 at 42  mail   2023-11-14T22:15:00.000Z  waiting  no address
+            1/1     orders-1 at 42  mail   2023-11-14T22:15:00.000Z  waiting  no address
+            ! not counted: 1 record without dead-letter headers
             $ semel dlq list dead --cause column
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
-            ! not counted: 1 record without a dead letter's headers
+            ! not counted: 1 record without dead-letter headers
             $ semel dlq list dead --from elsewhere
             TOPIC  GROUP  LETTERS  PUT BACK  LAST  EXAMPLE  CAUSE
-            ! not counted: 1 record without a dead letter's headers
-            ! no dead letter of dead fits
+            ! not counted: 1 record without dead-letter headers
+            ! no dead-letter record in dead matches
             $ semel dlq show dead 0/1
-            letter   0/1 of dead, waits
-            from     orders-1 at 42, of 2023-11-14T22:13:20.000Z
-            died     2023-11-14T22:15:00.000Z, after 5 attempts
+            record   0/1 of dead, waiting
+            from     orders-1 at 42, timestamp 2023-11-14T22:13:20.000Z
+            failed   2023-11-14T22:15:00.000Z, after 5 attempts
             why      group billing could not handle it
             error    cannot read the order: invalid digit at column 17
             key      k
             header   source: shop
             value    b
             $ semel dlq show dead 1/0
-            letter   1/0 of dead, waits
-            from     orders-1, of 2023-11-14T22:13:20.000Z
-            died     2023-11-14T22:15:00.000Z, after 5 attempts
-            why      its producer gave it up; it may have arrived all the same
+            record   1/0 of dead, waiting
+            from     orders-1, timestamp 2023-11-14T22:13:20.000Z
+            failed   2023-11-14T22:15:00.000Z, after 5 attempts
+            why      its producer stopped retrying; it may still have been delivered
             error    cannot read the order: MESSAGE_TOO_LARGE
             key      k
             header   source: shop
             value    d
             $ semel dlq show dead 0/3
-            ! semel: there is no dead letter at 0/3 of dead
-            !   see which there are: semel dlq list dead --each
+            ! semel: there is no dead-letter record at 0/3 of dead
+            !   list them: semel dlq list dead --each
             exit 1
             $ semel dlq show dead 7/0
-            ! semel: there is no dead letter at 7/0 of dead
-            !   see which there are: semel dlq list dead --each
+            ! semel: there is no dead-letter record at 7/0 of dead
+            !   list them: semel dlq list dead --each
             exit 1
             $ semel --output json dlq list dead --letter 0/2,1/1
             [
@@ -127,10 +127,10 @@ async fn dead_letters_are_listed_and_shown() {
                 "topic": "orders"
               }
             ]
-            ! not counted: 1 record without a dead letter's headers
+            ! not counted: 1 record without dead-letter headers
             $ semel --output json dlq list dead --each --letter 0/2
             {"attempts":5,"cause":"no address","died":"2023-11-14T22:15:00.000Z","error":"cannot read the order: no address","group":"mail","headers":[{"key":"source","value":"shop"}],"key":"k","letter":"0/2","offset":42,"partition":1,"put_back":false,"timestamp":1700000000000,"topic":"orders","uncertain":false,"value":"c"}
-            ! not counted: 1 record without a dead letter's headers
+            ! not counted: 1 record without dead-letter headers
         "#]],
     )
     .await;
@@ -156,25 +156,25 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  billing        2         0  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
-            ! would go back: 4 records to orders; nothing was changed (--dry-run)
-            ! every group that reads these topics gets the records again, not only billing, mail; --to TOPIC puts them elsewhere
-            ! left out: 1 record that may have arrived (--uncertain puts them back too)
+            ! would replay: 4 records to orders; nothing was changed (--dry-run)
+            ! every group that reads these topics gets the records again, not only billing, mail; use --to TOPIC to replay them elsewhere
+            ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead --cause column --at-once 1
-            ! put back: 2 records to orders
+            ! replayed: 2 records to orders
             $ semel dlq list dead
             TOPIC   GROUP    LETTERS  PUT BACK  LAST                      EXAMPLE  CAUSE
             orders  -              1         0  2023-11-14T22:15:00.000Z  1/0      MESSAGE_TOO_LARGE
             orders  billing        2         2  2023-11-14T22:15:00.000Z  0/1      invalid digit at column #
             orders  mail           2         0  2023-11-14T22:15:00.000Z  1/1      no address
-            ! not counted: 1 record without a dead letter's headers
+            ! not counted: 1 record without dead-letter headers
             $ semel dlq replay dead --letter 1/1 --to other
-            ! put back: 1 record to other
+            ! replayed: 1 record to other
             $ semel dlq replay dead
-            ! put back: 1 record to orders
-            ! left out: 1 record that may have arrived (--uncertain puts them back too)
+            ! replayed: 1 record to orders
+            ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel dlq replay dead
-            ! nothing waits in dead that fits
-            ! left out: 1 record that may have arrived (--uncertain puts them back too)
+            ! no matching records are waiting in dead
+            ! skipped: 1 record that may have been delivered (add --uncertain to replay them)
             $ semel --output json dlq replay dead --uncertain
             {
               "dry_run": false,
@@ -187,12 +187,12 @@ async fn each_letter_is_put_back_once_whatever_is_chosen() {
             }
             $ semel dlq list dead --each
             LETTER  FROM            GROUP    DIED                      STATE     CAUSE
-            0/0     orders-1 at 42  billing  2023-11-14T22:15:00.000Z  put back  invalid digit at column 3
-            0/1     orders-1 at 42  billing  2023-11-14T22:15:00.000Z  put back  invalid digit at column 17
-            0/2     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  put back  no address
-            1/0     orders-1        -        2023-11-14T22:15:00.000Z  put back  MESSAGE_TOO_LARGE
-            1/1     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  put back  no address
-            ! not counted: 1 record without a dead letter's headers
+            0/0     orders-1 at 42  billing  2023-11-14T22:15:00.000Z  replayed  invalid digit at column 3
+            0/1     orders-1 at 42  billing  2023-11-14T22:15:00.000Z  replayed  invalid digit at column 17
+            0/2     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  replayed  no address
+            1/0     orders-1        -        2023-11-14T22:15:00.000Z  replayed  MESSAGE_TOO_LARGE
+            1/1     orders-1 at 42  mail     2023-11-14T22:15:00.000Z  replayed  no address
+            ! not counted: 1 record without dead-letter headers
         "#]],
     )
     .await;
@@ -217,7 +217,7 @@ async fn a_replay_that_is_disturbed_doubles_nothing() {
     let ran = semel(&fake, "dlq replay dead", "").await;
     assert_eq!((ran.code, committed(&fake, "orders").len()), (1, 1));
     expect![[r#"
-        semel: not all dead letters were put back (0 were; run it again for the others): cannot append to orders-1: BROKER0 refuses it, and trying again won't help: INVALID_RECORD: ordered by the test
+        semel: the replay is incomplete (0 replayed; run the command again for the rest): cannot append to orders-1: BROKER0 rejected it, and the error is not retriable: INVALID_RECORD: ordered by the test
     "#]].assert_eq(&ran.err);
     let ran = semel(&fake, "dlq replay dead", "").await;
     assert_eq!((ran.code, committed(&fake, "orders").len()), (0, 4), "{}", ran.err);

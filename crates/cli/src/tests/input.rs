@@ -123,7 +123,7 @@ async fn a_file_of_topics_is_read_however_it_was_written() {
     ];
     for input in saved(first).into_iter().chain(others.map(Vec::from)) {
         let ran = apply(&input).await;
-        assert_eq!(ran.out, "topic t: as it should be\n", "{}", ran.err);
+        assert_eq!(ran.out, "topic t: up to date\n", "{}", ran.err);
     }
     assert!(apply(b"[{\"name\":\"gr\xf6\"}]").await.err.contains("line 1 is not UTF-8"));
     assert!(apply(br#"[{"name":"t","config":{"a":{}}}]"#).await.err.contains("a must be a string, a number"));

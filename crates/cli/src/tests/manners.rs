@@ -111,7 +111,7 @@ async fn a_dry_run_says_what_would_be_done_and_changes_nothing() {
             exit 1
             $ semel cluster unregister 1 --dry-run
             ! semel: broker 1 is serving
-            !   stop it first: it would register again
+            !   stop it first, or it will register again
             exit 1
             $ semel cluster settle --brokers 3 --controllers 2 --controller-address c{id} --no-rebalance --dry-run
             controllers that would be added to the quorum: 2

@@ -231,7 +231,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
             broker 1 has no replicas left: stop it, then semel cluster unregister 1
             $ semel cluster drain 7
             ! semel: there is no broker 7
-            !   see which brokers there are: semel cluster brokers
+            !   list the brokers: semel cluster brokers
             exit 1
             $ semel cluster drain 0
             PARTITION  FROM  TO    COPIED
@@ -248,11 +248,11 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
             broker 0 has no replicas left: stop it, then semel cluster unregister 0
             $ semel cluster unregister 1
             ! semel: broker 1 is serving
-            !   stop it first: it would register again
+            !   stop it first, or it will register again
             exit 1
             $ semel cluster unregister 7
             ! semel: there is no broker 7
-            !   see which brokers there are: semel cluster brokers
+            !   list the brokers: semel cluster brokers
             exit 1
         "#]],
     )
@@ -264,7 +264,7 @@ async fn the_cluster_is_evened_out_and_a_broker_leaves() {
         expect![[r#"
             $ semel cluster unregister 1
             ! semel: broker 1 holds 3 replicas
-            !   move them first: semel cluster drain 1; or leave them without: --force
+            !   move them first: semel cluster drain 1; or add --force to drop these replicas
             exit 1
             $ semel --output json cluster brokers
             [
@@ -338,8 +338,8 @@ async fn a_topic_gets_more_and_fewer_replicas() {
             $ semel topic alter t --replication-factor 3
             topic t has 3 replicas of each partition: 3 partitions, 2.0 KiB copied
             $ semel topic alter t --replication-factor 4
-            ! semel: t-0 needs 4 brokers, and only 3 could hold it
-            !   see which brokers there are: semel cluster brokers
+            ! semel: t-0 needs 4 brokers, but only 3 can host it
+            !   list the brokers: semel cluster brokers
             exit 1
             $ semel topic alter t -r 1
             topic t has 1 replica of each partition: 3 partitions, 0 B copied
@@ -351,7 +351,7 @@ async fn a_topic_gets_more_and_fewer_replicas() {
                     2       0      1  0         0    -
             $ semel topic alter absent -r 1
             ! semel: cannot describe topic absent at BROKER0 after 5 attempts: UNKNOWN_TOPIC_OR_PARTITION: topic absent does not exist
-            !   see which topics there are: semel topic list --server BROKER0,BROKER1,BROKER2; or create it: semel topic create absent --server BROKER0,BROKER1,BROKER2
+            !   list the topics: semel topic list --server BROKER0,BROKER1,BROKER2; or create it: semel topic create absent --server BROKER0,BROKER1,BROKER2
             exit 1
         "#]],
     )
@@ -460,7 +460,7 @@ async fn brokers_come_and_go_by_number() {
             $ semel cluster make-way --brokers 3 --controllers 1
             no broker or controller has to be removed
             $ semel cluster make-way --brokers 1
-            ! semel: broker 1 can't be drained: t-0 needs 2 brokers, and only 1 could hold it
+            ! semel: broker 1 can't be drained: t-0 needs 2 brokers, but only 1 can host it
             !   add a broker, or give the topic fewer replicas: semel topic alter --replication-factor
             exit 1
             $ semel cluster settle --brokers 2 --patience 1
@@ -521,8 +521,8 @@ async fn nobody_is_replaced_above_one_that_is_down() {
         expect![[r#"
             $ semel cluster make-way --brokers 3 --rolling --patience 1
             ! waiting: broker 0 is down or behind
-            ! semel: broker 0 is down or behind: to replace others now would stop one too many
-            !   bring it back first; to go on all the same, leave this check out: helm upgrade --no-hooks
+            ! semel: broker 0 is down or behind: a rolling restart now would take too many nodes down
+            !   restore that node first, or skip this check: helm upgrade --no-hooks
             exit 1
             $ semel cluster make-way --brokers 3
             no broker or controller has to be removed
@@ -552,12 +552,12 @@ async fn topics_become_what_a_file_says() {
             topic orders: created with 2 partitions, 1 replica of each
             topic audit: created with 1 partition, 1 replica of each
             $ semel topic apply -
-            topic orders: as it should be
-            topic audit: as it should be
+            topic orders: up to date
+            topic audit: up to date
             $ semel topic apply -
             topic orders: 3 partitions instead of 2, 2 replicas of each partition, retention.ms=60000
             $ semel topic apply -
-            ! semel: topic orders has 3 partitions, and can't have only 2
+            ! semel: topic orders has 3 partitions and cannot be reduced to 2
             !   the number of partitions cannot be lowered: create another topic
             exit 1
             $ semel topic apply -

@@ -57,13 +57,13 @@ fn flags_win_over_variables_and_those_over_the_profile() {
         ("whoami --user a", user("b"), Some("of b"), none(), "there is no password to log in as a"),
         ("whoami --user a", none(), Some("\r\n"), none(), "the password of user a is empty"),
         ("whoami --user a --token-file t", none(), None, none(), "more than one kind of login is given"),
-        ("whoami --user=", token(), None, none(), "the name of the user who logs in is empty"),
+        ("whoami --user=", token(), None, none(), "the user name is empty"),
         (
             "quota set --user a --password-file f --produce 1",
             token(),
             None,
             none(),
-            "--password-file and --mechanism need the user who logs in",
+            "--password-file and --mechanism require --user",
         ),
     ] {
         assert_eq!(login_of(words, variables, password, profile), expected, "{words}");
@@ -74,7 +74,8 @@ fn flags_win_over_variables_and_those_over_the_profile() {
 async fn a_profile_keeps_one_login_and_no_secret() {
     let (fake, folder) = (FakeCluster::start(1).await, tempfile::tempdir().unwrap());
     let (path, token) = (folder.path().join("profiles.toml"), folder.path().join("token"));
-    std::fs::write(&token, "hunter2\n").unwrap();
+    let utf16: Vec<u8> = "\u{feff}hunter2\r\n \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&token, utf16).unwrap();
     fake.guard(|_, headers| {
         let has = |name, value| headers.get(name).is_some_and(|given| given == value);
         let refusal = v1::Error::new(ErrorCode::SaslAuthenticationFailed, "no").into_status();
@@ -85,7 +86,11 @@ async fn a_profile_keeps_one_login_and_no_secret() {
         semel_as(&fake.addresses(), &args, b"", |io| io.options.profile_file = Some(path.clone())).await
     };
     let refused = run("topic list").await;
-    assert!(refused.code == 1 && refused.err.contains("the cluster needs a login"), "{}", refused.err);
+    assert!(
+        refused.code == 1 && refused.err.contains("the cluster requires authentication"),
+        "{}",
+        refused.err
+    );
     assert_eq!(run("cluster watch --wait").await.code, 1);
     let by_token = format!("profile set p --token-file {}", token.display());
     for args in
@@ -114,20 +119,20 @@ async fn a_rule_that_could_never_apply_is_refused() {
         ],
         expect![[r#"
             $ semel acl add alice read --topic orders*
-            ! semel: the * of topic orders* would be no wildcard
-            !   for all names give '*' alone; for names that begin alike give their beginning and --prefixed
+            ! semel: the * in topic orders* is not a wildcard
+            !   use '*' alone to match all names, or give a prefix with --prefixed
             exit 1
             $ semel acl grant alice --consumer --topic * --prefixed
-            ! semel: the * of topic * would be no wildcard
-            !   for all names give '*' alone; for names that begin alike give their beginning and --prefixed
+            ! semel: the * in topic * is not a wildcard
+            !   use '*' alone to match all names, or give a prefix with --prefixed
             exit 1
             $ semel acl add alice read,write --topic t --group g
-            ! semel: no request needs write on a group
+            ! semel: the operation write does not apply to a group
             !   the operations on a group are read, delete, describe, describe-configs, alter-configs, all
             exit 1
             $ semel acl replace alice --file -
-            ! semel: standard input: it is empty; [] stands for no rules
-            !   nothing was changed; see the form of a rule: semel acl list --output json
+            ! semel: standard input: it is empty; use [] for no rules
+            !   nothing was changed; for the rule format, see: semel acl list --output json
             exit 1
         "#]],
     )

@@ -1,0 +1,66 @@
+//! Other tools' command lines parse as Semel's, or fail with Semel's form.
+
+use crate::Cli;
+
+fn parse(line: &str) -> Result<String, clap::Error> {
+    crate::parse::<Cli>(["semel"].into_iter().chain(line.split(' '))).map(|(cli, _)| format!("{cli:?}"))
+}
+
+#[test]
+fn exact_equivalents_run() {
+    for (foreign, own) in [
+        ("topic consume a b -n5 --offset -3 -X brokers=h", "consume a b -c 5 -o -3 --server h"),
+        ("-b h -t a -P -K: -Z", "produce a -k : --null= --server h"),
+        ("-C -b h -t a -eq -o -1", "consume a -e -q -o -1 --server h"),
+        ("consume --topic a --from-beginning --null=-n", "consume a --null=-n"),
+        (
+            "kafka-topics.sh --bootstrap-server h --create --topic a --config k=v",
+            "topic create a --set k=v --server h",
+        ),
+        ("kafka-transactions.sh --bootstrap-server h list", "txn list --server h"),
+        ("kafka-log-dirs.sh --broker-list 1 --describe", "cluster log-dirs -b 1"),
+        ("topic delete a --brokers=h", "topic delete a --server h"),
+        ("cluster info --format json", "cluster status --output json"),
+        ("cluster settle --brokers 3 -b h", "cluster settle --brokers 3 --server h"),
+        ("group --describe --group g --members", "group describe g"),
+    ] {
+        assert_eq!(parse(foreign).expect(foreign), parse(own).unwrap());
+    }
+    assert_eq!(parse("version").unwrap_err().kind(), clap::error::ErrorKind::DisplayVersion);
+}
+
+#[test]
+fn destructive_and_ambiguous_commands_show_the_right_form() {
+    for (line, advice) in [
+        ("group seek g --to start --topics a", "`semel group reset-offsets g --to start --topic a`"),
+        ("group seek g --to start", "semel group reset-offsets"),
+        ("group reset-offsets g -t a --to-latest", "`semel group reset-offsets g -t a --to latest`"),
+        ("topic --delete --topic a.*", "`semel topic delete 'a.*'`"),
+        ("topic alter-config a --delete k", "`semel topic alter a --unset k`"),
+        ("topic add-partitions a -n 2", "the new total"),
+        ("topic produce a -k 42", "--key KEY"),
+        ("consume a -n 0", "without a limit"),
+        ("consume a -o :end", "--exit-at-end"),
+        ("topic list -X pass=hunter2", "--password-file"),
+        ("cluster config set k v", "semel config set"),
+        ("-b", "--server"),
+    ] {
+        let error = parse(line).expect_err(line);
+        let text = error.to_string();
+        assert!(
+            error.exit_code() == 2 && text.contains(advice) && !text.contains("hunter2"),
+            "{line}: {text}"
+        );
+    }
+}
+
+#[test]
+fn every_replacement_is_a_command() {
+    for (_, replacement) in super::COMMANDS {
+        assert_eq!(
+            parse(format!("{replacement} --help").trim()).unwrap_err().exit_code(),
+            0,
+            "{replacement}"
+        );
+    }
+}
