@@ -121,7 +121,7 @@ fn only<T>(mut results: Vec<T>) -> Result<T, Failure> {
         Some(result) if results.is_empty() => Ok(result),
         _ => Err(Failure::new(
             ErrorCode::UnknownServerError,
-            "the controller did not answer for the one item asked",
+            "the controller's response does not include the requested item",
         )),
     }
 }
@@ -527,7 +527,7 @@ impl AdminService for AdminApi {
             }),
             Some(Change::Remove(id)) => VoterChange::Remove(id),
             None => {
-                let failure = Failure::new(ErrorCode::InvalidRequest, "name a controller to add or remove");
+                let failure = Failure::new(ErrorCode::InvalidRequest, "specify a controller to add or remove");
                 return Err(failure.into());
             }
         };

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use semel_broker_ops::Operations;
 use semel_proto::{
+    diagnosis_v1::diagnosis_service_server::DiagnosisServiceServer,
     internal::v1::{
         broker_probe_service_server::BrokerProbeServiceServer, once_service_server::OnceServiceServer,
         shard_log_service_server::ShardLogServiceServer,
@@ -63,6 +64,7 @@ impl GrpcApi {
             message_bytes_max: bytes_max,
             room_bytes: self.produce_bytes_max,
         };
+        let inspection = Arc::new(InspectionApi::new(gate()));
         server
             .add_service(HealthServiceServer::new(HealthApi { gate: gate() }))
             .add_service(BrokerProbeServiceServer::new(HealthApi { gate: gate() }))
@@ -70,8 +72,10 @@ impl GrpcApi {
             .add_service(KeyServiceServer::new(OnceApi::new(gate())))
             .add_service(OnceServiceServer::new(OnceApi::new(gate())))
             .add_service(
-                BrokerInspectionServiceServer::new(InspectionApi::new(gate()))
-                    .max_decoding_message_size(bytes_max),
+                DiagnosisServiceServer::from_arc(inspection.clone()).max_decoding_message_size(bytes_max),
+            )
+            .add_service(
+                BrokerInspectionServiceServer::from_arc(inspection).max_decoding_message_size(bytes_max),
             )
             .add_service(
                 RecoveryServiceServer::new(RecoveryApi::new(gate())).max_decoding_message_size(bytes_max),

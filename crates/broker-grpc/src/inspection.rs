@@ -1,8 +1,9 @@
-//! `BrokerInspectionService`.
+//! `BrokerInspectionService` and `DiagnosisService`.
 
 use std::sync::Arc;
 
 use semel_broker_ops::{Operations, QuotaKind};
+use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_server::DiagnosisService};
 use semel_proto::v1::{self, broker_inspection_service_server::BrokerInspectionService};
 use semel_service::budget::Budget;
 use tonic::{Request, Response, Status};
@@ -74,6 +75,32 @@ impl BrokerInspectionService for InspectionApi {
     ) -> Result<Response<v1::ListBrokerDenialsResponse>, Status> {
         let denials = self.gate.get()?.inspection.denials(&context(&request));
         Ok(Response::new(v1::ListBrokerDenialsResponse { denials }))
+    }
+}
+);
+
+service!(
+impl DiagnosisService for InspectionApi {
+    async fn describe_activity(
+        &self,
+        request: Request<diagnosis::DescribeActivityRequest>,
+    ) -> Result<Response<diagnosis::DescribeActivityResponse>, Status> {
+        let (ops, (context, request)) = (self.gate.get()?, split(request));
+        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
+        let permit = self.permits.of(&context).acquire(1).await;
+        let described = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            ops.inspection.activity(&context, &request)
+        });
+        Ok(Response::new(described.await.map_err(|error| Status::internal(error.to_string()))??))
+    }
+
+    async fn check_listeners(
+        &self,
+        request: Request<diagnosis::CheckListenersRequest>,
+    ) -> Result<Response<diagnosis::CheckListenersResponse>, Status> {
+        let listeners = self.gate.get()?.health.listeners(&context(&request)).await?;
+        Ok(Response::new(diagnosis::CheckListenersResponse { listeners }))
     }
 }
 );

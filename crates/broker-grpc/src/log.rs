@@ -138,9 +138,9 @@ fn position(query: &v1::list_offsets_request::Query) -> Result<Position, Failure
             Asked::Earliest => Ok(Position::Earliest),
             Asked::Latest => Ok(Position::Latest),
             Asked::MaxTimestamp => Ok(Position::MaxTimestamp),
-            Asked::Unspecified => Err(Failure::new(ErrorCode::InvalidRequest, "name a position")),
+            Asked::Unspecified => Err(Failure::new(ErrorCode::InvalidRequest, "specify a position")),
         },
-        None => Err(Failure::new(ErrorCode::InvalidRequest, "name a time or a position")),
+        None => Err(Failure::new(ErrorCode::InvalidRequest, "specify a time or a position")),
     }
 }
 

@@ -38,7 +38,7 @@ impl KeyService for OnceApi {
         let ((context, request), ops) = (split(request), self.gate.get()?);
         if request.keys.len() > KEYS_MAX {
             return Err(
-                Failure::new(ErrorCode::InvalidRequest, format!("name at most {KEYS_MAX} keys")).into()
+                Failure::new(ErrorCode::InvalidRequest, format!("specify at most {KEYS_MAX} keys")).into()
             );
         }
         ops.quotas.throttle(&context, QuotaKind::RequestTime).await;

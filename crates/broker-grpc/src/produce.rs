@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use semel_broker_ops::{
     Acks, Announced, CLIENT_THREADS, Claim, Demands, Duplicate, Failure, Operations, PendingAppend, Protocol,
-    QuotaKind, RequestContext, TopicRef,
+    QuotaKind, Refused, RequestContext, TopicRef,
 };
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -35,7 +35,9 @@ struct Pending {
     /// The batch's share of memory, until it is in the log.
     memory: Option<Permit>,
     timeout: Duration,
-
+    topic: String,
+    partition: i32,
+    transactional_id: String,
     _in_flight: InFlight,
 }
 
@@ -45,7 +47,7 @@ pub(crate) async fn produce(
     request: v1::ProduceRequest,
     grant: Option<Grant>,
 ) -> Result<v1::ProduceResponse, Failure> {
-    append_in_turn(gate, context, request, grant).await?.done().await
+    append_in_turn(gate, context, request, grant).await?.done(gate, context).await
 }
 
 pub(crate) fn produce_stream(
@@ -54,6 +56,7 @@ pub(crate) fn produce_stream(
     requests: Streaming<v1::ProduceStreamRequest>,
     grants: Option<Arc<Grants<Grant>>>,
 ) -> impl Stream<Item = Result<v1::ProduceStreamResponse, Status>> + use<> {
+    let caller = Arc::new((gate.clone(), context.clone()));
     // Each item is appended when it is read, and waits for its acknowledgement beside the ones before it.
     let state = (gate.clone(), context, requests, grants);
     let appends = futures::stream::unfold(state, |(gate, context, mut requests, grants)| async move {
@@ -73,14 +76,15 @@ pub(crate) fn produce_stream(
         Some((item, (gate, context, requests, grants)))
     });
     // What was appended is still answered when the broker stops.
-    let answers = gate.until_closed(appends).map(|item| async move {
-        let (number, pending) = item?;
-        let outcome = match async { pending?.done().await }.await {
-            Ok(response) => Outcome::Response(response),
-            Err(failure) => Outcome::Error(failure.to_grpc()),
-        };
-        Ok(v1::ProduceStreamResponse { number, outcome: Some(outcome) })
-    });
+    let answers =
+        gate.until_closed(appends).map(move |item| (item, caller.clone())).map(|(item, caller)| async move {
+            let (number, pending) = item?;
+            let outcome = match async { pending?.done(&caller.0, &caller.1).await }.await {
+                Ok(response) => Outcome::Response(response),
+                Err(failure) => Outcome::Error(failure.to_grpc()),
+            };
+            Ok(v1::ProduceStreamResponse { number, outcome: Some(outcome) })
+        });
     // Keeps the order of the answers, and stops reading at the bound.
     answers.buffered(STREAM_IN_FLIGHT)
 }
@@ -117,7 +121,11 @@ fn append(
     let transaction = (!request.transactional_id.is_empty())
         .then(|| Claim { transactional_id: request.transactional_id.clone(), protocol: Protocol::Add });
     if let Some(offset) = request.expected_offset.filter(|offset| *offset < 0) {
-        return Err(Failure::new(ErrorCode::InvalidRequest, format!("expected_offset {offset} is negative")));
+        let failure =
+            Failure::new(ErrorCode::InvalidRequest, format!("expected_offset {offset} is negative"));
+        let (kind, topic) = (Refused::Write(Some(&request.transactional_id)), TopicRef::Name(&request.topic));
+        gate.get()?.records.note_refused(context, kind, (topic, request.partition), failure.to_grpc());
+        return Err(failure);
     }
     let demands = Demands {
         expected_offset: request.expected_offset.map(Offset),
@@ -125,6 +133,7 @@ fn append(
     };
     let (announced, memory) = grant.map(|grant| (grant.announced, grant.memory)).unzip();
     let topic = std::mem::take(&mut request.topic);
+    let (partition, transactional_id) = (request.partition, request.transactional_id.clone());
     let (append, _in_flight) = gate.write(|ops| {
         let _timed = ops.quotas.time(context);
         ops.records.produce(context, acks, transaction).demanding(demands).append(
@@ -138,14 +147,33 @@ fn append(
             },
         )
     })?;
-    Ok(Pending { memory: memory.filter(|_| append.awaits_coordinator()), append, timeout, _in_flight })
+    Ok(Pending {
+        memory: memory.filter(|_| append.awaits_coordinator()),
+        append,
+        timeout,
+        topic,
+        partition,
+        transactional_id,
+        _in_flight,
+    })
 }
 
 impl Pending {
-    async fn done(self) -> Result<v1::ProduceResponse, Failure> {
-        let appended = self.append.appended().await?;
+    async fn done(
+        self,
+        gate: &Gate<Operations>,
+        context: &RequestContext,
+    ) -> Result<v1::ProduceResponse, Failure> {
+        let note = |failure: &Failure| {
+            if let Ok(ops) = gate.get() {
+                let (kind, topic) =
+                    (Refused::Write(Some(&self.transactional_id)), TopicRef::Name(&self.topic));
+                ops.records.note_refused(context, kind, (topic, self.partition), failure.to_grpc());
+            }
+        };
+        let appended = self.append.appended().await.inspect_err(note)?;
         drop(self.memory);
-        let receipt = appended.acknowledged(Instant::now() + self.timeout).await?;
+        let receipt = appended.acknowledged(Instant::now() + self.timeout).await.inspect_err(note)?;
         Ok(v1::ProduceResponse {
             base_offset: receipt.base_offset.get(),
             append_time_ms: receipt.append_time.get(),
@@ -187,7 +215,7 @@ fn build_batch(request: v1::ProduceRequest, now: Timestamp) -> Result<Bytes, Fai
         let epoch = i16::try_from(idempotence.producer_epoch).map_err(|_| {
             Failure::new(
                 ErrorCode::InvalidRequest,
-                format!("producer epoch {} is not 16 bits", idempotence.producer_epoch),
+                format!("producer epoch {} does not fit in 16 bits", idempotence.producer_epoch),
             )
         })?;
         builder = builder.producer(

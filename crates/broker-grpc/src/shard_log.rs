@@ -158,7 +158,7 @@ impl ShardLogApi {
 
 fn epoch(given: i32) -> Result<ProducerEpoch, Failure> {
     i16::try_from(given).map(ProducerEpoch).map_err(|_| {
-        Failure::new(ErrorCode::InvalidRequest, format!("producer epoch {given} is not 16 bits"))
+        Failure::new(ErrorCode::InvalidRequest, format!("producer epoch {given} does not fit in 16 bits"))
     })
 }
 

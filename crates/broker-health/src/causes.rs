@@ -160,7 +160,7 @@ impl Diagnosis<'_> {
                     let why = match quorum.get(address) {
                         Some(Err(error)) => &error.message,
                         Some(Ok(_)) => "another controller responds there",
-                        None => "this broker has not heard of it yet",
+                        None => "it is not in this broker's metadata yet",
                     };
                     self.add(
                         kind::CONTROLLER_UNREACHABLE,
@@ -179,8 +179,8 @@ impl Diagnosis<'_> {
         }
         if leader.is_none() {
             let message = format!(
-                "no controller leads: {} of {voters} voters can vote, as broker {} sees it, and {} must; partition leaders serve \
-                 on, but no failure is handled and no metadata can change",
+                "there is no controller quorum: {} of {voters} voters can vote, as seen from broker {}, and the quorum is {}; partition leaders keep \
+                 serving, but failed brokers are not replaced and metadata cannot change",
                 voters - unavailable.len(),
                 self.facts.me,
                 voters / 2 + 1,
@@ -198,26 +198,26 @@ impl Diagnosis<'_> {
     ) -> ControllerState {
         if own.disk_full {
             let message =
-                "the disk is full; the controller works from its reserve, and stops when that is used up";
+                "the disk is full; the controller is using its reserved space, and stops when that runs out";
             let remedy = "grow the volume, or remove other files from it; no restart is needed";
             self.add(Kind { remedy, ..kind::DISK_FULL }, subject, message.to_owned(), None);
         }
         if own.refilling {
-            let message = "its log is new or was lost; it does not vote until the others have refilled it";
+            let message = "its log is new or was lost; it does not vote until it has copied the log from the other controllers";
             self.add(kind::CONTROLLER_REFILLING, subject, message.to_owned(), None);
             return ControllerState::Refilling;
         }
         let Some(leader) = leader else { return ControllerState::Leaderless };
         if own.controller_id == leader.controller_id {
             if self.facts.stalled_controllers.contains(&own.controller_id) {
-                let message = "it leads, but a majority does not store its records: no failure is handled and no metadata can change";
+                let message = "it is the leader, but a majority does not store its records: failed brokers are not replaced and metadata cannot change";
                 self.add(kind::QUORUM_STALLED, subject, message.to_owned(), None);
             }
             return ControllerState::Leader;
         }
         if own.leader_id != leader.controller_id {
             let message =
-                format!("it runs, but does not follow the leader, controller {}", leader.controller_id);
+                format!("it is running, but does not follow the leader, controller {}", leader.controller_id);
             self.add(kind::CONTROLLER_OUT_OF_SYNC, subject, message, None);
             return ControllerState::Leaderless;
         }
@@ -265,7 +265,7 @@ impl Diagnosis<'_> {
         }
         for WaitingLetters { group, partitions, records, reason } in &report.waiting_letters {
             let message = format!(
-                "dead letters cannot be written, and their partitions stop when their windows are full ({records} waiting): {reason}"
+                "dead-letter records cannot be written, and delivery stops when a partition reaches its limit of in-flight records ({records} waiting): {reason}"
             );
             let subject = format!("{subject} share group {group:?}");
             self.add(kind::DEAD_LETTERS_WAIT, &subject, message, partitions.clone());
@@ -289,7 +289,8 @@ impl Diagnosis<'_> {
     /// What a broker that is in service has observed of its replicas.
     fn replicas(&mut self, subject: &str, broker: BrokerId, report: &ProbeBrokerResponse) {
         if report.metadata_stale && report.metadata_error.is_empty() {
-            let message = "it has not applied the latest metadata, so it may not serve the partitions that it was given";
+            let message =
+                "it has not applied the latest metadata, so it may not serve the partitions assigned to it";
             self.add(kind::METADATA_STALE, subject, message.to_owned(), None);
         }
         if !report.refusals.is_empty() {
@@ -303,12 +304,12 @@ impl Diagnosis<'_> {
             ),
             (
                 kind::PARTITIONS_STALLED,
-                "appends are not committed, so producers and readers wait",
+                "appends are not committed, so producers and consumers wait",
                 &report.stalled,
             ),
             (
                 kind::REPLICATION_FAILING,
-                "followers keep failing to copy from their leaders",
+                "followers repeatedly fail to replicate from their leaders",
                 &report.failing_followers,
             ),
             (
@@ -326,7 +327,7 @@ impl Diagnosis<'_> {
             .offline_replicas_of(broker)
             .filter_map(|id| Some((&image.topic(id.topic)?.name, id.partition)));
         let offline = sample(offline, |(topic, index)| format!("{topic}-{index}"));
-        let message = "replicas are marked offline: they neither lead nor count as in sync";
+        let message = "replicas are marked offline: they cannot be leaders or join the ISR";
         self.add_if_any(kind::REPLICAS_OFFLINE, subject, message, Some(offline));
     }
 
@@ -353,7 +354,7 @@ impl Diagnosis<'_> {
         self.add_if_any(kind::LOGS_DAMAGED, subject, message, directory.damaged.clone());
         if logs_set_aside > 0 {
             let message = format!(
-                "logs that the metadata does not know are kept as *-stray and not served: {logs_set_aside}"
+                "logs that are not in the metadata are kept as *-stray and not served: {logs_set_aside}"
             );
             self.add(kind::LOGS_SET_ASIDE, subject, message, None);
         }
@@ -426,8 +427,10 @@ impl Diagnosis<'_> {
         for (address, node) in self.facts.nodes() {
             let Some(Ok(process)) = processes.get(address) else { continue };
             if !process.certificate_error.is_empty() {
-                let message =
-                    format!("{}; it goes on with those that it loaded before", process.certificate_error);
+                let message = format!(
+                    "{}; it continues to use the certificates that it loaded earlier",
+                    process.certificate_error
+                );
                 self.add(kind::CERTIFICATE_UNUSABLE, &node, message, None);
             }
             for certificate in &process.certificates {

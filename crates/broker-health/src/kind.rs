@@ -23,13 +23,13 @@ kinds! {
     QUORUM_STALLED = "quorum_stalled", Critical,
         "check the controllers' disks and the network between them: semel cluster quorum";
     CONTROLLER_UNREACHABLE = "controller_unreachable", Warning,
-        "start it, or check its log, disk and network; if it is gone for good: semel cluster remove-controller ID";
+        "start it, or check its log, disk and network; if it is permanently lost: semel cluster remove-controller ID";
     CONTROLLER_REFILLING = "controller_refilling", Warning,
         "keep the other voters running until it has caught up";
     CONTROLLER_OUT_OF_SYNC = "controller_out_of_sync", Warning,
         "check its log, and the network between it and the leader";
     BROKER_FENCED = "broker_fenced", Warning,
-        "start it, or check its log; if it is gone for good: semel cluster drain ID, then semel cluster unregister ID";
+        "start it, or check its log; if it is permanently lost: semel cluster drain ID, then semel cluster unregister ID";
     BROKER_UNREACHABLE = "broker_unreachable", Critical,
         "check its process, network and certificates, and whether its disk hangs";
     BROKER_UNCHECKED = "broker_unchecked", Warning,
@@ -39,9 +39,9 @@ kinds! {
     METADATA_STALE = "metadata_stale", Critical,
         "wait while it opens many logs; otherwise check its disks and its network to the controllers, or restart it";
     PARTITIONS_NOT_SERVED = "partitions_not_served", Critical,
-        "the broker's log has the error; if it lasts, restart the broker so that other replicas lead";
+        "the broker's log has the error; if it lasts, restart the broker so that other replicas become leaders";
     PARTITIONS_STALLED = "partitions_stalled", Critical,
-        "check the disks and the network of the brokers that it waits for; stop one that hangs, so that it leaves the ISR";
+        "check the disks and the network of the brokers that it waits for; stop a broker that hangs, so that it leaves the ISR";
     CLIENTS_REFUSED = "clients_refused", Critical,
         "raise the limit, or find the client that uses up the connections, producers or keys; for a topic that cannot be created, start more brokers or lower its replication factor";
     PARTITIONS_OFFLINE = "partitions_offline", Critical,
@@ -49,9 +49,9 @@ kinds! {
     PARTITIONS_RECOVERING = "partitions_recovering", Critical,
         "start the brokers that are down, or wait for semel.unclean.recovery.timeout.ms";
     ELECTION_NEEDED = "election_needed", Critical,
-        "bring back a replica that has the records; or see the loss with --dry-run and accept it: semel topic elect-leaders TOPIC --unclean";
+        "bring back a replica that has the records; or preview the data loss with --dry-run and accept it: semel topic elect-leaders TOPIC --unclean";
     TRUNCATION_REFUSED = "truncation_refused", Critical,
-        "see the loss with --dry-run, and let the followers set those records aside: semel topic elect-leaders TOPIC --unclean";
+        "preview the data loss with --dry-run, and let the followers set those records aside: semel topic elect-leaders TOPIC --unclean";
     PARTITIONS_UNDER_MIN_ISR = "partitions_under_min_isr", Critical,
         "bring back the brokers that left the ISR: semel topic describe TOPIC";
     PARTITIONS_UNDER_REPLICATED = "partitions_under_replicated", Warning,
@@ -59,9 +59,9 @@ kinds! {
     REPLICAS_OFFLINE = "replicas_offline", Warning,
         "the broker's log says why; repair its disk, or move the replicas: semel topic reassign";
     REPLICATION_FAILING = "replication_failing", Warning,
-        "fix what the reason names, on this broker or on the leader; the follower tries again by itself";
+        "fix the reported error, on this broker or on the leader; the follower retries automatically";
     REASSIGNMENT_STALLED = "reassignment_stalled", Warning,
-        "raise the throttle, or let this broker reach the leader; to give up: semel topic reassign TOPIC --partition N --cancel";
+        "raise the throttle, or let this broker reach the leader; to cancel the reassignment: semel topic reassign TOPIC --partition N --cancel";
     DISK_FAILED = "disk_failed", Critical,
         "repair or replace the disk, then restart the broker";
     DISK_FULL = "disk_full", Critical,
@@ -75,17 +75,17 @@ kinds! {
     LOGS_DAMAGED = "logs_damaged", Critical,
         "the broker's log names the offsets; check the disk, and see \"A log is damaged\" in docs/how-to/recovery.md";
     LOGS_SET_ASIDE = "logs_set_aside", Critical,
-        "restore the metadata, or delete the *-stray directories if nobody needs them; see docs/how-to/recovery.md";
+        "restore the metadata, or delete the *-stray directories if they are not needed; see docs/how-to/recovery.md";
     SHARDS_WITHOUT_OWNER = "shards_without_owner", Critical,
         "start a coordinator of that kind, and check that it reaches the controllers";
     COORDINATOR_UNREACHABLE = "coordinator_unreachable", Critical,
-        "check its process and network; its shards move when the controllers no longer hear of it";
+        "check its process and network; its shards move when the controllers stop receiving its heartbeats";
     SHARDS_NOT_SERVED = "shards_not_served", Critical,
-        "it tries again by itself; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/how-to/runbooks.md";
+        "the coordinator retries automatically; repair the shard's partition, or let it reach the leader; if no copy is intact, see SemelShardsNotServed in docs/how-to/runbooks.md";
     TRANSACTION_OPEN_TOO_LONG = "transaction_open_too_long", Warning,
         "let its producer finish, or end it: semel txn abort ID; if it has no transactional id: semel txn find-hanging";
     DEAD_LETTERS_WAIT = "dead_letters_wait", Warning,
-        "create the dead-letter topic, mend its settings, grant the missing right, or bring back its leader; see docs/how-to/share-groups.md";
+        "create the dead-letter topic, fix its settings, grant the missing permission, or bring back its leader; see docs/how-to/share-groups.md";
     LISTENER_OPEN = "listener_open", Warning,
         "see \"Open listeners\" in docs/how-to/security.md";
     CERTIFICATE_EXPIRED = "certificate_expired", Critical,

@@ -7,6 +7,7 @@ mod causes;
 mod dead_letters;
 mod disk;
 mod kind;
+mod listeners;
 mod logins;
 mod metadata_lag;
 mod monitor;
@@ -16,6 +17,8 @@ mod replicas;
 mod sample;
 
 pub use dead_letters::LetterFailure;
+#[doc(hidden)]
+pub use listeners::AdvertisedListener;
 #[doc(hidden)]
 pub use logins::ListenerLogins;
 pub use monitor::monitor;

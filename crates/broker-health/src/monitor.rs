@@ -68,7 +68,7 @@ struct Monitor {
 
 impl Monitor {
     fn new(registry: &Registry, health: &Health) -> Self {
-        let help = "Causes of ill health that this broker sees, as `semel cluster health` names them";
+        let help = "Health problems that this broker detects, by the cause names of `semel cluster health`";
         let gauge = registry.gauge_vec("health_causes", help, &["cause"]);
         let mut monitor = Self {
             health: health.clone(),

@@ -13,6 +13,7 @@ use semel_env::Clock;
 use semel_metadata::{ClusterImage, CoordinatorId, CoordinatorKind, config::broker::SEMEL_OPEN_LISTENERS};
 use semel_model::{MetadataIndex, causes::one_line};
 use semel_proto::{
+    diagnosis_v1::ListenerCheck,
     internal::v1::{
         self as internal, ProbeBrokerResponse, broker_probe_service_client::BrokerProbeServiceClient,
         controller_service_client::ControllerServiceClient,
@@ -33,6 +34,7 @@ use crate::{
     causes::{Facts, Probed, diagnose},
     dead_letters::{LetterFailure, LetterFailures},
     disk::{self, Inspector},
+    listeners::AdvertisedListener,
     logins::ListenerLogins,
     metadata_lag::MetadataLag,
     replicas::{Fault, FaultKind, of_kind},
@@ -56,6 +58,7 @@ pub struct HealthCheck {
     letter_failures: LetterFailures,
     metadata_lag: MetadataLag,
     logins: ListenerLogins,
+    listeners: Vec<AdvertisedListener>,
     /// Gives `max.connections` while that is reached.
     connection_limit: Box<dyn Fn() -> Option<usize> + Send + Sync>,
 }
@@ -294,6 +297,7 @@ impl HealthCheck {
             letter_failures: LetterFailures::default(),
             metadata_lag: MetadataLag::default(),
             logins: ListenerLogins::default(),
+            listeners: Vec::new(),
             connection_limit: Box::new(|| None),
         }
     }
@@ -310,6 +314,25 @@ impl HealthCheck {
     #[must_use]
     pub fn with_logins(self, logins: ListenerLogins) -> Self {
         Self { logins, ..self }
+    }
+
+    /// Sets this broker's Kafka listeners.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_listeners(self, listeners: Vec<AdvertisedListener>) -> Self {
+        Self { listeners, ..self }
+    }
+
+    /// Records a produce or fetch request. Clients send those to the advertised address, which shows that it works for them.
+    #[doc(hidden)]
+    pub fn note_listener_use(&self, name: &str, now: Instant) {
+        self.listeners.iter().for_each(|listener| listener.note_use(name, now));
+    }
+
+    /// Connects to the advertised address of each Kafka listener.
+    #[doc(hidden)]
+    pub async fn check_listeners(&self) -> Vec<ListenerCheck> {
+        join_all(self.listeners.iter().map(AdvertisedListener::check)).await
     }
 
     /// The headers that go with [`report`](Self::report).
@@ -377,7 +400,7 @@ impl HealthCheck {
         };
         let faults = self.faults();
         let at_limit = (self.connection_limit)()
-            .map(|limit| format!("it has {limit} Kafka connections, all that max.connections and its limit of open files allow: new ones wait"));
+            .map(|limit| format!("it has {limit} Kafka connections, the most that max.connections and its open file limit allow: new connections wait"));
 
         ProbeBrokerResponse {
             directories,

@@ -67,7 +67,7 @@ fn leaderless(image: &ClusterImage, id: TopicPartition) -> Option<PartitionRecov
         }
         _ if !assessment.may_lose_more => "",
         None => "no replica that is online has reported its log",
-        Some(_) => "no replica that had every committed record can say where its log ended",
+        Some(_) => "no replica that had every committed record can report where its log ended",
     };
     Some(PartitionRecovery {
         state: state.to_owned(),
@@ -84,7 +84,7 @@ fn without_reports(image: &ClusterImage, id: TopicPartition, state: &Partition) 
     PartitionRecovery {
         state: if candidate.is_some() { NEEDS_OPERATOR } else { OFFLINE }.to_owned(),
         candidate: candidate.map(|broker| broker.get()),
-        uncertainty: "brokers report their logs only from metadata.version 30 on".to_owned(),
+        uncertainty: "brokers report their logs only with metadata.version 30 or later".to_owned(),
         ..Default::default()
     }
 }

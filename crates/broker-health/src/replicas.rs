@@ -108,7 +108,7 @@ impl ReplicaState {
         if self.leader != Some(self.me) {
             return Some((
                 FaultKind::Unserved,
-                "its replica is offline, or has not taken the leader's role".to_owned(),
+                "its replica is offline, or has not become the leader yet".to_owned(),
             ));
         }
         if let Some((reason, _)) = &self.failure {

@@ -121,7 +121,7 @@ fn entries(
         kind => {
             let entries = admin.config_entries(context, resource_type(kind)?, name)?.into_iter();
             if kind == GROUP && name.is_empty() {
-                return Err(Failure::new(ErrorCode::InvalidRequest, "name a group"));
+                return Err(Failure::new(ErrorCode::InvalidRequest, "specify a group"));
             }
             entries
                 .map(|entry| describe(entry, request.include_synonyms, request.include_documentation))
@@ -346,7 +346,7 @@ pub(crate) async fn incremental_alter_configs(
         if are_loggers_repeated {
             return Err(Failure::new(
                 ErrorCode::InvalidRequest,
-                "a request may name one broker's loggers, once",
+                "a request may contain only one broker logger resource",
             ));
         }
         admin.alter_log_levels(

@@ -1,9 +1,11 @@
 //! Produce.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use semel_broker_ops::{Acks, Claim, Cluster, Failure, PendingAppend, Protocol, Receipt, Records, TopicRef};
+use semel_broker_ops::{
+    Acks, Claim, Cluster, Failure, PendingAppend, Protocol, Receipt, Records, Refused, TopicRef,
+};
 use semel_kafka_gateway::Reply;
 use semel_kafka_wire::{
     ErrorCode, KString,
@@ -12,6 +14,7 @@ use semel_kafka_wire::{
         PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
     },
 };
+use semel_model::TopicId;
 use semel_record::BatchHeader;
 use tokio::time::Instant;
 
@@ -30,7 +33,7 @@ const IMPLICIT_ADD_FROM: i16 = 12;
 type Waiting = (usize, usize, PendingAppend);
 
 pub(crate) fn produce(
-    records: &Records,
+    records: &Arc<Records>,
     cluster: &Cluster,
     call: Call,
     request: ProduceRequest,
@@ -42,6 +45,13 @@ pub(crate) fn produce(
         other => {
             let failure =
                 Failure::new(ErrorCode::InvalidRequiredAcks, format!("acks must be 0, 1 or -1, not {other}"));
+            for topic in &request.topic_data {
+                let (kind, named) = (
+                    Refused::Write(request.transactional_id.as_deref()),
+                    topic_ref(&call, &topic.name, topic.topic_id),
+                );
+                records.note_refused(&call.context, kind, (named, -1), failure.to_grpc());
+            }
             return Reply::now(refuse_all(&request, &failure));
         }
     };
@@ -60,11 +70,7 @@ pub(crate) fn produce(
     }
     let (mut response, mut waiting, mut first_failure) = (ProduceResponse::default(), Vec::new(), None);
     for topic in request.topic_data {
-        let named = if call.version >= TOPIC_IDS_FROM {
-            TopicRef::Id(topic.topic_id)
-        } else {
-            TopicRef::Name(&topic.name)
-        };
+        let named = topic_ref(&call, &topic.name, topic.topic_id);
         let mut answers = Vec::with_capacity(topic.partition_data.len());
         for PartitionProduceData { index, records } in topic.partition_data {
             let answer = match produce.append(named, index, |_| new_batch(records)) {
@@ -106,9 +112,21 @@ pub(crate) fn produce(
         _ if waiting.is_empty() => Reply::now(response),
         _ => {
             let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-            Reply::later(acknowledge(response, waiting, timeout))
+            drop(produce);
+            Reply::later(acknowledge(
+                records.clone(),
+                call,
+                request.transactional_id,
+                response,
+                waiting,
+                timeout,
+            ))
         }
     }
+}
+
+const fn topic_ref<'a>(call: &Call, name: &'a str, id: TopicId) -> TopicRef<'a> {
+    if call.version >= TOPIC_IDS_FROM { TopicRef::Id(id) } else { TopicRef::Name(name) }
 }
 
 /// As Kafka, refuses a batch that has a place in a log already. One that does not parse is refused later, with its reason.
@@ -123,6 +141,9 @@ fn new_batch(records: Option<Bytes>) -> Result<Bytes, Failure> {
 
 /// Waits for every acknowledgement, all against one deadline.
 async fn acknowledge(
+    records: Arc<Records>,
+    call: Call,
+    transactional_id: Option<KString>,
     mut response: ProduceResponse,
     waiting: Vec<Waiting>,
     timeout: Duration,
@@ -134,10 +155,18 @@ async fn acknowledge(
     // From here: the producer's limit is for replication.
     let deadline = Instant::now() + timeout;
     for (topic, partition, appended) in acks {
-        let answer = &mut response.responses[topic].partition_responses[partition];
+        let topic = &mut response.responses[topic];
+        let answer = &mut topic.partition_responses[partition];
         *answer = match async { appended?.acknowledged(deadline).await }.await {
             Ok(receipt) => acknowledged(answer.index, &receipt),
-            Err(failure) => failed(answer.index, &failure),
+            Err(failure) => {
+                let (kind, named) = (
+                    Refused::Write(transactional_id.as_deref()),
+                    topic_ref(&call, &topic.name, topic.topic_id),
+                );
+                records.note_refused(&call.context, kind, (named, answer.index), failure.to_grpc());
+                failed(answer.index, &failure)
+            }
         };
     }
     Reply::now(response)

@@ -139,7 +139,10 @@ pub(crate) async fn add_raft_voter(
 ) -> AddRaftVoterResponse {
     let change = voter(cluster, call, request.cluster_id.as_ref(), request.voter_id).and_then(|id| {
         let listener = request.listeners.first().ok_or_else(|| {
-            Failure::new(ErrorCode::InvalidRequest, "the request names no listener of the new voter")
+            Failure::new(
+                ErrorCode::InvalidRequest,
+                "the request does not specify a listener for the new voter",
+            )
         })?;
         let grpc_address = address(&listener.host, listener.port);
         Ok(VoterChange::Add(internal::change_voters_request::Voter { id, grpc_address }))

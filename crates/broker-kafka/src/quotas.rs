@@ -50,7 +50,7 @@ pub(crate) fn describe(
             (USER | CLIENT | IP | "", ..) => ErrorCode::InvalidRequest,
             _ => ErrorCode::UnsupportedVersion,
         };
-        Some(Failure::new(code, format!("cannot look for {one:?}")))
+        Some(Failure::new(code, format!("unsupported quota filter {one:?}")))
     };
     if let Some(failure) = request.components.iter().find_map(refusal) {
         let (error_code, error_message) = error_fields(Some(failure));
@@ -112,7 +112,7 @@ fn entity(parts: &[alter::EntityData]) -> Result<(String, bool), Failure> {
     {
         let text = format!("ips/{}", part.entity_name.as_deref().unwrap_or("<default>"));
         let address =
-            Address::parse(&text).ok_or_else(|| invalid(format!("{:?} is no IP address", &text[4..])))?;
+            Address::parse(&text).ok_or_else(|| invalid(format!("{:?} is not an IP address", &text[4..])))?;
         return Ok((address.to_string(), true));
     }
     let mut entity = Entity { user: Who::All, client: Who::All };

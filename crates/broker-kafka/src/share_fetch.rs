@@ -201,11 +201,11 @@ fn acknowledgements(
         2 => Ok(Verdict::Release),
         3 => Ok(Verdict::Reject),
         4 if may_renew => Ok(Verdict::Renew),
-        _ => Err(invalid("an acknowledgement is of no type that this request may have")),
+        _ => Err(invalid("an acknowledgement has a type that this request does not support")),
     };
     // Nobody has more.
     if batches.iter().map(|batch| batch.acknowledge_types.len()).sum::<usize>() > Limits::WINDOW_MAX {
-        return Err(invalid("there are more acknowledgements than records can be in work"));
+        return Err(invalid("there are more acknowledgements than there can be in-flight records"));
     }
     let mut said = Vec::<Acknowledgement>::new();
     for batch in batches {

@@ -94,7 +94,7 @@ pub(crate) async fn create_topics(
     };
     for topic in &request.topics {
         let checked = if twice.contains(topic.name.as_str()) {
-            Err(Failure::new(ErrorCode::InvalidRequest, "the request names this topic more than once"))
+            Err(Failure::new(ErrorCode::InvalidRequest, "the request contains this topic more than once"))
         } else {
             let allowed = call.rights.require_unless(
                 Operation::Create,
@@ -297,7 +297,7 @@ pub(crate) async fn delete_topics(
         name: topic.name.clone(),
         topic_id: topic.topic_id,
         error_code: ErrorCode::InvalidRequest,
-        error_message: Some(KString::from_static("name the topic either by its name or by its id")),
+        error_message: Some(KString::from_static("specify the topic either by its name or by its id")),
     }));
     DeleteTopicsResponse { responses, throttle_time_ms: throttle_time_ms(admin, call) }
 }
@@ -314,7 +314,7 @@ pub(crate) async fn create_partitions(
         .map(|name| CreatePartitionsTopicResult {
             name: KString::from(&**name),
             error_code: ErrorCode::InvalidRequest,
-            error_message: Some(KString::from_static("the request names this topic more than once")),
+            error_message: Some(KString::from_static("the request contains this topic more than once")),
         })
         .collect();
     let image = cluster.image(&call.context);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use semel_acl::{Operation, Resource};
+use semel_broker_ops::{Refused, TopicRef};
 use semel_client_core::producer::{Sticky, murmur2, partition_for_key};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
 use semel_metadata::{ClusterImage, Topic, version};
@@ -74,8 +75,11 @@ pub(crate) fn check(
 ) -> Result<Vec<NewRecord>, Error> {
     let _timed = call.node.ops.quotas.time(&call.context);
     let now = call.node.clock.now();
-    let check =
-        |(index, record)| NewRecord::new(index, record, purpose, now).map_err(|error| blame(index, error));
+    let mut topic = String::new();
+    let check = |(index, record): (usize, v1::PublishRecord)| {
+        topic.clone_from(&record.topic);
+        NewRecord::new(index, record, purpose, now).map_err(|error| refuse(call, &topic, index, error))
+    };
     records.into_iter().enumerate().map(check).collect()
 }
 
@@ -98,18 +102,20 @@ pub(crate) async fn place(
     let mut partitions = BTreeMap::new();
     let mut checking = BTreeMap::new();
     for record in &mut records {
-        let topic = record.topic_in(&image).map_err(|error| blame(record.index, error))?;
+        let topic =
+            record.topic_in(&image).map_err(|error| refuse(call, &record.topic, record.index, error))?;
         let checks_keys = || call.node.ops.cluster.checks_idempotency_keys(&image, topic);
         let has_key_header = !record.is_idempotent && record.headers.iter().any(is_key);
         if has_key_header && *checking.entry(topic.id).or_insert_with(checks_keys) {
-            record.settle_key_header().map_err(|error| blame(record.index, error))?;
+            record.settle_key_header().map_err(|error| refuse(call, &record.topic, record.index, error))?;
         }
     }
     let earlier = image;
     let later = follow_moved_keys(call, &earlier, &mut records, deadline).await?.then(|| call.node.image());
     let image = later.as_ref().unwrap_or(&earlier);
     for record in records {
-        let topic = record.topic_in(image).map_err(|error| blame(record.index, error))?;
+        let topic =
+            record.topic_in(image).map_err(|error| refuse(call, &record.topic, record.index, error))?;
         let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
             let (sticky, led) =
                 sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
@@ -167,7 +173,7 @@ async fn follow_moved_keys(
 impl NewRecord {
     fn new(index: usize, record: v1::PublishRecord, purpose: Purpose, now: Timestamp) -> Result<Self, Error> {
         if record.topic.is_empty() {
-            return Err(invalid("it names no topic"));
+            return Err(invalid("it has no topic"));
         }
         if record.partition.is_some_and(i32::is_negative) || record.timestamp_ms.is_some_and(i64::is_negative)
         {
@@ -290,6 +296,17 @@ pub(crate) fn unknown_topic(name: &str) -> Error {
 
 fn refusal(reason: &str, why: &str) -> Error {
     Error { reason: reason.to_owned(), ..Error::new(ErrorCode::InvalidRecord, format!("{reason}: {why}")) }
+}
+
+/// These records never reach a partition's leader, so their refusal is recorded here for `semel explain`.
+fn refuse(call: &Call, topic: &str, index: usize, error: Error) -> Error {
+    call.node.ops.records.note_refused(
+        &call.context,
+        Refused::Write(None),
+        (TopicRef::Name(topic), -1),
+        error.clone(),
+    );
+    blame(index, error)
 }
 
 fn blame(index: usize, error: Error) -> Error {

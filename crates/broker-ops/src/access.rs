@@ -99,14 +99,14 @@ impl Access {
         }
         let access = self.in_force(&image)?;
         let user = if is_own { Some(&*context.principal) } else { asked.principal.strip_prefix(USER) };
-        let user = user.ok_or_else(|| invalid(&"name a principal as User:NAME"))?;
+        let user = user.ok_or_else(|| invalid(&"specify a principal as User:NAME"))?;
         let host = match &*asked.host {
             "" => context.host.map(|host| host.ip()),
             host => Some(host.parse::<IpAddr>().map_err(|_| invalid(&"the host must be an IP address"))?),
         };
-        let operation = Operation::of(asked.operation).ok_or_else(|| invalid(&"name an operation"))?;
+        let operation = Operation::of(asked.operation).ok_or_else(|| invalid(&"specify an operation"))?;
         let resource =
-            match ResourceType::of(asked.resource_type).ok_or_else(|| invalid(&"name a kind of resource"))? {
+            match ResourceType::of(asked.resource_type).ok_or_else(|| invalid(&"specify a resource type"))? {
                 ResourceType::Cluster => CLUSTER,
                 kind => Resource { kind, name: &asked.name },
             };
@@ -127,10 +127,10 @@ impl Access {
         });
         let reason = match (&decision, &deciding) {
             (_, Some(acl)) if decision.allows() => format!("by the rule {acl}"),
-            (_, Some(acl)) => format!("by the rule {acl}, which wins over every ALLOW"),
+            (_, Some(acl)) => format!("by the rule {acl}, which takes precedence over every ALLOW"),
             (Decision::SuperUser, None) => "as it is in super.users".to_owned(),
             (Decision::Unnamed, None) => {
-                "as no ACL is about it, and allow.everyone.if.no.acl.found is true".to_owned()
+                "as no ACL matches the resource, and allow.everyone.if.no.acl.found is true".to_owned()
             }
             (Decision::NoRule | Decision::Rule(..), None) => "as no ACL allows it".to_owned(),
         };

@@ -275,7 +275,7 @@ impl Coordinators {
         );
         let answer = call
             .await
-            .map_err(|_| unavailable(kind, "its owner did not answer in time"))?
+            .map_err(|_| unavailable(kind, "its coordinator did not respond in time"))?
             .map_err(|status| refusal(v1::Error::from_status(&status)))?
             .into_inner();
         match answer.results.into_iter().find(|result| result.error_code != 0) {
@@ -402,12 +402,12 @@ impl Coordinators {
 
 fn rules_of(key: ApiKey, version: i16) -> Result<Rules, Failure> {
     Rules::of(key, version)
-        .ok_or_else(|| Failure::new(ErrorCode::InvalidRequest, format!("{key} is not for a coordinator")))
+        .ok_or_else(|| Failure::new(ErrorCode::InvalidRequest, format!("{key} is not a coordinator request")))
 }
 
 fn answer<R: ApiRequest>(body: Bytes, version: i16) -> Result<R::Response, Failure> {
     decode_body(body, version).map_err(|error| {
-        Failure::new(ErrorCode::UnknownServerError, format!("a coordinator's answer is malformed: {error}"))
+        Failure::new(ErrorCode::UnknownServerError, format!("a coordinator's response is malformed: {error}"))
     })
 }
 

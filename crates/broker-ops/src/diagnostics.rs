@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock};
 use semel_broker_health::HealthCheck;
 use semel_broker_replicas::Failure;
 use semel_kafka_wire::ErrorCode;
-use semel_proto::{internal::v1::ProbeBrokerResponse, v1};
+use semel_proto::{diagnosis_v1::ListenerCheck, internal::v1::ProbeBrokerResponse, v1};
 use semel_service::budget::Budget;
 
 use crate::{access::Access, context::RequestContext};
@@ -33,6 +33,14 @@ impl Diagnostics {
         let _permit = CHECKS.of(context).acquire(1).await;
         let causes = self.check.check(request).await;
         causes.ok_or_else(|| Failure::new(ErrorCode::UnknownServerError, "the health check panicked"))
+    }
+
+    /// Connects to this broker's advertised Kafka addresses. Errors: CLUSTER_AUTHORIZATION_FAILED.
+    #[doc(hidden)]
+    pub async fn listeners(&self, context: &RequestContext) -> Result<Vec<ListenerCheck>, Failure> {
+        self.access.require_on_cluster(context, semel_acl::Operation::Describe)?;
+        let _permit = CHECKS.of(context).acquire(1).await;
+        Ok(self.check.check_listeners().await)
     }
 
     /// What only this broker knows, for the one that checks.

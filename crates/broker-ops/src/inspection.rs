@@ -5,15 +5,16 @@ use std::{collections::BTreeSet, sync::Arc};
 use semel_acl::{Operation, Resource};
 use semel_broker_health::describe_recoveries;
 use semel_broker_membership::Membership;
-use semel_broker_replicas::{Failure, PartitionMetrics};
+use semel_broker_replicas::{Failure, Isolation, PartitionMetrics};
 use semel_metadata::{CoordinatorId, CoordinatorKind};
 use semel_proto::{
+    diagnosis_v1::{DescribeActivityRequest, DescribeActivityResponse},
     recovery_v1::PartitionRecovery,
     v1::{self, list_shards_response as shards},
 };
 use semel_service::metrics::cumulative_buckets;
 
-use crate::{access::Access, context::RequestContext, quotas::Quotas};
+use crate::{access::Access, context::RequestContext, quotas::Quotas, records::Records, shares::Shares};
 
 /// Tells operators what the broker has seen.
 pub struct Inspection {
@@ -21,6 +22,8 @@ pub struct Inspection {
     pub(crate) access: Arc<Access>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) metrics: Arc<PartitionMetrics>,
+    pub(crate) records: Arc<Records>,
+    pub(crate) shares: Arc<Shares>,
 }
 
 impl Inspection {
@@ -73,6 +76,28 @@ impl Inspection {
             topics.sort_by_key(|topic| &topic.name);
         }
         Ok(topics.into_iter().flat_map(|topic| describe_recoveries(&image, topic)).collect())
+    }
+
+    /// Recent refusals and consumers, as far as the caller may see them. Blocks. Errors: INVALID_REQUEST.
+    #[doc(hidden)]
+    pub fn activity(
+        &self,
+        context: &RequestContext,
+        request: &DescribeActivityRequest,
+    ) -> Result<DescribeActivityResponse, Failure> {
+        let mut uncommitted =
+            self.records.inspect_as(context, &request.uncommitted, Isolation::ReadUncommitted)?;
+        uncommitted.retain(|partition| partition.error.is_none());
+        let (rights, _timed) = (self.access.of(context), self.quotas.time(context));
+        let group = request
+            .share_group
+            .as_deref()
+            .filter(|group| rights.permits(Operation::Describe, Resource::group(group)));
+        Ok(DescribeActivityResponse {
+            uncommitted,
+            share_read_committed: group.map(|group| self.shares.settings(group).reads_committed),
+            ..self.records.activity.describe(context, &rights, request)
+        })
     }
 
     /// This broker's running totals. Errors: CLUSTER_AUTHORIZATION_FAILED.

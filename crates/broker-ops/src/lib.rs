@@ -7,6 +7,7 @@
 //! Start with [`Operations`], which lists the services.
 
 mod access;
+mod activity;
 mod admin;
 mod client_metrics;
 mod cluster;
@@ -27,6 +28,8 @@ mod threads;
 mod throttles;
 
 pub use access::Access;
+#[doc(hidden)]
+pub use activity::Refused;
 pub use admin::{
     Admin,
     cluster::VoterChange,

@@ -10,6 +10,7 @@ use semel_env::Clock;
 
 use crate::{
     access::Access,
+    activity::Activity,
     admin::Admin,
     client_metrics::ClientMetrics,
     cluster::Cluster,
@@ -63,6 +64,7 @@ impl Operations {
         let access = Arc::new(Access::new(membership.clone(), registry));
         let coordinators = Arc::new(Coordinators::new(membership.clone()));
         let quotas = Arc::new(Quotas::new(membership.clone(), clock.clone()));
+        let activity = Arc::new(Activity::new(membership.clone(), health.clone()));
         let records = Records::new(
             membership.clone(),
             partitions.clone(),
@@ -70,6 +72,7 @@ impl Operations {
             quotas.clone(),
             access.clone(),
             clock.clone(),
+            activity.clone(),
         );
         let admin =
             Arc::new(Admin::new(membership.clone(), access.clone(), quotas.clone(), records.peers.clone()));
@@ -89,17 +92,19 @@ impl Operations {
             access.clone(),
             clock.clone(),
             dead_letters,
+            activity,
         );
+        let (records, shares) = (Arc::new(records), Arc::new(shares));
         Self {
             cluster: Arc::new(Cluster::new(membership.clone())),
             admin,
-            records: Arc::new(records),
+            records: records.clone(),
             log_dirs: Arc::new(LogDirAdmin {
                 access: access.clone(),
                 partitions: partitions.clone(),
                 relocations,
             }),
-            shares: Arc::new(shares),
+            shares: shares.clone(),
             client_metrics: Arc::new(ClientMetrics::new(membership.clone(), registry)),
             health: Arc::new(Diagnostics { access: access.clone(), check: health }),
             inspection: Arc::new(Inspection {
@@ -107,6 +112,8 @@ impl Operations {
                 access: access.clone(),
                 quotas: quotas.clone(),
                 metrics: partitions.metrics().clone(),
+                records,
+                shares,
             }),
             access,
             coordinators,

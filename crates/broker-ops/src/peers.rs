@@ -40,8 +40,9 @@ impl Peers {
         let failed =
             |why: &str| Failure::new(ErrorCode::LeaderNotAvailable, format!("broker {broker}: {why}"));
         let client = self.client(broker).ok_or_else(|| failed("its address is not known"))?;
-        let response =
-            tokio::time::timeout(within, call(client)).await.map_err(|_| failed("no answer in time"))?;
+        let response = tokio::time::timeout(within, call(client))
+            .await
+            .map_err(|_| failed("no response before the timeout"))?;
         response.map(Response::into_inner).map_err(|status| failed(status.message()))
     }
 

@@ -20,13 +20,13 @@ const WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProducerIdError {
     /// Others wait for the same block.
-    #[error("no block of producer ids came in time")]
+    #[error("timed out waiting for a block of producer ids")]
     TimedOut,
     /// The controller gave none.
     #[error("cannot get a block of producer ids")]
     Refused(#[source] Error),
     /// What the controller gave is no block.
-    #[error("a block of {count} producer ids from {first} on makes no sense")]
+    #[error("a block of {count} producer ids starting at {first} is invalid")]
     Malformed {
         /// The first id.
         first: i64,

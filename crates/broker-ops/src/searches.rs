@@ -48,7 +48,10 @@ impl Searches {
         if position.needs_records() && !self.searched.insert((topic.to_owned(), partition)) {
             self.repeats += 1;
             if self.repeats > REPEATS_MAX {
-                return Err(Failure::new(ErrorCode::InvalidRequest, "the partition is named too often"));
+                return Err(Failure::new(
+                    ErrorCode::InvalidRequest,
+                    "the partition appears too many times in the request",
+                ));
             }
         }
         Ok(position)

@@ -3,6 +3,7 @@
 use std::{error::Error, net::SocketAddr, sync::Arc};
 
 use semel_broker_authn::Authenticator;
+use semel_broker_health::AdvertisedListener;
 use semel_broker_kafka::{KafkaBackend, listener_security};
 use semel_broker_membership::Membership;
 use semel_broker_ops::Operations;
@@ -66,6 +67,15 @@ fn insecure<E: Error + Send + Sync + 'static>(name: &str) -> impl FnOnce(E) -> S
 }
 
 impl BoundSocket {
+    pub(crate) fn for_health_check(&self) -> AdvertisedListener {
+        AdvertisedListener::new(
+            &self.plan.config.name,
+            &self.advertised,
+            self.address,
+            self.plan.speaks.is_some(),
+        )
+    }
+
     /// In the order of `plans`.
     pub(crate) async fn bind_all(plans: Vec<ListenerPlan>) -> Result<Vec<Self>, StartError> {
         let mut sockets = Vec::new();

@@ -107,6 +107,7 @@ impl Broker {
         let advertised =
             Advertised { kafka: sockets[0].advertised.clone(), grpc: startup::grpc_address(&config, grpc)? };
         let told: Vec<_> = sockets.iter().map(|one| (&one.plan.config, &one.advertised)).collect();
+        let listeners = sockets.iter().map(BoundSocket::for_health_check).collect();
         let statics = Arc::new(startup::static_configs(&config, &told));
         let membership =
             Arc::new(Membership::new(config.id, statics, ControllerClient::new(config.controllers.clone())));
@@ -127,7 +128,8 @@ impl Broker {
 
         let Layers { membership, partitions, clock, tasks, .. } = &layers;
         let limits = listener.limits.clone();
-        let check = HealthCheck::new(membership.clone(), partitions.clone(), clock.clone());
+        let check =
+            HealthCheck::new(membership.clone(), partitions.clone(), clock.clone()).with_listeners(listeners);
         let check = Arc::new(check.with_logins(plans.logins).with_connection_limit(move || limits.reached()));
         let operations = Operations::new(
             membership,

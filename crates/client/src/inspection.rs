@@ -7,6 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use semel_model::BrokerId;
+use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_client::DiagnosisServiceClient};
 use semel_proto::v1::{
     self, CoordinatorType, ErrorCode, broker_inspection_service_client::BrokerInspectionServiceClient,
     group_inspection_service_client::GroupInspectionServiceClient,
@@ -23,6 +24,8 @@ use crate::{
 
 /// The time that one node has to respond. It is short, since diagnosis is most wanted while nodes are down.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time limit for refreshing a known list of brokers. Without a controller quorum, a refresh takes several seconds.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The partitions, and the offsets to count from, that a broker takes in one call.
 const QUERIES_MAX: usize = 20_000;
 
@@ -123,8 +126,12 @@ impl Inspector {
                 let result = self.ask_leader(brokers.get(&leader), partitions).await;
                 let mut result = result.map(Vec::into_iter);
                 for at in chunk {
-                    let missing =
-                        || v1::Error::new(ErrorCode::UnknownServerError, "the broker left a partition out");
+                    let missing = || {
+                        v1::Error::new(
+                            ErrorCode::UnknownServerError,
+                            "a partition is missing from the broker's response",
+                        )
+                    };
                     let one = result
                         .as_mut()
                         .map_err(|error| error.clone())
@@ -284,10 +291,33 @@ impl Inspector {
         brokers.into_iter().chain(groups).chain(transactions).collect()
     }
 
+    /// The requests that each broker has recently refused, and the isolation levels of its consumers.
+    #[doc(hidden)]
+    pub async fn activity(
+        &self,
+        request: &diagnosis::DescribeActivityRequest,
+    ) -> Vec<NodeResult<diagnosis::DescribeActivityResponse>> {
+        let call = |channel| async move {
+            let mut client = DiagnosisServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+            client.describe_activity(request.clone()).await
+        };
+        self.ask_brokers("list refused requests", &call).await
+    }
+
+    /// Makes each broker connect to its own advertised Kafka addresses. Needs DESCRIBE on the cluster.
+    #[doc(hidden)]
+    pub async fn listeners(&self) -> Vec<NodeResult<diagnosis::CheckListenersResponse>> {
+        let call = |channel| async move {
+            DiagnosisServiceClient::new(channel).check_listeners(diagnosis::CheckListenersRequest {}).await
+        };
+        self.ask_brokers("check a broker's listeners", &call).await
+    }
+
     /// The addresses of the brokers that are in service, as fresh as they can be had.
     async fn brokers(&self) -> BTreeMap<BrokerId, String> {
+        let timeout = if self.cluster.brokers().is_empty() { NODE_TIMEOUT } else { REFRESH_TIMEOUT };
         if let Ok(Err(failed)) =
-            tokio::time::timeout(NODE_TIMEOUT, Box::pin(self.cluster.look_at(&self.cluster.any()))).await
+            tokio::time::timeout(timeout, Box::pin(self.cluster.look_at(&self.cluster.any()))).await
         {
             tracing::debug!(error = %failed.error, "the brokers stay as last seen");
         }

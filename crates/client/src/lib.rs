@@ -92,6 +92,8 @@ pub use semel_client_core::{
     producer::{Acknowledged, Reason},
 };
 pub use semel_model::{BrokerId, LeaderEpoch, Offset, PartitionIndex, Timestamp};
+#[doc(hidden)]
+pub use semel_proto::diagnosis_v1;
 pub use semel_proto::v1;
 pub use semel_record::Codec;
 pub use semel_sasl::Unacceptable;

@@ -36,6 +36,11 @@ mod generated {
         pub mod v1 {
             tonic::include_proto!("semel.v1");
         }
+        pub mod diagnosis {
+            pub mod v1 {
+                tonic::include_proto!("semel.diagnosis.v1");
+            }
+        }
         pub mod keys {
             pub mod v1 {
                 tonic::include_proto!("semel.keys.v1");
@@ -55,6 +60,9 @@ mod generated {
     }
 }
 
+/// The public package `semel.diagnosis.v1`. Its messages may gain fields.
+#[doc(hidden)]
+pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;

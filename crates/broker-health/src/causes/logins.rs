@@ -15,7 +15,7 @@ impl Diagnosis<'_> {
         let mut found = Vec::new();
         for (_, node) in self.facts.nodes().into_iter().filter(|(address, _)| open_nodes.contains(*address)) {
             let fix = "set semel.node.secret.file on every node, without semel.node.authentication=log";
-            found.push((node, GRPC, "needs no node identity: its callers may do everything", fix));
+            found.push((node, GRPC, "does not authenticate nodes, so any caller has full access", fix));
         }
         for (id, own) in logins {
             let is_reported = image.broker(*id).is_some_and(|one| open_nodes.contains(&*one.grpc_address));
@@ -25,12 +25,12 @@ impl Diagnosis<'_> {
                 } else {
                     "give it SASL (sasl.enabled.mechanisms) or ssl.client.auth=required, or remove it"
                 };
-                found.push((format!("broker {id}"), name, "serves clients without one", fix));
+                found.push((format!("broker {id}"), name, "accepts unauthenticated clients", fix));
             }
         }
         found.retain(|(_, name, ..)| !intended_open.iter().any(|one| one.eq_ignore_ascii_case(name)));
         for (node, name, what, fix) in found {
-            let message = format!("the cluster asks for logins, but this listener {what}");
+            let message = format!("the cluster requires authentication, but this listener {what}");
             // The command replaces the list, so it repeats what is there.
             let list: Vec<_> = intended_open.iter().map(String::as_str).chain([name]).collect();
             let remedy = format!(

@@ -16,7 +16,7 @@ impl Diagnosis<'_> {
         // Those that the metadata knows are reported as fenced already.
         for broker in unreported.filter(|broker| image.broker(*broker).is_none()) {
             let message = "it was added after the backup of the metadata and has not started since the recovery; partitions that only it has are missing";
-            let remedy = "start it; if it is gone for good: semel cluster unregister ID --force";
+            let remedy = "start it; if it is permanently lost: semel cluster unregister ID --force";
             self.add(
                 Kind { remedy, ..kind::BROKER_FENCED },
                 &format!("broker {broker}"),
@@ -70,7 +70,7 @@ fn election(partitions: &[&PartitionRecovery]) -> String {
 fn objection(partitions: &[&PartitionRecovery]) -> String {
     let (first, lost) = (partitions[0], partitions.iter().map(|one| one.lost_offsets).sum::<i64>());
     format!(
-        "followers refuse to truncate {lost} committed offsets that their leaders lack, and stay out of sync; those of {} are on {}",
+        "followers refuse to truncate {lost} committed offsets that their leaders do not have, and stay out of sync; those of {} are on {}",
         name(first),
         brokers(first, |one| one.log_end_offset.is_some()).unwrap_or_default()
     )

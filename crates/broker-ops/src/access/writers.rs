@@ -30,14 +30,14 @@ pub(super) fn explain(
     let (Some(ResourceType::Topic), Some(operation @ (Operation::Read | Operation::Write))) =
         (ResourceType::of(asked.resource_type), Operation::of(asked.operation))
     else {
-        return Err(invalid(&"for the writers of a topic, name READ or WRITE on a topic"));
+        return Err(invalid(&"for the writers of a topic, specify READ or WRITE on a topic"));
     };
     let (allowed, explanation) = if !caller.sees(&asked.name) {
-        (false, "you have no right to that topic".to_owned())
+        (false, "you have no permission on that topic".to_owned())
     } else if all_may(acls, &access.policy, topic, operation, &asked.name) {
-        (true, format!("every user who may write to {topic} has that right"))
+        (true, format!("every user who may write to {topic} has that permission"))
     } else {
-        (false, format!("a user who may write to {topic} lacks {operation} on that topic"))
+        (false, format!("a user who may write to {topic} does not have {operation} on that topic"))
     };
     Ok(v1::ExplainAccessResponse { allowed, enforced: access.is_enforced, explanation, ..Default::default() })
 }

@@ -106,9 +106,10 @@ impl Admin {
                 self.membership.settings.statics(),
                 name,
             ))),
-            ResourceType::User | ResourceType::Quota | ResourceType::Unspecified => {
-                Err(Failure::new(ErrorCode::InvalidRequest, "name a resource type: topic, broker or group"))
-            }
+            ResourceType::User | ResourceType::Quota | ResourceType::Unspecified => Err(Failure::new(
+                ErrorCode::InvalidRequest,
+                "specify a resource type: topic, broker or group",
+            )),
         }
     }
 
@@ -116,7 +117,7 @@ impl Admin {
     pub fn client_metrics_entries(&self, context: &RequestContext, name: &str) -> Result<Configs, Failure> {
         self.access.require_on_cluster(context, Right::DescribeConfigs)?;
         if name.is_empty() {
-            return Err(Failure::new(ErrorCode::InvalidRequest, "name a subscription to client metrics"));
+            return Err(Failure::new(ErrorCode::InvalidRequest, "specify a subscription to client metrics"));
         }
         Ok(self.membership.metadata.image().client_metrics(name).clone())
     }
@@ -181,7 +182,7 @@ impl Admin {
                         Some(answer) => answer.error.map_or(Ok(()), |error| Err(error.into())),
                         None => Err(Failure::new(
                             ErrorCode::UnknownServerError,
-                            "the controller left this resource out",
+                            "the controller's response does not include this resource",
                         )),
                     };
                 }
@@ -241,7 +242,7 @@ impl Admin {
             return Err(Failure::new(
                 ErrorCode::InvalidRequest,
                 format!(
-                    "broker {id}'s configuration must be asked of broker {id}; this is broker {}",
+                    "broker {id}'s configuration must be requested from broker {id}; this is broker {}",
                     self.membership.id
                 ),
             ));

@@ -42,7 +42,7 @@ impl Admin {
             Operation::Set => Ok((&*change.name, Some(&*change.value))),
             Operation::Delete => Ok((&*change.name, None)),
             Operation::Append | Operation::Subtract | Operation::Unspecified => {
-                Err(invalid("a logger's level is no list: set it or delete it"))
+                Err(invalid("a logger's level is not a list: set it or delete it"))
             }
         });
         let levels = levels.collect::<Result<Vec<_>, _>>()?;
@@ -66,11 +66,11 @@ impl Admin {
         let own = self.membership.id;
         if broker.parse() != Ok(own.get()) {
             return Err(invalid(format!(
-                "each broker has loggers of its own: name broker {own}, or ask the one that you name"
+                "loggers are configured per broker: specify broker {own}, or send the request to the broker that you specify"
             )));
         }
         telemetry::loggers()
-            .ok_or_else(|| invalid("the program that embeds this broker has a log of its own"))
+            .ok_or_else(|| invalid("the program that embeds this broker manages its own logging"))
     }
 }
 

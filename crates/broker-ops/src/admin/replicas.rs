@@ -39,7 +39,7 @@ impl Named {
         if each.fold(0, usize::saturating_add) > BYTES_MAX {
             return Err(Failure::new(
                 semel_kafka_wire::ErrorCode::InvalidRequest,
-                "the request names too many partitions: split it",
+                "the request contains too many partitions: split it",
             ));
         }
         Ok(())

@@ -228,8 +228,8 @@ impl Admin {
             rights.require(Operation::Alter, Resource::topic(&topic.name))?;
             if warned.contains(&topic.name.as_str()) {
                 let why = format!(
-                    "Kafka clients send idempotency keys to {:?}. With more partitions, a record that they repeat from before may be \
-                     stored twice. To add partitions all the same, repeat this request within 10 minutes",
+                    "Kafka clients send idempotency keys to {:?}. With more partitions, an earlier record that they send again may be \
+                     stored twice. To add partitions anyway, repeat this request within 10 minutes",
                     topic.name
                 );
                 return Err(Failure::new(ErrorCode::PolicyViolation, why));

@@ -82,7 +82,8 @@ impl Coordinators {
             }
         }
         self.membership.metadata.wait_for(MetadataIndex(response.metadata_index), WITHIN).await;
-        self.existing(kind).ok_or_else(|| unavailable(kind, "it was created and is not known here yet"))
+        self.existing(kind)
+            .ok_or_else(|| unavailable(kind, "it was created, but is not in this broker's metadata yet"))
     }
 }
 

@@ -12,7 +12,7 @@ use semel_model::{BrokerId, LeaderEpoch, Offset};
 use tokio::{sync::Notify, time::Instant};
 
 use super::{Records, TopicRef, TopicRights};
-use crate::context::RequestContext;
+use crate::{activity::Refused, context::RequestContext};
 
 /// The bounds of a fetch.
 #[derive(Clone, Debug)]
@@ -112,7 +112,10 @@ impl Records {
 impl Fetch {
     /// Adds a partition. One that is not here has its error as its result.
     pub fn add(&mut self, topic: TopicRef<'_>, index: i32, position: FetchPosition) {
-        self.targets.push((self.records.checked(&mut self.rights, topic, index), position));
+        let partition = self.records.checked(&mut self.rights, topic, index).inspect_err(|failure| {
+            self.records.note_refused(&self.context, Refused::Read, (topic, index), failure.to_grpc());
+        });
+        self.targets.push((partition, position));
     }
 
     /// Leaves batches without records out. The caller must then send the [splices](Self::take_splices).
@@ -188,12 +191,23 @@ impl Fetch {
 
     /// The results of the attempt that goes to the reader, which are counted.
     fn sent(&self, attempt: Attempt) -> Vec<Result<Fetched, Failure>> {
+        let (activity, now, mut last_topic) = (&self.records.activity, Instant::now(), None);
+        activity.request(&self.context, now);
         for ((partition, _), result) in self.targets.iter().zip(&attempt.results) {
-            if let (Ok(partition), Ok(Fetched { read: Read { slice: Some(slice), .. }, .. })) =
-                (partition, result)
-            {
-                partition.count_sent(slice.len);
-                self.records.quotas.note_use(&self.context, &partition.topic, None);
+            let Ok(partition) = partition else { continue };
+            let (topic, index) = (partition.id.topic, partition.id.partition.get());
+            if last_topic.replace(topic) != Some(topic) {
+                activity.read(&self.context, topic, self.options.isolation == Isolation::ReadCommitted, now);
+            }
+            match result {
+                Ok(Fetched { read: Read { slice: Some(slice), .. }, .. }) => {
+                    partition.count_sent(slice.len);
+                    self.records.quotas.note_use(&self.context, &partition.topic, None);
+                }
+                Ok(_) => {}
+                Err(failure) => {
+                    activity.refused(&self.context, Refused::Read, (topic, index), failure.to_grpc())
+                }
             }
         }
         *self.splices.lock() = attempt.splices;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use semel_acl::{Operation, Resource};
-use semel_broker_replicas::{Failure, Partition};
+use semel_broker_replicas::{Failure, Isolation, Partition};
 use semel_kafka_wire::ErrorCode;
 use semel_model::{Offset, Timestamp};
 use semel_proto::v1::{self, partition_inspection::OpenTransaction};
@@ -26,8 +26,18 @@ impl Records {
         context: &RequestContext,
         queries: &[v1::PartitionQuery],
     ) -> Result<Vec<v1::PartitionInspection>, Failure> {
+        self.inspect_as(context, queries, Isolation::ReadCommitted)
+    }
+
+    /// As [`inspect`](Self::inspect), counting the records that are visible at an isolation level.
+    pub(crate) fn inspect_as(
+        &self,
+        context: &RequestContext,
+        queries: &[v1::PartitionQuery],
+        isolation: Isolation,
+    ) -> Result<Vec<v1::PartitionInspection>, Failure> {
         if queries.len().max(queries.iter().map(|query| query.count_from.len()).sum()) > QUERIES_MAX {
-            let why = format!("name at most {QUERIES_MAX} partitions, and as many offsets to count from");
+            let why = format!("specify at most {QUERIES_MAX} partitions, and as many offsets to count from");
             return Err(Failure::new(ErrorCode::InvalidRequest, why));
         }
         let _timed = self.quotas.time(context);
@@ -39,14 +49,16 @@ impl Records {
         });
         let inspected: Vec<Result<(v1::PartitionInspection, Arc<Partition>), Failure>> = inspected.collect();
         let lagging = queries.iter().zip(&inspected).map(|(query, inspected)| {
-            let end = inspected.as_ref().map_or(i64::MIN, |(seen, _)| seen.last_stable_offset);
+            let end = inspected.as_ref().map_or(i64::MIN, |(seen, _)| end(seen, isolation));
             query.count_from.iter().filter(|from| **from < end).count()
         });
         let batches_max = (BATCHES_MAX / lagging.sum::<usize>().max(1)).min(BATCHES_PER_OFFSET_MAX);
         let results = queries.iter().zip(inspected).map(|(query, inspected)| {
             let counted = inspected.and_then(|(seen, partition)| {
-                let counts =
-                    query.count_from.iter().map(|from| readable(&partition, &seen, *from, batches_max));
+                let counts = query
+                    .count_from
+                    .iter()
+                    .map(|from| readable(&partition, &seen, *from, isolation, batches_max));
                 Ok(v1::PartitionInspection { readable: counts.collect::<Result<_, _>>()?, ..seen })
             });
             let failed = |failure: Failure| v1::PartitionInspection {
@@ -98,14 +110,23 @@ fn open_transactions(partition: &Partition) -> Result<Vec<OpenTransaction>, Fail
     Ok(open)
 }
 
+const fn end(seen: &v1::PartitionInspection, isolation: Isolation) -> i64 {
+    match isolation {
+        Isolation::ReadCommitted => seen.last_stable_offset,
+        Isolation::ReadUncommitted => seen.high_watermark,
+        Isolation::LogEnd => seen.log_end_offset,
+    }
+}
+
 fn readable(
     partition: &Partition,
     seen: &v1::PartitionInspection,
     from: i64,
+    isolation: Isolation,
     batches_max: usize,
 ) -> Result<v1::ReadableRecords, Failure> {
-    let (from, end) = (Offset(from.max(seen.log_start_offset)), Offset(seen.last_stable_offset));
-    let counted = partition.count_readable(from, end, batches_max)?;
+    let (from, end) = (Offset(from.max(seen.log_start_offset)), Offset(end(seen, isolation)));
+    let counted = partition.count_visible(from, end, batches_max, isolation)?;
     Ok(v1::ReadableRecords {
         records: counted.records,
         exact: !counted.is_estimate,

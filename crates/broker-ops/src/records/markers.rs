@@ -46,14 +46,17 @@ impl Records {
     ) -> Result<(), Failure> {
         self.access.of(context).require_unless(Operation::Alter, Operation::ClusterAction, CLUSTER)?;
         if ending.producer_epoch < ProducerEpoch::FIRST {
-            return Err(Failure::new(ErrorCode::InvalidProducerEpoch, "no producer has a negative epoch"));
+            return Err(Failure::new(
+                ErrorCode::InvalidProducerEpoch,
+                "the producer epoch must not be negative",
+            ));
         }
         match CoordinatorKind::of_topic(topic) {
             Some(CoordinatorKind::Group) => self.end_in_group(context, index, ending, None).await,
             // No user's transaction is in there.
             Some(CoordinatorKind::Transaction) => Err(Failure::new(
                 ErrorCode::InvalidTopicException,
-                format!("transactions have nothing to end in {topic:?}"),
+                format!("transaction markers cannot be written to {topic:?}"),
             )),
             None => {
                 self.write_marker(context, TopicRef::Name(topic), index, ending)?.replicated().await.map(drop)
@@ -120,7 +123,7 @@ impl Records {
         if batches.is_empty() || !bytes.remainder().is_empty() {
             return Err(Failure::new(
                 ErrorCode::CorruptMessage,
-                "an append needs whole batches, one at least",
+                "an append needs one or more complete batches",
             ));
         }
         let now = self.clock.now();

@@ -22,8 +22,14 @@ use semel_env::Clock;
 use semel_model::{PartitionIndex, TopicId, TopicPartition};
 
 use crate::{
-    access::Access, context::RequestContext, coordinators::Coordinators, peers::Peers,
-    producer_ids::ProducerIds, quotas::Quotas, searches::Searches,
+    access::Access,
+    activity::{Activity, Refused},
+    context::RequestContext,
+    coordinators::Coordinators,
+    peers::Peers,
+    producer_ids::ProducerIds,
+    quotas::Quotas,
+    searches::Searches,
 };
 
 /// A user's calls to coordinators about the first batches of transactions.
@@ -54,6 +60,7 @@ pub struct Records {
     searches: Budget,
     key_lookups: Budget,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) activity: Arc<Activity>,
     clock: Arc<dyn Clock>,
 }
 
@@ -65,12 +72,14 @@ impl Records {
         quotas: Arc<Quotas>,
         access: Arc<Access>,
         clock: Arc<dyn Clock>,
+        activity: Arc<Activity>,
     ) -> Self {
         let producer_ids =
             ProducerIds::new(membership.id, membership.controller.clone(), membership.registration.clone());
         let peers = Arc::new(Peers::new(membership.clone()));
         Self {
             peers,
+            activity,
             membership,
             partitions,
             coordinators,
@@ -81,6 +90,30 @@ impl Records {
             searches: Budget::new("offset_searches", SEARCHES_MAX),
             key_lookups: Budget::new("key_lookups", KEY_LOOKUPS_MAX),
             clock,
+        }
+    }
+
+    /// Records a refused read or write of an existing topic, for `semel explain`.
+    #[doc(hidden)]
+    #[cold]
+    pub fn note_refused(
+        &self,
+        context: &RequestContext,
+        kind: Refused<'_>,
+        (topic, index): (TopicRef<'_>, i32),
+        error: semel_proto::v1::Error,
+    ) {
+        let image = self.membership.metadata.image();
+        let topic = match topic {
+            TopicRef::Name(name) => image.topic_by_name(name),
+            TopicRef::Id(id) => image.topic(id),
+        };
+        let operation = if matches!(kind, Refused::Read) { Operation::Read } else { Operation::Write };
+        // Some requests are refused before they are authorized. They must not put findings on another tenant's topic.
+        if let Some(topic) = topic
+            && self.access.by(&image, context).permits(operation, Resource::topic(topic.name.as_str()))
+        {
+            self.activity.refused(context, kind, (topic.id, index), error);
         }
     }
 

@@ -124,7 +124,7 @@ impl Records {
     ) -> Result<Vec<bool>, Failure> {
         // A leader that was replaced lacks the latest keys.
         if fence.is_some() && !self.membership.reach_read_index().await {
-            return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may lead by now"));
+            return Err(Failure::new(ErrorCode::NotLeaderOrFollower, "another broker may be the leader now"));
         }
         let partition = self.partitions.by_id(id)?;
         // The call names no user, and tenants share no topic.

@@ -8,7 +8,7 @@ use semel_model::{EpochEnd, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 use super::{Records, TopicRef};
-use crate::context::RequestContext;
+use crate::{activity::Refused, context::RequestContext};
 
 /// A log start offset that has moved, and may not be on stable storage yet.
 pub struct Deletion {
@@ -26,11 +26,11 @@ impl Records {
         isolation: Isolation,
         leader_epoch: Option<LeaderEpoch>,
     ) -> Result<Option<Found>, Failure> {
-        self.partition(context, Operation::Describe, TopicRef::Name(topic), index)?.find_offset(
-            position,
-            isolation,
-            leader_epoch,
-        )
+        self.partition(context, Operation::Describe, TopicRef::Name(topic), index)?
+            .find_offset(position, isolation, leader_epoch)
+            .inspect_err(|failure| {
+                self.note_refused(context, Refused::Read, (TopicRef::Name(topic), index), failure.to_grpc());
+            })
     }
 
     /// Where the epoch `wanted` ended in the leader's log (KIP-101).

@@ -25,7 +25,10 @@ use semel_service::{access::Rights, budget::Principal, metrics::Histogram};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Records, TopicRef, TopicRights, confirm::confirm};
-use crate::context::{Origin, RequestContext};
+use crate::{
+    activity::Refused,
+    context::{Origin, RequestContext},
+};
 
 pub use semel_broker_replicas::Stored as Receipt;
 
@@ -92,7 +95,8 @@ impl Records {
         acks: Acks,
         transaction: Option<Claim>,
     ) -> Produce<'a> {
-        let rights = self.access.of(context);
+        let (rights, began) = (self.access.of(context), Instant::now());
+        self.activity.request(context, began);
         let mut hasher = DefaultHasher::new();
         context.principal.hash(&mut hasher);
         Produce {
@@ -107,7 +111,7 @@ impl Records {
             transaction: transaction.map(Arc::new),
             demands: Demands::default(),
             now: self.clock.now(),
-            began: Instant::now(),
+            began,
             unverified: Vec::new(),
             _wakeups: DeferredWakeups::begin(),
         }
@@ -168,6 +172,18 @@ impl Produce<'_> {
 
     /// Checks a batch and appends it. `batch` gets the broker's time, and is called only for a topic that the client may write.
     pub fn append(
+        &mut self,
+        topic: TopicRef<'_>,
+        index: i32,
+        batch: impl FnOnce(Timestamp) -> Result<Bytes, Failure>,
+    ) -> Result<PendingAppend, Failure> {
+        self.try_append(topic, index, batch).inspect_err(|failure| {
+            let kind = Refused::Write(self.transaction.as_ref().map(|claim| &*claim.transactional_id));
+            self.records.note_refused(self.context, kind, (topic, index), failure.to_grpc());
+        })
+    }
+
+    fn try_append(
         &mut self,
         topic: TopicRef<'_>,
         index: i32,
@@ -320,16 +336,14 @@ impl PendingAck {
                 Ok(receipt) => {
                     format!("appended at offset {}, but not acknowledged in time", receipt.base_offset)
                 }
-                Err(_) => {
-                    "not appended; the records that stand in its way were not replicated in time".to_owned()
-                }
+                Err(_) => "not appended; the conflicting records were not replicated in time".to_owned(),
             };
             return Err(Failure::new(ErrorCode::RequestTimedOut, why));
         }
         if let Some(((partition, leader_epoch), membership)) = unconfirmed.zip(self.membership) {
             let is_current = timeout_at(deadline, membership.reach_read_index()).await == Ok(true);
             if !is_current || partition.leadership() != Ok(leader_epoch) {
-                let why = "not appended; the expected offset is beyond this log, and another broker may lead by now";
+                let why = "not appended; the expected offset is beyond this log, and another broker may be the leader now";
                 return Err(Failure::new(ErrorCode::NotLeaderOrFollower, why));
             }
         }

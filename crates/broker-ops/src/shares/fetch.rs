@@ -17,6 +17,7 @@ use semel_share::{Acknowledgement, Member, SessionError, Sessions, Ticket, Verdi
 use tokio::{sync::Notify, time::Instant};
 
 use super::{Shared, Shares, Taken, limits};
+use crate::activity::Refused;
 use crate::{context::RequestContext, coordinators::GroupProtocol};
 
 /// Partitions that one request may name.
@@ -173,7 +174,7 @@ impl ShareRequest {
         } else if self.reads.as_ref().map_or(self.acknowledged.len(), |(added, _)| added.len())
             > SHARE_PARTITIONS_MAX
         {
-            Err("the request names too many partitions")
+            Err("the request contains too many partitions")
         } else if self.session_epoch == Sessions::OPEN
             && self.reads.is_some()
             && !self.acknowledged.is_empty()
@@ -194,6 +195,7 @@ impl ShareFetch {
 
     /// Looks again each time one of the queues may have something, until it has records or an error, or the time is over.
     pub async fn acquire(&mut self, context: &RequestContext, mut bounds: ShareBounds) {
+        self.shares.activity.request(context, Instant::now());
         bounds.max_bytes = self.shares.quotas.fetch_bytes(context, bounds.max_bytes);
         let least = bounds.min_bytes.min(bounds.max_bytes).max(1);
         while !self.ticket.partitions.is_empty()
@@ -261,7 +263,15 @@ impl ShareFetch {
                     room = room.saturating_sub(taken.batches.len);
                     self.results.entry(of).or_default().taken = Some(taken);
                 }
-                Err(failure) => self.results.entry(of).or_default().error = Some(failure),
+                Err(failure) => {
+                    self.shares.activity.refused(
+                        context,
+                        Refused::Read,
+                        (of.topic, of.partition.get()),
+                        failure.to_grpc(),
+                    );
+                    self.results.entry(of).or_default().error = Some(failure);
+                }
             }
             has_result = true;
             if wanted.records <= 0 {

@@ -217,5 +217,5 @@ fn checked(code: ErrorCode, message: Option<KString>) -> Result<(), Failure> {
 }
 
 fn left_out() -> Failure {
-    Failure::new(ErrorCode::UnknownServerError, "the coordinator left the partition out")
+    Failure::new(ErrorCode::UnknownServerError, "the coordinator's response does not include the partition")
 }

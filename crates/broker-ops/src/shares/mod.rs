@@ -53,6 +53,7 @@ pub struct Shares {
     access: Arc<crate::access::Access>,
     clock: Arc<dyn Clock>,
     dead_letters: Arc<DeadLetters>,
+    activity: Arc<crate::activity::Activity>,
     sessions: Mutex<OwnedSessions>,
     /// Tells those that wait for a session that one has ended.
     room: Notify,
@@ -93,6 +94,7 @@ pub struct Taken {
 }
 
 impl Shares {
+    #[allow(clippy::too_many_arguments)] // Called once, to wire the services.
     pub(crate) fn new(
         membership: Arc<Membership>,
         partitions: Arc<Partitions>,
@@ -101,6 +103,7 @@ impl Shares {
         access: Arc<crate::access::Access>,
         clock: Arc<dyn Clock>,
         dead_letters: DeadLetters,
+        activity: Arc<crate::activity::Activity>,
     ) -> Self {
         let sessions = Mutex::new(OwnedSessions::new(
             membership.settings.now().all.size(GROUP_SHARE_MAX_SHARE_SESSIONS),
@@ -113,6 +116,7 @@ impl Shares {
             access,
             clock,
             dead_letters: Arc::new(dead_letters),
+            activity,
             sessions,
             room: Notify::new(),
             queues: Mutex::default(),
@@ -193,7 +197,7 @@ impl Shares {
     }
 
     /// A group's settings as they are now.
-    fn settings(&self, group: &str) -> ShareSettings {
+    pub(crate) fn settings(&self, group: &str) -> ShareSettings {
         let Membership { id, metadata, settings, .. } = &*self.membership;
         let image = metadata.image();
         let own = ShareSettings::of(&resolve_group(&image, *id, settings.statics(), group));
@@ -371,7 +375,7 @@ impl Shared {
         let Some(queue) = &mut state.queue else {
             return Err(Failure::new(
                 ErrorCode::InvalidRecordState,
-                "the records were taken from an earlier leader",
+                "the records were acquired from an earlier leader",
             ));
         };
         queue.set_limits(limits(settings));
@@ -390,7 +394,7 @@ impl Shared {
     /// Ends when that version is with the coordinator. Errors: NOT_LEADER_OR_FOLLOWER, if it may never be.
     pub(crate) async fn stored(&self, version: u64) -> Result<(), Failure> {
         let is_stored = self.stored.clone().wait_for(|stored| *stored >= version).await.is_ok();
-        let why = "the group's progress could not be stored: the records may be handed out again";
+        let why = "the group's progress could not be stored: the records may be delivered again";
         if is_stored { Ok(()) } else { Err(Failure::new(ErrorCode::NotLeaderOrFollower, why)) }
     }
 

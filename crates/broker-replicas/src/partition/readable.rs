@@ -32,13 +32,25 @@ impl Partition {
         end: Offset,
         batches_max: usize,
     ) -> Result<ReadableRecords, Failure> {
+        self.count_visible(from, end, batches_max, Isolation::ReadCommitted)
+    }
+
+    /// As [`count_readable`](Self::count_readable), for a consumer with the given isolation level.
+    #[doc(hidden)]
+    pub fn count_visible(
+        &self,
+        from: Offset,
+        end: Offset,
+        batches_max: usize,
+        isolation: Isolation,
+    ) -> Result<ReadableRecords, Failure> {
         let mut count =
             Count { from, next: from, batches_left: batches_max, found: ReadableRecords::default() };
         while count.next < end && count.batches_left > 0 {
             let spec = ReadSpec {
                 offset: count.next,
                 max_bytes: SLICE_BYTES,
-                isolation: Isolation::ReadCommitted,
+                isolation,
                 at_least_one: true,
                 leader_epoch: None,
                 served_by: ServedBy::Leader,

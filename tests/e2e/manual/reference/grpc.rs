@@ -10,10 +10,10 @@ use prost_types::{
 use super::{Markdown, escaped, link};
 
 const INTRODUCTION: &str = "\
-The packages `semel.v1`, `semel.keys.v1` for `KeyService`, and `semel.recovery.v1` for `RecoveryService`.
+The API consists of the packages `semel.v1`, `semel.diagnosis.v1` for `DiagnosisService`, `semel.keys.v1` for `KeyService`, and `semel.recovery.v1` for `RecoveryService`.
 Nodes also describe them by gRPC reflection. The coordinators serve the services whose names begin
 with `Transaction` or `Group`, and brokers serve the others. A failed call's status has an [Error](#error) as its detail.
-[clients.md](../getting-started/clients.md#grpc) points to examples.";
+[Clients](../getting-started/clients.md#grpc) has examples.";
 
 /// Enums whose values are Kafka's and need no comment.
 const SELF_EXPLAINING: [&str; 2] = ["ErrorCode", "Compression"];
@@ -31,7 +31,9 @@ const MEMBER: i32 = 2;
 #[test]
 fn is_current_and_everything_has_a_comment() -> Result<()> {
     let mut files = FileDescriptorSet::decode(semel_proto::DESCRIPTORS)?.file;
-    files.retain(|file| ["semel.v1", "semel.keys.v1", "semel.recovery.v1"].contains(&file.package()));
+    files.retain(|file| {
+        ["semel.v1", "semel.diagnosis.v1", "semel.keys.v1", "semel.recovery.v1"].contains(&file.package())
+    });
     files.sort_by_key(|file| (file.service.is_empty(), file.name.clone()));
     let (mut page, mut bare) = (Markdown::new("gRPC reference", INTRODUCTION), Vec::new());
     let services = files.iter().flat_map(|file| &file.service);
@@ -61,6 +63,7 @@ fn children<'a, T>(parent: &[i32], field: i32, items: &'a [T]) -> Vec<(Vec<i32>,
 fn type_link(name: &str) -> String {
     link(
         name.trim_start_matches(".semel.v1.")
+            .trim_start_matches(".semel.diagnosis.v1.")
             .trim_start_matches(".semel.keys.v1.")
             .trim_start_matches(".semel.recovery.v1."),
     )
@@ -115,7 +118,7 @@ impl Writer<'_> {
                 ]
             });
             let rows: Vec<_> = rows.collect();
-            self.page.table(["call", "request", "response", "description"], rows);
+            self.page.table(["Call", "Request", "Response", "Description"], rows);
         }
     }
 
@@ -133,7 +136,7 @@ impl Writer<'_> {
             [format!("`{}`", field.name()), field.number().to_string(), shape(message, field), comment]
         });
         let rows: Vec<_> = rows.collect();
-        self.page.table(["field", "number", "type", "description"], rows);
+        self.page.table(["Field", "Number", "Type", "Description"], rows);
         for (path, oneof) in children(path, MESSAGE_ONEOF, &message.oneof_decl) {
             let comment = self.comment(&path);
             if !comment.is_empty() {
@@ -162,7 +165,7 @@ impl Writer<'_> {
             [format!("`{}`", value.name()), value.number().to_string(), comment]
         });
         let rows: Vec<_> = rows.collect();
-        self.page.table(["value", "number", "description"], rows);
+        self.page.table(["Value", "Number", "Description"], rows);
     }
 }
 

@@ -187,7 +187,7 @@ fn owner(group: &Effective) -> Result<RequestContext, Failure> {
     let unreadable = || {
         Failure::new(
             ErrorCode::InvalidConfig,
-            format!("{} names no user: {text:?}", SEMEL_DEADLETTERQUEUE_OWNER.name()),
+            format!("{} does not specify a user: {text:?}", SEMEL_DEADLETTERQUEUE_OWNER.name()),
         )
     };
     let Owner { user, host } = Owner::parse(&text).ok_or_else(unreadable)?;

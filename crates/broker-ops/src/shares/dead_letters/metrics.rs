@@ -30,19 +30,19 @@ impl Metrics {
         Self {
             written: counter(
                 "share_dead_letters_total",
-                "Dead letters that this broker has written for a share group",
+                "Dead-letter records that this broker has written for a share group",
             ),
             without_copy: counter(
                 "share_dead_letters_without_copy_total",
-                "Dead letters that lack the copy which their group asks for, because the record was gone, damaged or too large",
+                "Dead-letter records written without the requested copy, because the original record was deleted, damaged or too large",
             ),
             failures: counter(
                 "share_dead_letter_failures_total",
-                "Attempts to write dead letters that have failed and are repeated",
+                "Failed attempts to write dead-letter records; each is retried",
             ),
             waiting: registry.gauge_vec(
                 "share_dead_letters_waiting",
-                "Records that a share group has given up, and whose dead letters are not written yet",
+                "Records that a share group no longer delivers, and whose dead-letter records are not written yet",
                 &["group"],
             ),
             groups: Mutex::default(),

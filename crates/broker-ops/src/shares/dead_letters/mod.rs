@@ -124,7 +124,7 @@ impl DeadLetters {
                     shared.lock().queue.iter_mut().for_each(|queue| queue.archive(&due, end));
                     shared.changed();
                     if reported.take().is_some() {
-                        tracing::info!(group, partition, "dead letters no longer wait");
+                        tracing::info!(group, partition, "dead-letter records are no longer blocked");
                     }
                     failures = 0;
                 }
@@ -137,7 +137,7 @@ impl DeadLetters {
                         reason: failure.message.clone(),
                     });
                     if reported.replace(report).is_none_or(|last| last.reason != failure.message) {
-                        tracing::warn!(group, partition, waiting, %failure, "cannot write dead letters; their records wait");
+                        tracing::warn!(group, partition, waiting, %failure, "cannot write dead-letter records; the original records stay pending");
                     }
                     failures = failures.saturating_add(1);
                     tokio::time::sleep(BACKOFF.first).await;
