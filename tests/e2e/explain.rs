@@ -1,4 +1,6 @@
-//! Each cause of `semel explain`, brought about on real processes: it is named, and the command that it gives mends it.
+//! Each cause of `semel explain`, brought about on real processes: it is named, and the command that it gives fixes it.
+
+mod pairs;
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -139,17 +141,18 @@ fn transactions_that_are_open_and_producers_that_are_fenced() -> Result<()> {
     // Six offsets: three markers, and one aborted record.
     let unread = cli.names("group first", "no_members", &["lag of 2 readable records"])?;
     ensure!(unread["commands"] == json!([]), "a group that commits without members may be in use: {unread}");
-    ensure!(cli.clears("txn till", "fenced")?.ends_with("its last transaction was committed."));
+    ensure!(cli.clears("txn till", "fenced")?.contains("its last transaction was committed."));
 
     open_transaction(&mut client, "till", producer, INPUT, 3)?;
-    cli.names("topic input", "open_transaction", &["behind transaction till", "past it: first"])?;
-    cli.names("txn till", "open_transaction", &["input-0", "past it: first", "client semel-tests"])?;
+    cli.names("topic input", "open_transaction", &["by transaction till", "passed it: first"])?;
+    let held =
+        cli.names("txn till", "open_transaction", &["input-0", "passed it: first", "client semel-tests"])?;
     let young = cli.explain("topic input --stuck-after 1h")?;
     ensure!(
         young["findings"][0]["severity"] == "note" && young["summary"] != young["findings"][0]["message"],
         "{young}"
     );
-    let held = cli.names("group first", "open_transaction", &["behind transaction till", "offset is 7"])?;
+    cli.names("group first", "open_transaction", &["not yet reached transaction till", "offset is 7"])?;
     cli.follow(&held, 0)?;
     ensure!(cli.clears("topic input", "open_transaction").is_ok() && client.await_stable(INPUT, 0)? == 9);
     cli.names("txn till", "fenced", &["Client semel-tests at 127.0.0.1 was fenced", "as an operator"])?;
@@ -228,7 +231,7 @@ fn holds_offsets(cli: &Cli, client: &mut Client) -> Result<()> {
     cli.names(
         "group clerks",
         "open_transaction",
-        &["The offsets of group clerks are held behind transaction clerk"],
+        &["Offsets of group clerks are pending in transaction clerk"],
     )?;
     cli.names("txn clerk", "open_transaction", &["offset 3 of group clerks"]).map(drop)
 }
@@ -255,7 +258,7 @@ fn long_a_transaction_that_hangs() -> Result<()> {
     let hanging =
         cli.names("topic ledger", "hanging_transaction", &[&format!("producer {}", producer.id)])?;
     cli.follow(&hanging, 0)?;
-    ensure!(cli.clears("topic ledger", "hanging_transaction")?.starts_with("Nothing holds topic ledger up"));
+    ensure!(cli.clears("topic ledger", "hanging_transaction")?.starts_with("Nothing blocks topic ledger"));
     Ok(())
 }
 
@@ -319,12 +322,12 @@ fn members_of_each_kind_that_stall_idle_rebalance_and_leave() -> Result<()> {
     let mut greedy = Member::joined(&node, Protocol::Consumer, "greedy", "greedy")?;
     cli.names_after("group greedy", "member_stalled", &[], || beat(&mut [&mut greedy]))?;
     let mut waiting = Member::joined(&node, Protocol::Consumer, "greedy", "waiting")?;
-    let words = ["waits for member greedy", "to give up partitions."];
+    let words = ["waits for member greedy", "to revoke partitions."];
     cli.names_after("group greedy", "rebalancing", &words, || beat(&mut [&mut greedy, &mut waiting]))?;
 
     let mut unfit = Member::joined(&node, Protocol::Streams, "unfit", "unfit")?;
     node.conn()?.delete_topic(INPUT)?;
-    cli.names_after("group unfit", "missing_topic", &["do not fit its topology"], || {
+    cli.names_after("group unfit", "missing_topic", &["do not match its topology"], || {
         beat(&mut [&mut unfit])
     })?;
     cli.names("group pair", "missing_topic", &["topic input, which does not exist"]).map(drop)
@@ -353,7 +356,7 @@ fn classic_members(cli: &Cli, node: &Node) -> Result<()> {
         let named = cli.names(
             "group first",
             "rebalancing",
-            &[" joined)", "waits for member semel-tests-", "to join again"],
+            &[" joined)", "waits for member semel-tests-", "to rejoin"],
         );
         leader.join()?;
         named.and(joining.join().expect("joining does not panic"))
@@ -363,7 +366,7 @@ fn classic_members(cli: &Cli, node: &Node) -> Result<()> {
     cli.names("group first", "idle_members", &["2 members and only 1 partition"])?;
     newcomer.leave()?;
     leader.leave()?;
-    cli.follow(&stalled, 1)?;
+    cli.run("group reset-offsets first --topic input --partition 0 --to 2")?;
     cli.names("group first", "no_members", &["lag of 1 readable record."]).map(drop)
 }
 
@@ -401,7 +404,7 @@ fn offsets_out_of_range_and_throttled_clients() -> Result<()> {
     let words = ["Client semel-tests at 127.0.0.1 is throttled by its producer_byte_rate of 100000 "];
     cli.names("txn bulk", "throttled", &words)?;
     cli.names("group slow", "throttled", &words)?;
-    ensure!(cli.clears("topic changelog", "throttled")?.starts_with("Nothing holds"));
+    ensure!(cli.clears("topic changelog", "throttled")?.starts_with("Nothing blocks"));
     cli.follow(&cli.names("topic input", "throttled", &words)?, 0)?;
     cli.names("topic input", "throttled", &["producer_byte_rate of 200000 "])?;
     cli.run("--client-id semel-tests consume input --from 3 --count 2")?;
@@ -442,6 +445,17 @@ fn denials_are_named_to_who_may_see_them() -> Result<()> {
         &admin.names("txn till", "denied", &["User:alice is denied WRITE on transactional id till."])?,
         1,
     )?;
+
+    ensure!(write(&mut alice, "orders", &[&vec![0; 2 << 20]])? == E::MessageTooLarge);
+    admin.names("topic orders", "writes_refused", &["of user alice"])?;
+    as_user("alice").names("topic orders", "writes_refused", &["MESSAGE_TOO_LARGE"])?;
+    let partial = as_user("bob").explain("topic orders")?.to_string();
+    ensure!(
+        !partial.contains("alice")
+            && partial.contains("It is not known")
+            && partial.contains("DESCRIBE on the cluster"),
+        "{partial}"
+    );
 
     // Bob cannot see this live transaction at its coordinator, and must not be told that it hangs.
     let producer = wait::until("alice's new right", LIMIT, || Ok(alice.init_transactions("till").ok()))?;
@@ -507,7 +521,7 @@ fn long_a_marker_that_cannot_be_written_and_a_group_without_a_coordinator() -> R
     open_transaction(&mut Client::open(cluster.kafka_of(3))?, "till", producer, "lone", 0)?;
     cluster.kill_broker(3)?;
     ensure!(end(&mut client, "till", producer, true)? == E::None);
-    cli.names("txn till", "markers_pending", &["is committed", "owed to lone-0"])?;
+    cli.names("txn till", "markers_pending", &["is committed", "written to lone-0"])?;
     cli.names("txn till", "no_leader", &["lone-0"])?;
     for number in cluster.running(Kind::Group) {
         cluster.kill(number)?;

@@ -3,15 +3,17 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use semel_client::{Cluster, Config};
 use semel_explain::{Error, Explanation, Kind, Options};
 use semel_input::escaped;
+use tokio::task::JoinSet;
 
 use crate::{DEFAULT_SERVER, Global, failure::Failure, flags, output::Io};
 
 /// The subcommands of `semel explain`.
 #[derive(Subcommand, Debug)]
 pub enum ExplainCommand {
-    /// Say why a group does not advance
+    /// Explain why a consumer group is not making progress
     Group {
         /// The group's id
         group: String,
@@ -19,7 +21,7 @@ pub enum ExplainCommand {
         #[allow(missing_docs)] // clap would print it as the help of the flags
         thresholds: ExplainThresholds,
     },
-    /// Say why a topic cannot be written or read
+    /// Explain why a topic cannot be written or read
     Topic {
         /// The topic
         topic: String,
@@ -27,7 +29,7 @@ pub enum ExplainCommand {
         #[allow(missing_docs)]
         thresholds: ExplainThresholds,
     },
-    /// Say why a transaction does not end, or who fenced its producer
+    /// Explain why a transaction does not end, or who fenced its producer
     Txn {
         /// The transactional id
         id: String,
@@ -40,13 +42,13 @@ pub enum ExplainCommand {
 /// The thresholds of `semel explain`.
 #[derive(Args, Debug)]
 pub struct ExplainThresholds {
-    /// How long a transaction, a rebalance or a committed offset may stand before it counts as stuck, such as 2m; a bare number is seconds
+    /// How long a transaction or a rebalance may last, or a committed offset stay unchanged, before it is reported as stuck, such as 2m; a bare number is seconds
     #[arg(long, value_name = "DURATION", default_value_t = Options::default().stuck_after.as_secs(), value_parser = flags::any_seconds)]
     stuck_after: u64,
 }
 
 pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -> Result<(), Failure> {
-    let cluster = global.connect().await?;
+    let cluster = connect(global).await?;
     let options = |thresholds: ExplainThresholds| Options {
         stuck_after: Duration::from_secs(thresholds.stuck_after),
         server: Some(global.server.join(",")).filter(|server| server != DEFAULT_SERVER),
@@ -69,6 +71,27 @@ pub(crate) async fn run(command: ExplainCommand, global: &Global, io: &mut Io) -
     io.print(&render(&explanation))
 }
 
+/// Starts with each server at the same time, so that a broker that hangs does not delay the diagnosis.
+pub(crate) async fn connect(global: &Global) -> Result<Cluster, Failure> {
+    let mut servers = global.servers()?;
+    let (defaults, timeout) = (Config::default(), global.timeout());
+    let config = Config {
+        operation_timeout: timeout,
+        request_timeout: defaults.request_timeout.min(timeout),
+        connect_timeout: defaults.connect_timeout.min(timeout),
+        ..defaults
+    };
+    let (connector, mut attempts) = (global.connector(config)?, JoinSet::new());
+    for _ in 0..servers.len() {
+        let (connector, ordered) = (connector.clone(), servers.clone());
+        attempts.spawn(async move { connector.connect(&ordered).await });
+        servers.rotate_left(1);
+    }
+    // An attempt fails only if every server does, or if the login is refused.
+    let first = attempts.join_next().await.ok_or(semel_client::Error::NoServers)?;
+    Ok(first.map_err(|error| Failure::other(error.to_string()))??)
+}
+
 fn failure(error: Error, global: &Global) -> Failure {
     let list = match error {
         Error::Client(error) => return error.into(),
@@ -78,7 +101,7 @@ fn failure(error: Error, global: &Global) -> Failure {
     };
     Failure::Other {
         what: error.to_string(),
-        next: Some(format!("see which there are: semel {list} list{}", global.server_flag())),
+        next: Some(format!("list the existing ones: semel {list} list{}", global.server_flag())),
     }
 }
 

@@ -2,7 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use semel_client::v1;
+use semel_client::{
+    diagnosis_v1::{RefusedRequests, TopicReader},
+    v1,
+};
+
+use crate::addresses::Address;
 
 /// The group or transactional id that is asked about, as its coordinator knows it.
 #[derive(Clone, Debug)]
@@ -27,6 +32,10 @@ pub(crate) struct Partition {
     pub(crate) placement: v1::Partition,
     /// From its leader, with the records that the group has yet to read.
     pub(crate) log: v1::PartitionInspection,
+    /// The records up to the high watermark that the group has yet to read. Counted only while a transaction is open.
+    pub(crate) uncommitted: Option<v1::ReadableRecords>,
+    /// Whether its high watermark stayed below the end of its log, without moving, for several seconds.
+    pub(crate) is_stalled: bool,
 }
 
 /// The facts around a subject.
@@ -50,6 +59,17 @@ pub(crate) struct Evidence {
     /// Each with its broker.
     pub(crate) throttles: Vec<(i32, v1::Throttle)>,
     pub(crate) denials: Vec<v1::Denial>,
+    /// The partition of an internal topic that stores the state of the group or the transactional id.
+    pub(crate) state_partition: Option<Partition>,
+    /// Everything that the health check reports, whether it concerns the subject or not.
+    pub(crate) health: Vec<v1::HealthCause>,
+    /// Each with its broker.
+    pub(crate) refusals: Vec<(i32, RefusedRequests)>,
+    pub(crate) readers: Vec<TopicReader>,
+    pub(crate) share_read_committed: Option<bool>,
+    pub(crate) addresses: Vec<Address>,
+    /// The brokers in service that did not respond to the caller.
+    pub(crate) silent_brokers: BTreeSet<i32>,
     pub(crate) gaps: Vec<String>,
 }
 
@@ -95,6 +115,15 @@ impl Partition {
         format!("{}-{}", self.topic, self.index())
     }
 
+    pub(crate) fn query(&self, count_from: Vec<i64>) -> v1::PartitionQuery {
+        v1::PartitionQuery { topic: self.topic.clone(), partition: self.index(), count_from }
+    }
+
+    /// A leader requires no more in-sync replicas than the partition has replicas.
+    pub(crate) fn min_isr(&self) -> usize {
+        usize::try_from(self.log.min_insync_replicas).unwrap_or(0).min(self.placement.replicas.len())
+    }
+
     /// Its offsets, if its leader has told them.
     pub(crate) fn offsets(&self) -> Option<&v1::PartitionInspection> {
         self.log.error.is_none().then_some(&self.log)
@@ -122,6 +151,11 @@ impl Partition {
 }
 
 impl Evidence {
+    /// Every partition that the subject depends on.
+    pub(crate) fn needed_partitions(&self) -> impl Iterator<Item = &Partition> {
+        self.state_partition.iter().chain(&self.partitions)
+    }
+
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&Partition> {
         let at = self.partitions.binary_search_by(|one| (&*one.topic, one.index()).cmp(&(topic, index)));
         self.partitions.get(at.ok()?)

@@ -4,9 +4,6 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-/// The lines of evidence of one finding; a last line says how many more there are.
-const EVIDENCE_MAX: usize = 12;
-
 /// The answer to "why is it stuck?".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Explanation {
@@ -14,9 +11,9 @@ pub struct Explanation {
     pub kind: Kind,
     /// Its name.
     pub name: String,
-    /// One sentence: the first finding that is more than a note, or how things stand.
+    /// The first finding that is more than a note; otherwise the state of the subject, and what was checked.
     pub summary: String,
-    /// The worst first.
+    /// In the order in which they block; notes come last.
     pub findings: Vec<Finding>,
     /// Evidence that could not be had, a sentence each.
     pub gaps: Vec<String>,
@@ -64,7 +61,7 @@ pub enum Severity {
 
 macro_rules! causes {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// The causes. One that can bring another about comes before it, and so does its finding.
+        /// The causes. New ones are added at the end, so their order is not their rank.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[non_exhaustive]
         pub enum Cause {
@@ -125,6 +122,44 @@ causes! {
     UnderReplicated = "under_replicated",
     /// A follower refuses to truncate committed records that its leader lacks.
     TruncationRefused = "truncation_refused",
+    /// The controllers have no leader.
+    NoQuorum = "no_quorum",
+    /// The leading controller cannot commit.
+    QuorumStalled = "quorum_stalled",
+    /// A leader or an in-sync replica does not respond, and is not fenced.
+    BrokerUnreachable = "broker_unreachable",
+    /// A broker refuses the controllers' metadata.
+    MetadataRefused = "metadata_refused",
+    /// A broker has not applied the latest metadata.
+    MetadataStale = "metadata_stale",
+    /// A log directory has failed.
+    DiskFailed = "disk_failed",
+    /// A log directory is full.
+    DiskFull = "disk_full",
+    /// A write or a sync does not return.
+    DiskStalled = "disk_stalled",
+    /// Writes or syncs are slow.
+    DiskSlow = "disk_slow",
+    /// A log has damaged batches.
+    LogsDamaged = "logs_damaged",
+    /// A leader has no open log, or has storage errors.
+    PartitionsNotServed = "partitions_not_served",
+    /// A high watermark does not advance, although records were appended.
+    PartitionsStalled = "partitions_stalled",
+    /// A broker has reached a limit on connections, producers or idempotency keys.
+    ClientsRefused = "clients_refused",
+    /// A node's certificate has expired.
+    CertificateExpired = "certificate_expired",
+    /// A share group's dead-letter records cannot be written.
+    DeadLettersWait = "dead_letters_wait",
+    /// The health check reports another cause that concerns the subject.
+    ClusterHealth = "cluster_health",
+    /// Brokers have recently refused writes.
+    WritesRefused = "writes_refused",
+    /// Brokers have recently refused reads.
+    ReadsRefused = "reads_refused",
+    /// A broker's advertised Kafka address does not respond.
+    AddressUnreachable = "address_unreachable",
 }
 
 impl Severity {
@@ -140,30 +175,6 @@ impl Severity {
 
     pub(crate) const fn warning_if(condition: bool) -> Self {
         if condition { Self::Warning } else { Self::Note }
-    }
-}
-
-impl Finding {
-    pub(crate) const fn new(cause: Cause, severity: Severity, message: String) -> Self {
-        Self { cause, severity, message, evidence: Vec::new(), remedy: String::new(), commands: Vec::new() }
-    }
-
-    /// Adds lines of evidence, as many of them as a person reads.
-    pub(crate) fn evidence(mut self, lines: impl IntoIterator<Item = String>) -> Self {
-        let mut lines = lines.into_iter();
-        self.evidence.extend(lines.by_ref().take(EVIDENCE_MAX));
-        if let more @ 1.. = lines.count() {
-            self.evidence.push(format!("and {more} more like these"));
-        }
-        self
-    }
-
-    pub(crate) fn remedy(
-        self,
-        remedy: impl Into<String>,
-        commands: impl IntoIterator<Item = String>,
-    ) -> Self {
-        Self { remedy: remedy.into(), commands: commands.into_iter().collect(), ..self }
     }
 }
 

@@ -1,12 +1,15 @@
 //! Asking the cluster for evidence. Only the subject itself must be had; whatever else fails becomes a gap.
 
+mod brokers;
+
 use std::{collections::BTreeSet, pin::Pin, time::Duration};
 
 use semel_client::{
     Cluster, Error, NodeResult,
+    diagnosis_v1::DescribeActivityRequest,
     v1::{self, ErrorCode},
 };
-use semel_metadata::shard_of;
+use semel_metadata::{CoordinatorKind, shard_of};
 use semel_model::causes::one_line;
 
 use crate::{
@@ -18,6 +21,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// The topics of a transaction whose readers are looked up.
 const READ_TOPICS_MAX: usize = 8;
+const NEEDS_CLUSTER: &str = "you need DESCRIBE on the cluster";
 
 pub(crate) async fn group(cluster: &Cluster, name: &str) -> Result<(Subject<Group>, Evidence), Error> {
     let mut gathering = Gathering::new(cluster);
@@ -26,7 +30,16 @@ pub(crate) async fn group(cluster: &Cluster, name: &str) -> Result<(Subject<Grou
         Subject::Missing => Subject::Missing,
         Subject::Unavailable(why) => Subject::Unavailable(why),
     };
-    Ok((subject, gathering.finish().await))
+    let mut request = DescribeActivityRequest::default();
+    if let Subject::Found(group) = &subject {
+        request.share_group = (group.inspection.r#type == "share").then(|| name.to_owned());
+        let held = gathering.evidence.partitions.iter().filter(|one| one.is_held());
+        request.uncommitted = held
+            .map(|one| one.query(vec![group.position(&one.topic, one.index()).map_or(0, |at| at.offset)]))
+            .collect();
+    }
+    gathering.state_partition(CoordinatorKind::Group, name).await;
+    Ok((subject, gathering.finish(request).await))
 }
 
 pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<Evidence, Error> {
@@ -42,7 +55,7 @@ pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<Evidence, Err
             .groups(v1::InspectGroupsRequest { topic: Some(name.to_owned()), ..Default::default() })
             .await;
     }
-    Ok(gathering.finish().await)
+    Ok(gathering.finish(DescribeActivityRequest::default()).await)
 }
 
 pub(crate) async fn transaction(
@@ -56,7 +69,9 @@ pub(crate) async fn transaction(
     {
         gathering.around_transaction(transaction).await;
     }
-    Ok((subject, gathering.finish().await))
+    gathering.state_partition(CoordinatorKind::Transaction, name).await;
+    let request = DescribeActivityRequest { transactional_id: Some(name.to_owned()), ..Default::default() };
+    Ok((subject, gathering.finish(request).await))
 }
 
 /// A coordinator that does not respond is a cause, not an error.
@@ -114,7 +129,7 @@ impl<'a> Gathering<'a> {
             topics.into_iter().filter(|topic| !topic.internal).map(|topic| topic.name).collect();
         if read.len() > READ_TOPICS_MAX {
             self.evidence.gaps.push(format!(
-                "Readers were looked up in only {READ_TOPICS_MAX} of its {} topics.",
+                "Consumers were looked up in only {READ_TOPICS_MAX} of its {} topics.",
                 read.len()
             ));
         }
@@ -162,7 +177,12 @@ impl<'a> Gathering<'a> {
         let logs = self.cluster.inspector().partitions_of(topics, &queries).await;
         let partitions = placements.into_iter().zip(logs);
         self.evidence.partitions = partitions
-            .map(|(placement, log)| Partition { topic: log.topic.clone(), placement, log })
+            .map(|(placement, log)| Partition {
+                topic: log.topic.clone(),
+                placement,
+                log,
+                ..Default::default()
+            })
             .collect();
         let unchecked: Vec<_> =
             self.evidence.partitions.iter().filter(|one| one.is_unchecked()).map(Partition::name).collect();
@@ -177,12 +197,12 @@ impl<'a> Gathering<'a> {
     /// Whether they could be had.
     async fn groups(&mut self, filter: v1::InspectGroupsRequest) -> bool {
         let Some(response) =
-            self.optional("The groups that wait", self.cluster.inspector().groups(filter)).await
+            self.optional("The waiting groups", self.cluster.inspector().groups(filter)).await
         else {
             return false;
         };
         if response.truncated {
-            self.gap("Some of the groups that wait", "they have too many offsets");
+            self.gap("Some of the waiting groups", "they have too many offsets");
         }
         self.evidence.groups.extend(response.groups);
         true
@@ -201,12 +221,8 @@ impl<'a> Gathering<'a> {
             .partitions
             .iter()
             .filter(|one| one.holder().is_some() && evidence.transaction_of(one).is_none());
-        let query = |one: &Partition| v1::PartitionQuery {
-            topic: one.topic.clone(),
-            partition: one.index(),
-            count_from: Vec::new(),
-        };
-        let queries: Vec<_> = unlisted.map(query).collect();
+
+        let queries: Vec<_> = unlisted.map(|one| one.query(Vec::new())).collect();
         if !queries.is_empty() {
             self.look_again(&queries).await;
         }
@@ -244,7 +260,6 @@ impl<'a> Gathering<'a> {
         }
     }
 
-    /// Adds the clients that were throttled or denied.
     /// A follower that refuses to truncate is out of sync, so only topics with such replicas are asked about.
     async fn objections(&mut self) {
         let is_short = |one: &&Partition| one.placement.isr.len() < one.placement.replicas.len();
@@ -268,22 +283,14 @@ impl<'a> Gathering<'a> {
             contested.map(|one| ((one.topic, one.partition.get()), one.lost_offsets)).collect();
     }
 
-    async fn finish(mut self) -> Evidence {
+    async fn finish(mut self, request: DescribeActivityRequest) -> Evidence {
+        // The partitions were inspected before this, so the time that slow nodes take must not count as waiting time of their records.
+        let now_ms = self.cluster.now().get();
         self.objections().await;
-        let inspector = self.cluster.inspector();
-        let clients = async { tokio::join!(Box::pin(inspector.throttles()), Box::pin(inspector.denials())) };
-        let (throttles, denials) = self
-            .optional("Throttled and denied clients", async { Ok(clients.await) })
-            .await
-            .unwrap_or_default();
-        for (broker, response) in self.responses("Throttled clients", throttles) {
-            self.evidence.throttles.extend(response.throttles.into_iter().map(|throttle| (broker, throttle)));
-        }
-        self.evidence.denials =
-            self.responses("Denied clients", denials).into_iter().flat_map(|(_, denials)| denials).collect();
+        Box::pin(self.ask_brokers(request)).await;
         let in_service = self.cluster.brokers().into_iter().filter(|broker| !broker.fenced);
         Evidence {
-            now_ms: self.cluster.now().get(),
+            now_ms,
             brokers_in_service: in_service.map(|broker| broker.id.get()).collect(),
             ..self.evidence
         }
@@ -295,7 +302,12 @@ impl<'a> Gathering<'a> {
         for node in nodes {
             match node.result {
                 Ok(response) => responses.push((node.broker.map_or(-1, |id| id.get()), response)),
-                Err(error) => self.gap(what, &one_line(&error)),
+                Err(error) => {
+                    self.evidence
+                        .silent_brokers
+                        .extend(node.broker.filter(|_| error.is_retriable()).map(|id| id.get()));
+                    self.gap(what, &reason(&error));
+                }
             }
         }
         responses
@@ -306,20 +318,19 @@ impl<'a> Gathering<'a> {
         what: &str,
         call: impl Future<Output = Result<T, Error>>,
     ) -> impl Future<Output = Option<T>> {
-        // Boxed at once: each future around it would hold it twice more, until it overflows a worker's stack.
-        let call = Box::pin(call);
-        async move {
-            match tokio::time::timeout(TIMEOUT, call).await {
-                Ok(Ok(value)) => return Some(value),
-                Ok(Err(error)) => self.gap(what, &one_line(&error)),
-                Err(_) => self.gap(what, &silence()),
-            }
-            None
-        }
+        let call = within(call);
+        async move { self.or_gap(what, call.await) }
+    }
+
+    fn or_gap<T>(&mut self, what: &str, result: Result<T, String>) -> Option<T> {
+        result.map_err(|why| self.gap(what, &why)).ok()
     }
 
     fn gap(&mut self, what: &str, why: &str) {
-        self.evidence.gaps.push(format!("{what} could not be checked: {}.", why.trim_end_matches('.')));
+        let gap = format!("{what} could not be checked: {}.", why.trim_end_matches('.'));
+        if !self.evidence.gaps.contains(&gap) {
+            self.evidence.gaps.push(gap);
+        }
     }
 }
 
@@ -382,6 +393,23 @@ async fn may_be_denied_an_id(cluster: &Cluster) -> bool {
         }
     }
     false
+}
+
+/// The result of a call, or the reason for a gap.
+fn within<T>(call: impl Future<Output = Result<T, Error>>) -> impl Future<Output = Result<T, String>> {
+    // Boxed at once: each future around it would hold it twice more, until it overflows a worker's stack.
+    let call = Box::pin(call);
+    async move {
+        tokio::time::timeout(TIMEOUT, call).await.map_err(|_| silence())?.map_err(|error| reason(&error))
+    }
+}
+
+fn reason(error: &Error) -> String {
+    match error.code() {
+        Some(ErrorCode::ClusterAuthorizationFailed) => NEEDS_CLUSTER.to_owned(),
+        Some(ErrorCode::UnsupportedVersion) => "a node runs an earlier release".to_owned(),
+        _ => one_line(error),
+    }
 }
 
 fn is_unknown_topic(code: Option<ErrorCode>) -> bool {

@@ -1,4 +1,4 @@
-//! Why a group, a topic or a transaction is stuck: the cause in a sentence, the evidence, and the command that mends it.
+//! Why a group, a topic or a transaction is stuck: the cause in a sentence, the evidence, and the command that fixes it.
 //!
 //! `gather` asks the cluster through [`semel_client`], under the caller's own rights, and `causes` is a pure function from that
 //! evidence to an [`Explanation`]. The command line and the console only print it. This crate must never change anything in the cluster.
@@ -6,10 +6,12 @@
 //! Invariants:
 //! - evidence that could not be had is named as a gap, and never counts as evidence that all is well;
 //! - a command that aborts a transaction behind its coordinator's back is given only if no coordinator can have it open;
+//! - a destructive command is suggested only for a proven cause that no other cause precedes;
 //! - a name is one word of a command, whatever it contains. Sentences have names as they are: whoever prints them escapes them.
 //!
 //! Start with [`group`], then `causes/mod.rs`. [`lag`] counts the records that groups have yet to read.
 
+mod addresses;
 mod causes;
 mod command;
 mod evidence;
@@ -22,6 +24,8 @@ use std::time::Duration;
 
 use semel_client::Cluster;
 
+#[doc(hidden)]
+pub use addresses::address_notes;
 pub use command::quoted;
 pub use finding::{Cause, Explanation, Finding, Kind, Severity};
 pub use lag::{Lag, lag};

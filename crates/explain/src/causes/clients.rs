@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use semel_client::v1;
 use semel_metadata::config::quota::{self, Entity, Who};
 
-use super::{Case, grouped, members::identity};
+use super::{Case, Draft, grouped, isolation::is_client_of, members::identity};
 use crate::{
     evidence::Group,
-    finding::{Cause, Finding, Kind, Severity},
+    finding::{Cause, Kind, Severity},
     words::{capitalized, client, list, many, span},
 };
 
@@ -17,10 +17,8 @@ const FENCING_RECENT_MS: i64 = 600_000;
 const THROTTLE_RECENT_MS: i64 = 60_000;
 /// So many new producers of one id within minutes are no restart: instances take it from each other.
 const CONTENDING_SUCCESSORS_MIN: u32 = 3;
-/// The client id that a coordinator gives a gRPC member which names none.
-const UNNAMED_MEMBER: &str = "grpc";
 
-pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     let topics = group.topics();
     let members: Vec<_> = group.members().iter().filter_map(|member| identity(member).client).collect();
     // A consumer that is denied its topic often ends, and leaves no member to compare with.
@@ -35,28 +33,31 @@ pub(super) fn of_group(case: &Case<'_>, group: &Group) -> Vec<Finding> {
     if members.is_empty() {
         // Nothing ties the denials of its topics to this group.
         let own = format!(" on group {}.", case.name);
-        for finding in findings.iter_mut().filter(|finding| !finding.message.ends_with(&own)) {
+        for finding in findings
+            .iter_mut()
+            .map(|draft| &mut draft.finding)
+            .filter(|finding| !finding.message.ends_with(&own))
+        {
             finding.severity = Severity::Note;
             finding.commands.truncate(1);
-            "If that user is the group's consumer, change the rules. The command names the one that decides."
+            "If that user is the group's consumer, change the ACLs. The command shows which ACL applies."
                 .clone_into(&mut finding.remedy);
         }
     }
     findings.extend(throttled(case, |throttle, throttled| {
-        let id = if throttled.client_id.is_empty() { UNNAMED_MEMBER } else { &throttled.client_id };
-        let is_member = members.iter().any(|member| member.client_id == id && member.host == throttled.host);
+        let is_member = group.members().iter().any(|member| is_client_of(member, Some(throttled)));
         is_member && throttle.topics.iter().any(|topic| topics.contains(&**topic))
     }));
     findings
 }
 
-pub(super) fn of_topic(case: &Case<'_>) -> Vec<Finding> {
+pub(super) fn of_topic(case: &Case<'_>) -> Vec<Draft> {
     let mut findings = denied(case, |_| false);
     findings.extend(throttled(case, |throttle, _| throttle.topics.iter().any(|topic| topic == case.name)));
     findings
 }
 
-pub(super) fn of_transaction(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Vec<Finding> {
+pub(super) fn of_transaction(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Vec<Draft> {
     let mut findings = denied(case, |denial| {
         let is_needed = matches!(
             (&*denial.resource_type, &*denial.operation),
@@ -72,7 +73,7 @@ pub(super) fn of_transaction(case: &Case<'_>, transaction: &v1::TransactionInspe
     findings
 }
 
-pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Finding> {
+pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Draft> {
     let fencing = transaction.fencing.as_ref()?;
     let (id, ago, by) = (case.name, span(fencing.age_ms), client(fencing.by.as_ref()));
     let whom = fencing
@@ -86,19 +87,21 @@ pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -
             format!(
                 "{whom} was fenced {ago} ago by its coordinator, because a transaction of {id} was open for longer than its timeout of {timeout}."
             ),
-            "The transaction was aborted, and the producer must begin again. Make its transactions shorter, or raise its transaction.timeout.ms.",
+            "The transaction was aborted, and the producer must initialize again. Make its transactions shorter, or raise its transaction.timeout.ms.",
             true,
         ),
         "operator" => (
             format!(
                 "{whom} was fenced {ago} ago by {by}, which aborted the transaction of {id} as an operator."
             ),
-            "The producer must begin again; restart it if it does not.",
+            "The producer must initialize again. Restart it if it does not.",
             true,
         ),
         _ => (
-            format!("{whom} was fenced {ago} ago by {by}, which began with the same transactional id {id}."),
-            "That is as it should be after a restart. If both are meant to run, give each its own transactional id; else stop the earlier one.",
+            format!(
+                "{whom} was fenced {ago} ago by {by}, which started with the same transactional id {id}."
+            ),
+            "This is normal after a restart. If both producers should run, give each its own transactional id. Otherwise, stop the earlier one.",
             fencing.refused_requests > 0 || is_contended,
         ),
     };
@@ -120,7 +123,7 @@ pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -
             format!("at least {} new producers took the id in the last 10 min", fencing.recent_successors)
         }),
     ];
-    let finding = Finding::new(
+    let finding = Draft::new(
         Cause::Fenced,
         Severity::warning_if(is_wrong && fencing.age_ms < FENCING_RECENT_MS),
         capitalized(message),
@@ -133,7 +136,7 @@ pub(super) fn fenced(case: &Case<'_>, transaction: &v1::TransactionInspection) -
 }
 
 /// The denials of the subject itself, and those of other resources that are `related` to it.
-pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> Vec<Finding> {
+pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> Vec<Draft> {
     let own_type = match case.kind {
         Kind::Group => "group",
         Kind::Topic => "topic",
@@ -152,7 +155,7 @@ pub(super) fn denied(case: &Case<'_>, related: impl Fn(&v1::Denial) -> bool) -> 
 }
 
 /// `denials` are of one right, from several hosts or nodes.
-fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding {
+fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Draft {
     let v1::Denial { operation, resource_type, resource_name, .. } = denials[0];
     let message =
         format!("User:{user} is denied {operation} on {} {resource_name}.", resource_type.replace('-', " "));
@@ -168,7 +171,7 @@ fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding 
     let rule = denials.iter().map(|denial| &denial.rule).find(|rule| !rule.is_empty());
     // Whoever only looks, or tries to delete or alter, is no client that is stuck.
     let is_needed = matches!(&**operation, "READ" | "WRITE");
-    let finding = Finding::new(Cause::Denied, Severity::warning_if(is_needed), message)
+    let finding = Draft::new(Cause::Denied, Severity::warning_if(is_needed), message)
         .evidence([format!(
             "refused: {} from {}, the last one {} ago",
             many(count, "request"),
@@ -194,18 +197,15 @@ fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Finding 
     // `*` would grant the right on every resource, or to everybody.
     if !is_needed || rule.is_some() || resource_name == "*" || user == "*" {
         return finding.remedy(
-            "If the user should have this right, change the rules. The command names the one that decides. A client that is denied DESCRIBE needs READ or WRITE next, which include it.",
+            "If the user should have this permission, change the ACLs. The command shows which ACL applies. A client that is denied DESCRIBE needs READ or WRITE next, which include it.",
             [explain],
         );
     }
-    let remedy = "If the user should have this right, add it with the second command. The first shows how the rules decide now.";
+    let remedy = "If the user should have this permission, add it with the second command. The first shows which ACL applies now.";
     finding.remedy(remedy, [explain, command("acl add", &asked).finish()])
 }
 
-fn throttled(
-    case: &Case<'_>,
-    is_related: impl Fn(&v1::Throttle, &v1::ClientIdentity) -> bool,
-) -> Vec<Finding> {
+fn throttled(case: &Case<'_>, is_related: impl Fn(&v1::Throttle, &v1::ClientIdentity) -> bool) -> Vec<Draft> {
     let related = case.evidence.throttles.iter().filter_map(|(broker, throttle)| {
         let client = throttle.client.as_ref().filter(|client| is_related(throttle, client))?;
         Some(((&client.user, &client.client_id, &throttle.quota), (*broker, throttle)))
@@ -214,16 +214,16 @@ fn throttled(
 }
 
 /// `at_brokers` are of one client and quota.
-fn throttled_client(case: &Case<'_>, at_brokers: &[(i32, &v1::Throttle)]) -> Finding {
+fn throttled_client(case: &Case<'_>, at_brokers: &[(i32, &v1::Throttle)]) -> Draft {
     let (_, v1::Throttle { client: throttled, quota, entity, limit, .. }) = at_brokers[0];
     let is_recent = at_brokers
         .iter()
         .any(|(_, throttle)| throttle.age_ms < throttle.delay_ms.saturating_add(THROTTLE_RECENT_MS));
     let (flag, unit) = match &**quota {
-        quota::PRODUCER_BYTE_RATE => ("produce", "bytes a second"),
-        quota::CONSUMER_BYTE_RATE => ("consume", "bytes a second"),
+        quota::PRODUCER_BYTE_RATE => ("produce", "bytes per second"),
+        quota::CONSUMER_BYTE_RATE => ("consume", "bytes per second"),
         quota::REQUEST_PERCENTAGE => ("request-percentage", "percent of a thread"),
-        quota::PRODUCER_IDS_RATE => ("producer-ids", "new producer ids an hour"),
+        quota::PRODUCER_IDS_RATE => ("producer-ids", "new producer ids per hour"),
         _ => ("", ""),
     };
     let message = format!(
@@ -247,8 +247,8 @@ fn throttled_client(case: &Case<'_>, at_brokers: &[(i32, &v1::Throttle)]) -> Fin
         );
         line.flag(flag, limit * 2.0).finish()
     });
-    Finding::new(Cause::Throttled, Severity::warning_if(is_recent), capitalized(message))
+    Draft::new(Cause::Throttled, Severity::warning_if(is_recent), capitalized(message))
         .evidence(lines)
         .evidence([format!("each broker counts the use of {entity} against this quota")])
-        .remedy("Have the client do less, or raise its quota; the command doubles it.", raise)
+        .remedy("Reduce the client's load, or raise its quota. The command doubles the quota.", raise)
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use semel_client::v1::{self, group_inspection as wire};
 
-use super::{Case, grouped, offsets};
+use super::{Case, Draft, grouped, offsets};
 use crate::{
     evidence::Group,
-    finding::{Cause, Finding, Severity},
+    finding::{Cause, Severity},
     words::{self, capitalized, client, list, many, span},
 };
 
@@ -21,7 +21,7 @@ const REBALANCES_OF_MEMBER_MIN: usize = 5;
 /// A coordinator tells no more; a run of so many may have begun long before.
 const REBALANCES_KEPT: usize = 10;
 
-pub(super) fn all(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+pub(super) fn all(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     if group.inspection.members == 0 {
         return vec![no_members(case, group)];
     }
@@ -48,45 +48,37 @@ pub(super) fn identity(member: &v1::describe_group_response::Member) -> wire::Me
     }
 }
 
-fn no_members(case: &Case<'_>, group: &Group) -> Finding {
+fn no_members(case: &Case<'_>, group: &Group) -> Draft {
     let moved_ms = group.inspection.positions.iter().filter_map(|position| position.unchanged_for_ms).min();
     let is_behind = offsets::readable(case, group).any(|readable| readable.records > 0);
     let commits_alone = group.inspection.protocol_type.is_empty();
     let is_in_use = commits_alone && moved_ms.is_some_and(|ms| !case.is_long(ms));
     let message = if is_behind && !is_in_use {
-        format!(
-            "{} has no members, so nobody works off its lag of {}.",
-            case.subject(),
-            offsets::total_lag(case, group)
-        )
+        format!("{} has no members, and a lag of {}.", case.subject(), offsets::total_lag(case, group))
     } else {
         format!("{} has no members.", case.subject())
     };
-    let finding = Finding::new(Cause::NoMembers, Severity::warning_if(!is_in_use), capitalized(message))
+    let finding = Draft::new(Cause::NoMembers, Severity::warning_if(!is_in_use), capitalized(message))
         .evidence(group.inspection.rebalances.first().map(rebalance_line))
         .evidence(moved_ms.map(|ms| format!("its offsets last moved {} ago", span(ms))))
         .evidence(commits_alone.then(|| "its offsets were committed without joining, as by a reset or by consumers that assign their partitions themselves".to_owned()))
         .evidence(offsets::lag_lines(case, group));
-    // Those offsets may be all that an application knows of its progress, and one that has just stopped will be back.
-    if commits_alone || moved_ms.is_some_and(|ms| !case.is_long(ms)) {
-        return finding.remedy("Start its consumers, if they do not run.", []);
-    }
     finding.remedy(
-        "Start its consumers. If the group is not needed any more, delete it with its offsets.",
-        [case.command("group delete").argument(case.name).finish()],
+        "Start its consumers. If they are running, check their logs for connection or login errors.",
+        [],
     )
 }
 
-fn missing_topics(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+fn missing_topics(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     let missing = &case.evidence.missing_topics;
     let create = |topic: &String| case.command("topic create").argument(topic).finish();
     if group.inspection.state == "NotReady" {
         let message =
-            format!("{} runs no tasks, because the topics do not fit its topology.", case.subject());
-        let finding = Finding::new(Cause::MissingTopic, Severity::Critical, capitalized(message))
+            format!("{} runs no tasks, because the topics do not match its topology.", case.subject());
+        let finding = Draft::new(Cause::MissingTopic, Severity::Critical, capitalized(message))
             .evidence(group.description.as_ref().map(|description| description.last_rebalance.clone()));
         return vec![finding.remedy(
-            "Create the missing topics, or give topics that are joined equal numbers of partitions.",
+            "Create the missing topics, or give joined topics the same number of partitions.",
             missing.iter().take(5).map(create),
         )];
     }
@@ -99,7 +91,7 @@ fn missing_topics(case: &Case<'_>, group: &Group) -> Vec<Finding> {
         let subscribers: Vec<_> = group.members().iter().filter(by_name).collect();
         let message = format!("{} is subscribed to topic {topic}, which does not exist.", case.subject());
         (!subscribers.is_empty()).then(|| {
-            Finding::new(Cause::MissingTopic, Severity::Warning, capitalized(message))
+            Draft::new(Cause::MissingTopic, Severity::Warning, capitalized(message))
                 .evidence(
                     subscribers
                         .iter()
@@ -111,7 +103,7 @@ fn missing_topics(case: &Case<'_>, group: &Group) -> Vec<Finding> {
     findings.collect()
 }
 
-fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Finding> {
+fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Draft> {
     if !matches!(&*group.state, "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling") {
         return None;
     }
@@ -144,15 +136,15 @@ fn rebalancing(case: &Case<'_>, group: &v1::GroupInspection) -> Option<Finding> 
         message += &format!(", and waits for {} to {step}", words::member(member));
     }
     let remedy = if awaited.is_empty() {
-        "It waits for no member that it knows, and ends by itself."
+        "The coordinator is not waiting for a known member, so the rebalance will complete automatically."
     } else {
         "Look at that client, which may be busy with records, and restart it if it hangs. The coordinator removes the member when its \
-         rebalance timeout (max.poll.interval.ms) or its session ends."
+         rebalance timeout (max.poll.interval.ms) or its session timeout expires."
     };
     let severity = Severity::warning_if(
         earlier + 1 >= REBALANCES_KEPT || unsettled_ms.is_none_or(|ms| case.is_long(ms)),
     );
-    let finding = Finding::new(Cause::Rebalancing, severity, capitalized(message + "."))
+    let finding = Draft::new(Cause::Rebalancing, severity, capitalized(message + "."))
         .evidence([format!("its state is {}, with {}", group.state, many(group.members, "member"))])
         .evidence(awaited.iter().map(|(member, step)| format!("{} has yet to {step}", words::member(member))))
         .evidence(group.rebalances.iter().take(3).map(rebalance_line));
@@ -163,16 +155,16 @@ const HEARTBEAT: &str = "send its next heartbeat";
 
 fn step(name: &str) -> &str {
     match name {
-        "join" => "join again",
+        "join" => "rejoin",
         "assign" => "send the assignment, as the leader",
-        "revoke" => "give up partitions",
+        "revoke" => "revoke partitions",
         "heartbeat" => HEARTBEAT,
-        "return" => "come back",
+        "return" => "reconnect",
         other => other,
     }
 }
 
-fn frequent_rebalances(case: &Case<'_>, group: &Group) -> Option<Finding> {
+fn frequent_rebalances(case: &Case<'_>, group: &Group) -> Option<Draft> {
     group.description.as_ref()?;
     let recent = group.inspection.rebalances.iter().filter(|rebalance| rebalance.age_ms < RECENT_MS);
     let by_client = grouped(recent.filter_map(|rebalance| {
@@ -198,11 +190,11 @@ fn frequent_rebalances(case: &Case<'_>, group: &Group) -> Option<Finding> {
     );
     let remedy = "Look at that client's log for crashes, or for polls that are further apart than max.poll.interval.ms. With a \
                   group.instance.id it can restart without a rebalance.";
-    let finding = Finding::new(Cause::FrequentRebalances, Severity::Warning, capitalized(message));
+    let finding = Draft::new(Cause::FrequentRebalances, Severity::Warning, capitalized(message));
     Some(finding.evidence(caused.iter().map(|(_, rebalance)| rebalance_line(rebalance))).remedy(remedy, []))
 }
 
-fn idle(case: &Case<'_>, group: &Group) -> Option<Finding> {
+fn idle(case: &Case<'_>, group: &Group) -> Option<Draft> {
     let inspection = &group.inspection;
     // Members of a share group share partitions, and other protocols assign other things.
     let has_partitions = matches!(&*inspection.protocol_type, "consumer" | "streams");
@@ -236,14 +228,13 @@ fn idle(case: &Case<'_>, group: &Group) -> Option<Finding> {
     let assignor = group.description.as_ref().map(|description| {
         format!("it reads {}, and its assignor is {}", list(&topics), description.assignor)
     });
-    let finding = Finding::new(Cause::IdleMembers, Severity::Warning, capitalized(message))
+    let finding = Draft::new(Cause::IdleMembers, Severity::Warning, capitalized(message))
         .evidence(idle.iter().map(|member| format!("{} has no partition", words::member(&identity(member)))))
         .evidence(assignor);
     Some(match topics.first() {
         _ if inspection.r#type == "streams" => finding.remedy("Run fewer threads or instances, unless the others are meant as standbys.", []),
         Some(topic) if topics.len() == 1 && members > partitions => finding.remedy(
-            "Run fewer consumers, or add partitions. That cannot be undone, and records with a key then go to other partitions than before.",
-            [case.command("topic add-partitions").argument(topic).flag("total", members).finish()],
+            "Run fewer consumers, or keep the idle members as standbys.", []).destructive("You can also add partitions. This cannot be undone, and it changes the partition of records with a key.", case.command("topic add-partitions").argument(topic).flag("total", members).finish(),
         ),
         _ => finding.remedy("Run fewer consumers, add partitions, or use an assignor that spreads the partitions of all topics together.", []),
     })

@@ -1,9 +1,13 @@
 //! From evidence to findings: pure functions, a file for each family of causes.
 
 mod clients;
+mod health;
+mod isolation;
 mod members;
 mod offsets;
 mod partitions;
+mod ranking;
+mod refusals;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -12,12 +16,13 @@ use std::collections::BTreeMap;
 
 use semel_client::v1::{self, TransactionState};
 
+use self::{isolation::Isolation, ranking::Draft};
 use crate::{
     Options,
     command::CommandLine,
-    evidence::{Evidence, Group, Subject},
+    evidence::{Evidence, Group, Partition, Subject},
     finding::{Cause, Explanation, Finding, Kind, Severity},
-    words::{capitalized, many, span},
+    words::many,
 };
 
 /// The findings of one cause that are shown, and the gaps.
@@ -30,6 +35,8 @@ struct Case<'a> {
     name: &'a str,
     evidence: &'a Evidence,
     options: &'a Options,
+    /// Of a group, by topic and index.
+    isolation: BTreeMap<(&'a str, i32), Isolation>,
 }
 
 /// `None` if the group does not exist, and nothing explains that.
@@ -39,11 +46,12 @@ pub(crate) fn of_group(
     evidence: &Evidence,
     options: &Options,
 ) -> Option<Explanation> {
-    let case = Case { kind: Kind::Group, name, evidence, options };
+    let mut case = Case::new(Kind::Group, name, evidence, options);
     let group = match case.found(group) {
         Ok(group) => group,
         Err(findings) => return case.without_subject(findings),
     };
+    case.isolation = isolation::of_partitions(group, evidence);
     let findings = [
         partitions::unavailable(&case),
         transactions::in_the_way(&case, Some(group)),
@@ -51,6 +59,7 @@ pub(crate) fn of_group(
         offsets::out_of_range(&case, group),
         offsets::stalled(&case, group),
         clients::of_group(&case, group),
+        refusals::all(&case, Some(group)),
     ];
     let (members, lag) = (many(group.inspection.members, "member"), offsets::lag_in_words(&case, group));
     Some(
@@ -63,7 +72,7 @@ pub(crate) fn of_group(
 
 /// `None` if the topic does not exist, and nothing explains that.
 pub(crate) fn of_topic(name: &str, evidence: &Evidence, options: &Options) -> Option<Explanation> {
-    let case = Case { kind: Kind::Topic, name, evidence, options };
+    let case = Case::new(Kind::Topic, name, evidence, options);
     if evidence.partitions.is_empty() {
         return case.without_subject(Vec::new());
     }
@@ -72,11 +81,9 @@ pub(crate) fn of_topic(name: &str, evidence: &Evidence, options: &Options) -> Op
         Vec::from_iter(partitions::under_replicated(&case)),
         transactions::in_the_way(&case, None),
         clients::of_topic(&case),
+        refusals::all(&case, None),
     ];
-    let standing = format!(
-        "it has {}, each with a leader and enough in-sync replicas",
-        many(evidence.partitions.len(), "partition")
-    );
+    let standing = format!("it has {}, each with a leader", many(evidence.partitions.len(), "partition"));
     Some(case.conclude(findings.concat(), &standing))
 }
 
@@ -87,7 +94,7 @@ pub(crate) fn of_transaction(
     evidence: &Evidence,
     options: &Options,
 ) -> Option<Explanation> {
-    let case = Case { kind: Kind::Txn, name, evidence, options };
+    let case = Case::new(Kind::Txn, name, evidence, options);
     let transaction = match case.found(transaction) {
         Ok(transaction) => transaction,
         Err(findings) => return case.without_subject(findings),
@@ -97,6 +104,7 @@ pub(crate) fn of_transaction(
         Vec::from_iter(transactions::own(&case, transaction)),
         Vec::from_iter(clients::fenced(&case, transaction)),
         clients::of_transaction(&case, transaction),
+        refusals::all(&case, None),
     ];
     let standing = match transaction
         .transaction
@@ -110,13 +118,37 @@ pub(crate) fn of_transaction(
         TransactionState::CompleteCommit => "its last transaction was committed",
         TransactionState::CompleteAbort => "its last transaction was aborted",
         TransactionState::Empty | TransactionState::Unspecified => {
-            "its producer has begun no transaction yet"
+            "its producer has not started a transaction yet"
         }
     };
     Some(case.conclude(findings.concat(), standing))
 }
 
-impl Case<'_> {
+impl<'a> Case<'a> {
+    const fn new(kind: Kind, name: &'a str, evidence: &'a Evidence, options: &'a Options) -> Self {
+        Self { kind, name, evidence, options, isolation: BTreeMap::new() }
+    }
+
+    fn isolation(&self, partition: &Partition) -> Isolation {
+        self.isolation
+            .get(&(&*partition.topic, partition.index()))
+            .copied()
+            .unwrap_or_else(|| Isolation::of(self.evidence.share_read_committed))
+    }
+
+    /// The records that the group can read now, at its own isolation level.
+    fn readable<'p>(&self, partition: &'p Partition) -> Option<&'p v1::ReadableRecords> {
+        let uncommitted =
+            partition.uncommitted.as_ref().filter(|_| self.isolation(partition) == Isolation::Uncommitted);
+        uncommitted.or(partition.log.readable.first())
+    }
+
+    /// Whether the subject is a group that has not yet reached whatever blocks the ends of these partitions.
+    fn has_records_to_read(&self, partitions: &[&Partition]) -> bool {
+        self.kind == Kind::Group
+            && partitions.iter().all(|one| self.readable(one).is_some_and(|readable| readable.records > 0))
+    }
+
     /// `group billing`
     fn subject(&self) -> String {
         format!("{} {}", self.kind, self.name)
@@ -136,34 +168,61 @@ impl Case<'_> {
     }
 
     /// The subject, or the findings that say why it could not be had.
-    fn found<'s, T>(&self, subject: &'s Subject<T>) -> Result<&'s T, Vec<Finding>> {
+    fn found<'s, T>(&self, subject: &'s Subject<T>) -> Result<&'s T, Vec<Draft>> {
         let why = match subject {
             Subject::Found(found) => return Ok(found),
             Subject::Missing => return Err(Vec::new()),
             Subject::Unavailable(why) => why,
         };
-        let message = format!(
-            "No coordinator responds for {}, so its clients can neither begin nor commit.",
-            self.subject()
-        );
-        let remedy = "Start a coordinator, or the brokers that hold its internal topic. The health check says which are missing.";
-        let finding = Finding::new(Cause::NoCoordinator, Severity::Critical, message).evidence([why.clone()]);
+        let message =
+            format!("No coordinator responds for {}, so its clients cannot start or commit.", self.subject());
+        let remedy = "Start a coordinator, or the brokers that host its internal topic. The health check reports which are missing.";
+        let finding = Draft::new(Cause::NoCoordinator, Severity::Critical, message).evidence([why.clone()]);
         Err(vec![finding.remedy(remedy, [self.command("cluster health").finish()])])
     }
 
-    /// A client that is denied a group, a topic or an id never brings it into being.
-    fn without_subject(&self, mut findings: Vec<Finding>) -> Option<Explanation> {
-        findings.extend(
-            clients::denied(self, |_| false)
-                .into_iter()
-                .map(|denied| Finding { severity: Severity::Warning, ..denied }),
-        );
-        (!findings.is_empty()).then(|| self.conclude(findings, "it does not exist"))
+    /// A client that is denied access to a group, a topic or an id never creates it.
+    fn without_subject(&self, mut drafts: Vec<Draft>) -> Option<Explanation> {
+        for mut denied in clients::denied(self, |_| false) {
+            denied.finding.severity = Severity::Warning;
+            drafts.push(denied);
+        }
+        (!drafts.is_empty())
+            .then(|| self.conclude([drafts, partitions::unavailable(self)].concat(), "it does not exist"))
     }
 
-    /// `standing` says how the subject is, for when nothing is wrong.
-    fn conclude(&self, mut findings: Vec<Finding>, standing: &str) -> Explanation {
-        findings.sort_by_key(|finding| (finding.severity, finding.cause));
+    /// `state` describes the subject, for when no cause is found.
+    fn summary(&self, findings: &[Finding], state: &str) -> String {
+        if let Some(first) = findings.first().filter(|finding| finding.severity < Severity::Note) {
+            return first.message.clone();
+        }
+        let subject = self.subject();
+        if let Some((first, others)) = self.evidence.gaps.split_first() {
+            let more = if others.is_empty() {
+                String::new()
+            } else {
+                format!(" See also {}.", many(others.len(), "other gap"))
+            };
+            return format!("It is not known whether anything blocks {subject}: {state}. {first}{more}");
+        }
+        let own = match self.kind {
+            Kind::Group => "members, offsets, ",
+            Kind::Topic => "",
+            Kind::Txn => "fencing, ",
+        };
+        let verdict = if findings.is_empty() {
+            format!("Nothing blocks {subject}")
+        } else {
+            format!("No blocking cause was confirmed for {subject}, but see the notes")
+        };
+        format!(
+            "{verdict}: {state}. Checked: {own}partitions, transactions, cluster health, refused requests, ACL denials, quotas and advertised addresses."
+        )
+    }
+
+    fn conclude(&self, mut drafts: Vec<Draft>, state: &str) -> Explanation {
+        health::add(self, &mut drafts);
+        let mut findings = ranking::rank(drafts);
         let mut counts = BTreeMap::<Cause, usize>::new();
         findings.retain(|finding| {
             let count = counts.entry(finding.cause).or_default();
@@ -171,31 +230,7 @@ impl Case<'_> {
             *count <= FINDINGS_PER_CAUSE_MAX
         });
         let mut gaps: Vec<String> = self.evidence.gaps.iter().take(GAPS_MAX).cloned().collect();
-        let summary = match findings.first().filter(|finding| finding.severity < Severity::Note) {
-            Some(finding) => finding.message.clone(),
-            None => {
-                let is_brief = |finding: &Finding| {
-                    matches!(
-                        finding.cause,
-                        Cause::OpenTransaction | Cause::MarkersPending | Cause::Rebalancing
-                    )
-                };
-                let (subject, as_far) =
-                    (self.subject(), if gaps.is_empty() { "" } else { "as far as could be checked, " });
-                let is_doubt =
-                    |finding: &Finding| matches!(finding.cause, Cause::Denied | Cause::MemberStalled);
-                capitalized(if findings.iter().any(is_doubt) {
-                    format!("nothing is certain to hold {subject} up, but see the notes: {standing}.")
-                } else if findings.iter().any(is_brief) {
-                    format!(
-                        "{as_far}nothing has held {subject} up for {} or more: {standing}.",
-                        span(self.stuck_after_ms())
-                    )
-                } else {
-                    format!("{as_far}nothing holds {subject} up: {standing}.")
-                })
-            }
-        };
+        let summary = self.summary(&findings, state);
         for (cause, count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_PER_CAUSE_MAX) {
             gaps.push(format!(
                 "Only {FINDINGS_PER_CAUSE_MAX} of {count} findings of {} are shown.",

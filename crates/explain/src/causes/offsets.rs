@@ -2,10 +2,10 @@
 
 use semel_client::v1;
 
-use super::{Case, grouped, members::identity};
+use super::{Case, Draft, Isolation, grouped, members::identity};
 use crate::{
     evidence::{Group, Partition},
-    finding::{Cause, Finding, Severity},
+    finding::{Cause, Severity},
     words::{self, capitalized, list, many, span},
 };
 
@@ -42,7 +42,7 @@ pub(super) fn lag_in_words(case: &Case<'_>, group: &Group) -> String {
 pub(super) fn lag_lines<'a>(case: &Case<'a>, group: &'a Group) -> impl Iterator<Item = String> {
     let lagging = behind(case, group).filter(|(.., readable)| readable.records > 0);
     lagging.map(|(partition, offset, readable)| {
-        format!("{}: {} from offset {offset} on", partition.name(), records([readable]))
+        format!("{}: {} from offset {offset}", partition.name(), records([readable]))
     })
 }
 
@@ -54,7 +54,7 @@ fn behind<'a>(
         Some((
             partition,
             group.position(&partition.topic, partition.index())?.offset,
-            partition.log.readable.first()?,
+            case.readable(partition)?,
         ))
     })
 }
@@ -66,7 +66,7 @@ fn records<'a>(counts: impl IntoIterator<Item = &'a v1::ReadableRecords>) -> Str
     format!("{}{}", if is_exact { "" } else { "about " }, many(sum, "readable record"))
 }
 
-pub(super) fn out_of_range(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+pub(super) fn out_of_range(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     let outside = case.evidence.partitions.iter().filter_map(|partition| {
         let (log, offset) =
             (partition.offsets()?, group.position(&partition.topic, partition.index())?.offset);
@@ -86,14 +86,14 @@ fn outside_of_log(
     topic: &str,
     is_below: bool,
     outside: &[(&Partition, i64)],
-) -> Finding {
+) -> Draft {
     let (subject, names) = (case.subject(), list(outside.iter().map(|(partition, _)| partition.name())));
     let message = if is_below {
         format!(
-            "The offset of {subject} lies before the start of {names}: records were deleted before it had read them."
+            "The offset of {subject} is before the start of {names}: records were deleted before the group read them."
         )
     } else {
-        format!("The offset of {subject} lies beyond the end of {names}.")
+        format!("The offset of {subject} is beyond the end of {names}.")
     };
     let lines = outside.iter().map(|(partition, offset)| {
         let log = &partition.log;
@@ -105,8 +105,8 @@ fn outside_of_log(
         )
     });
     if group.inspection.r#type == "share" {
-        let remedy = "The partition's leader moves a share group into the log when a member next fetches.";
-        return Finding::new(Cause::OffsetOutOfRange, Severity::Warning, message)
+        let remedy = "The partition's leader moves a share group's start offset into the log when a member next fetches.";
+        return Draft::new(Cause::OffsetOutOfRange, Severity::Warning, message)
             .evidence(lines)
             .remedy(remedy, []);
     }
@@ -115,11 +115,14 @@ fn outside_of_log(
     let reset = reset
         .literal(format_args!("--partition {}", indexes.join(",")))
         .flag("to", if is_below { "earliest" } else { "latest" });
-    let remedy = "A consumer that finds this follows its auto.offset.reset, and so fails or may skip records. To decide yourself, stop the \
-                  group's members and reset the offset.";
-    Finding::new(Cause::OffsetOutOfRange, Severity::Critical, message)
+    let remedy = "Consumers then follow their auto.offset.reset, so they fail or may skip records.";
+    Draft::new(Cause::OffsetOutOfRange, Severity::Critical, message)
         .evidence(lines)
-        .remedy(remedy, [reset.finish()])
+        .remedy(remedy, [])
+        .destructive(
+            "To choose the new offset yourself, stop the group's members and reset it.",
+            reset.finish(),
+        )
 }
 
 /// A partition in which records have waited, and the group's offset has not moved.
@@ -130,7 +133,7 @@ struct Stall<'a> {
     for_ms: i64,
 }
 
-pub(super) fn stalled(case: &Case<'_>, group: &Group) -> Vec<Finding> {
+pub(super) fn stalled(case: &Case<'_>, group: &Group) -> Vec<Draft> {
     let is_shared = group.inspection.r#type == "share";
     let assigned = group.members().iter().enumerate().flat_map(|(at, member)| {
         let partitions =
@@ -149,7 +152,7 @@ pub(super) fn stalled(case: &Case<'_>, group: &Group) -> Vec<Finding> {
 }
 
 fn stall<'a>(case: &Case<'_>, group: &Group, partition: &'a Partition) -> Option<Stall<'a>> {
-    let readable = partition.log.readable.first().filter(|readable| readable.first_offset.is_some())?;
+    let readable = case.readable(partition).filter(|readable| readable.first_offset.is_some())?;
     let position = group.position(&partition.topic, partition.index());
     if position.is_some_and(|at| at.offset < partition.log.log_start_offset) {
         return None;
@@ -174,7 +177,7 @@ fn stalled_member(
     group: &Group,
     member: Option<&v1::describe_group_response::Member>,
     stalls: &[Stall<'_>],
-) -> Option<Finding> {
+) -> Option<Draft> {
     let longest = stalls.iter().max_by_key(|stall| (stall.committed.is_some(), stall.for_ms))?;
     let (partition, next) = (longest.partition, longest.readable.first_offset?);
     let message = format!(
@@ -197,14 +200,14 @@ fn stalled_member(
         )
     });
     let never_committed = stalls.iter().any(|stall| stall.committed.is_none());
-    let finding = Finding::new(
+    let finding = Draft::new(
         Cause::MemberStalled,
         Severity::warning_if(longest.committed.is_some()),
         capitalized(message),
     )
     .evidence(lines)
     .evidence(never_committed.then(|| {
-        "a consumer that began at the end of the log, or keeps its offsets elsewhere, looks the same"
+        "a consumer that started at the end of the log, or keeps its offsets elsewhere, looks the same"
             .to_owned()
     }));
     let show = case
@@ -212,22 +215,19 @@ fn stalled_member(
         .argument(&partition.topic)
         .flag("partition", partition.index())
         .flag("from", next);
-    let show = show.literal("--count 1 --isolation committed").finish();
+    let isolation =
+        if case.isolation(partition) == Isolation::Uncommitted { "uncommitted" } else { "committed" };
+    let show = show.literal("--count 1").flag("isolation", isolation).finish();
     if group.inspection.r#type == "share" {
         let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang. \
-                      If the group has a dead-letter topic, the record may instead wait for its letter: the health check then says why.";
+                      If the group has a dead-letter topic, the health check reports whether dead-letter records can be written.";
         return Some(finding.remedy(remedy, [show, case.command("cluster health").finish()]));
     }
     if longest.committed.is_none() {
-        // Where the member reads is not known: an offset behind the log's first record could send it back through the whole log.
         let remedy = "If it should have committed by now, look at its log, and restart it if it hangs. The command shows the first record.";
         return Some(finding.remedy(remedy, [show]));
     }
-    let skip = case.command("group reset-offsets").argument(case.name).flag("topic", &partition.topic);
-    let remedy = "The member commits nothing new: look at its log, and restart it if it hangs. If it fails on the next \
-                  record, which the first command shows, stop the group's members and skip that record with the second.";
-    Some(
-        finding
-            .remedy(remedy, [show, skip.flag("partition", partition.index()).flag("to", next + 1).finish()]),
-    )
+    // Nothing shows that the next record is at fault, so skipping it is not suggested.
+    let remedy = "The member is not committing new offsets. Check its log, and restart it if it hangs. The command shows its next record.";
+    Some(finding.remedy(remedy, [show]))
 }

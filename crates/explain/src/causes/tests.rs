@@ -1,6 +1,9 @@
 //! The edges of the causes, which a real cluster does not show on demand. `tests/e2e/explain.rs` brings each cause about.
 
+mod pairs;
+
 use expect_test::expect;
+use semel_client::diagnosis_v1::TopicReader;
 use semel_client::v1::{
     describe_group_response::Member, group_inspection as wire, partition_inspection::OpenTransaction,
 };
@@ -43,7 +46,7 @@ fn stalled() -> (Group, Evidence) {
         ..Default::default()
     };
     let placement = v1::Partition { leader: 1, replicas: vec![1], isr: vec![1], ..Default::default() };
-    let partitions = vec![Partition { topic: "t".into(), placement, log }];
+    let partitions = vec![Partition { topic: "t".into(), placement, log, ..Default::default() }];
     let description = Some(v1::DescribeGroupResponse { members, ..Default::default() });
     (Group { inspection, description }, Evidence { now_ms: NOW, partitions, ..Default::default() })
 }
@@ -60,7 +63,16 @@ fn explain(change: impl FnOnce(&mut Group, &mut Evidence)) -> String {
     explanation.summary.clone() + &findings.collect::<String>()
 }
 
+fn client(host: &str) -> Option<v1::ClientIdentity> {
+    Some(v1::ClientIdentity { host: host.into(), ..Default::default() })
+}
+
+fn reader(host: &str, read_committed: bool) -> TopicReader {
+    TopicReader { client: client(host), topic: "t".into(), read_committed }
+}
+
 fn hold(evidence: &mut Evidence) {
+    evidence.readers.push(reader("10.0.0.1", true));
     let log = &mut evidence.partitions[0].log;
     (log.last_stable_offset, log.readable[0]) =
         (4, v1::ReadableRecords { exact: true, ..Default::default() });
@@ -69,10 +81,10 @@ fn hold(evidence: &mut Evidence) {
 }
 
 #[test]
-fn the_record_to_skip_is_the_first_readable_one_and_not_a_marker() {
+fn the_record_to_show_is_the_first_readable_one_and_not_a_marker() {
     expect![[r"
         Member m (a client at 10.0.0.1) has not advanced in t-0 for 60 min, with 5 readable records waiting.
-        warning member_stalled: semel consume t --partition 0 --from 5 --count 1 --isolation committed; semel group reset-offsets g --topic t --partition 0 --to 6"]]
+        warning member_stalled: semel consume t --partition 0 --from 5 --count 1 --isolation committed"]]
     .assert_eq(&explain(|_, _| ()));
 }
 
@@ -84,10 +96,9 @@ fn a_member_is_not_stalled_if_the_record_the_partition_or_its_offset_is_new() {
         |group, _| group.inspection.positions[0].unchanged_for_ms = Some(100),
     ];
     for change in changes {
-        assert_eq!(
-            explain(change),
-            "Nothing holds group g up: it is Stable, with 1 member and a lag of 5 readable records."
-        );
+        assert!(explain(change).starts_with(
+            "Nothing blocks group g: it is Stable, with 1 member and a lag of 5 readable records. Checked: "
+        ));
     }
     let from_the_future =
         explain(|_, evidence| evidence.partitions[0].log.readable[0].first_timestamp_ms = Some(NOW + HOUR));
@@ -103,7 +114,7 @@ fn a_group_without_an_offset_has_no_known_lag() {
 #[test]
 fn a_transaction_is_aborted_in_its_partition_only_if_it_is_known_to_hang() {
     expect![[r"
-        Group g is held in t-0 behind an open transaction of producer 7.
+        Group g is blocked in t-0 by an open transaction of producer 7.
         warning open_transaction: semel txn list"]]
     .assert_eq(&explain(|_, evidence| hold(evidence)));
     let hanging = explain(|_, evidence| {
@@ -123,11 +134,12 @@ fn a_group_that_reads_uncommitted_records_is_not_held() {
     let said = explain(|group, evidence| {
         hold(evidence);
         group.inspection.positions[0].offset = 10;
+        evidence.readers.clear();
         evidence.gaps.push("Denied clients could not be checked.".into());
     });
     assert_eq!(
         said,
-        "As far as could be checked, nothing holds group g up: it is Stable, with 1 member and a lag of 0 readable records."
+        "It is not known whether anything blocks group g: it is Stable, with 1 member and a lag of 0 readable records. Denied clients could not be checked."
     );
 }
 
@@ -165,7 +177,8 @@ fn no_command_grants_a_right_on_everything_and_findings_are_bounded() {
 
 #[test]
 fn the_manual_lists_every_cause() {
-    let manual = include_str!("../../../../docs/how-to/explain.md");
+    let manual = include_str!("../../../../docs/reference/explain.md");
     let listed = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-    assert!(listed.eq(Cause::ALL.iter().map(|cause| cause.name())));
+    assert!(Cause::ALL.iter().all(|cause| ranking::ORDER.contains(cause)));
+    assert!(listed.eq(ranking::ORDER.iter().map(|cause| cause.name())));
 }

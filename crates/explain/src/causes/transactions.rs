@@ -4,54 +4,64 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::v1::{self, TransactionState, group_inspection::PendingOffset};
 
-use super::Case;
+use super::{Case, Draft, Isolation};
 use crate::{
     evidence::{Group, Partition, position, producer_id},
-    finding::{Cause, Finding, Kind, Severity},
+    finding::{Cause, Kind, Severity},
     words::{capitalized, client, list, many, span},
 };
 
 /// The timeout of a transaction that has none (KIP-939).
 const NO_TIMEOUT_MS: i32 = i32::MAX;
 
+/// Whether the subject's consumers wait for a transaction.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Waiting {
+    #[default]
+    Proven,
+    /// They wait if they use read_committed, which is not known.
+    Possible,
+    /// They have earlier records to read, or none of them is known to use read_committed.
+    NotYet,
+}
+
 /// Everything that waits for one transaction.
 #[derive(Default)]
 struct Hold<'a> {
+    waiting: Waiting,
     partitions: Vec<&'a Partition>,
     /// Each with its group.
     offsets: Vec<(&'a str, &'a PendingOffset)>,
 }
 
 /// The transactions that hold a topic's partitions, or the partitions and offsets of a group.
-pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Finding> {
+pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
     let (evidence, mut findings) = (case.evidence, Vec::new());
-    // By producer id, and by whether a coordinator lists the transaction.
-    let mut holds = BTreeMap::<(Option<i64>, bool), Hold<'_>>::new();
+    // By producer id, by whether a coordinator lists the transaction, and by its effect.
+    let mut holds = BTreeMap::<(Option<i64>, bool, Waiting), Hold<'_>>::new();
     for partition in evidence.partitions.iter().filter(|partition| partition.is_held()) {
-        // A group that has read beyond the last stable offset does not wait for transactions.
-        if group
-            .and_then(|group| group.position(&partition.topic, partition.index()))
-            .is_some_and(|at| at.offset > partition.log.last_stable_offset)
-        {
-            continue;
-        }
+        let Some(waiting) = waiting(case, group, partition) else { continue };
         let key = match (evidence.transaction_of(partition), partition.holder()) {
-            (Some(listed), _) => (producer_id(listed), true),
+            (Some(listed), _) => (producer_id(listed), true, waiting),
             (None, Some(id))
                 if evidence.hanging.contains(&(partition.topic.clone(), partition.index(), id)) =>
             {
-                findings.push(hanging(case, partition, id));
+                findings.push(hanging(case, partition, id, waiting));
                 continue;
             }
-            (None, id) => (id, false),
+            (None, id) => (id, false, waiting),
         };
-        holds.entry(key).or_default().partitions.push(partition);
+        holds.entry(key).or_insert_with(|| Hold { waiting, ..Hold::default() }).partitions.push(partition);
     }
     for offset in group.iter().flat_map(|group| &group.inspection.pending_offsets) {
         let is_listed = evidence.open_transactions.contains_key(&offset.producer_id);
-        holds.entry((Some(offset.producer_id), is_listed)).or_default().offsets.push((case.name, offset));
+        holds
+            .entry((Some(offset.producer_id), is_listed, Waiting::Proven))
+            .or_default()
+            .offsets
+            .push((case.name, offset));
     }
-    findings.extend(holds.iter().map(|((id, is_listed), hold)| {
+    findings.extend(holds.iter().map(|((id, is_listed, _), hold)| {
         match id.filter(|_| *is_listed).and_then(|id| evidence.open_transactions.get(&id)) {
             Some(transaction) => open(case, transaction, hold),
             None => unlisted(case, *id, hold),
@@ -60,8 +70,37 @@ pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Finding>
     findings
 }
 
+/// `None` if the group reads the partition with read_uncommitted.
+fn waiting(case: &Case<'_>, group: Option<&Group>, partition: &Partition) -> Option<Waiting> {
+    let Some(group) = group else {
+        let is_seen = case
+            .evidence
+            .readers
+            .iter()
+            .any(|reader| reader.topic == partition.topic && reader.read_committed);
+        let are_all_uncommitted = !case.evidence.readers.is_empty() && case.evidence.gaps.is_empty();
+        return Some(if is_seen {
+            Waiting::Proven
+        } else if are_all_uncommitted {
+            Waiting::NotYet
+        } else {
+            Waiting::Possible
+        });
+    };
+    let is_beyond = group
+        .position(&partition.topic, partition.index())
+        .is_some_and(|at| at.offset > partition.log.last_stable_offset);
+    match case.isolation(partition) {
+        Isolation::Uncommitted => None,
+        Isolation::Unknown if is_beyond => None,
+        _ if case.has_records_to_read(&[partition]) => Some(Waiting::NotYet),
+        Isolation::Unknown => Some(Waiting::Possible),
+        Isolation::Committed => Some(Waiting::Proven),
+    }
+}
+
 /// The transaction that the id itself has open.
-pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Finding> {
+pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Draft> {
     transaction.open_for_ms?;
     let id = producer_id(transaction)?;
     let has_records = |partition: &&Partition| {
@@ -84,10 +123,14 @@ pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> O
         .iter()
         .filter(|partition| !partition.topic.starts_with("__"))
         .filter(has_records);
-    Some(open(case, transaction, &Hold { partitions: partitions.collect(), offsets }))
+    let partitions: Vec<_> = partitions.collect();
+    // Behind an older transaction, aborting this one would release no consumer.
+    let is_first = !offsets.is_empty() || partitions.iter().any(|one| one.holder() == Some(id));
+    let waiting = if is_first { Waiting::Proven } else { Waiting::Possible };
+    Some(open(case, transaction, &Hold { waiting, partitions, offsets }))
 }
 
-fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>) -> Finding {
+fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>) -> Draft {
     let transaction = inspection.transaction.clone().unwrap_or_default();
     let (id, open_for_ms) = (&transaction.transactional_id, inspection.open_for_ms.unwrap_or(0));
     let (severity, age) = (Severity::warning_if(case.is_long(open_for_ms)), span(open_for_ms));
@@ -103,22 +146,23 @@ fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>
             if transaction.state() == TransactionState::PrepareCommit { "committed" } else { "aborted" };
         let owed = list(transaction.partitions.iter().map(|one| format!("{}-{}", one.topic, one.partition)));
         let message = format!(
-            "Transaction {id} began {age} ago and is {outcome}, but readers wait until its markers are written."
+            "Transaction {id} began {age} ago and is {outcome}, but read_committed consumers wait until its markers are written."
         );
-        let remedy = "Its coordinator writes the markers as soon as those partitions can be written; the health check says why they cannot.";
-        return Finding::new(Cause::MarkersPending, severity, message)
-            .evidence([format!("markers are still owed to {owed}"), owner])
+        let remedy = "Its coordinator writes the markers as soon as those partitions accept writes. The health check reports why they do not.";
+        return hold
+            .draft(case, Cause::MarkersPending, severity, message)
+            .evidence([format!("markers have not yet been written to {owed}"), owner])
             .evidence(hold.lines(case))
             .remedy(remedy, [case.command("cluster health").finish()]);
     }
     let message = match case.kind {
         Kind::Txn if hold.partitions.is_empty() => format!("Transaction {id} has been open for {age}."),
         Kind::Txn => format!(
-            "Transaction {id} has been open for {age}, and holds back read_committed consumers of {}.",
+            "Transaction {id} has been open for {age}, and blocks read_committed consumers of {}.",
             hold.names()
         ),
         Kind::Group | Kind::Topic => {
-            format!("{} behind transaction {id}, which has been open for {age}.", hold.who_waits(case))
+            format!("{} transaction {id}, which has been open for {age}.", hold.who_waits(case))
         }
     };
     let timeout = match transaction.timeout_ms {
@@ -129,20 +173,28 @@ fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>
             span(timeout.into())
         ),
     };
-    let remedy = "Let its producer commit or abort. If that is gone or hangs, abort the transaction: its records are dropped, and the producer is fenced.";
-    Finding::new(Cause::OpenTransaction, severity, message)
+    let draft = hold
+        .draft(case, Cause::OpenTransaction, severity, message)
         .evidence(hold.lines(case))
         .evidence(waiting_groups(case, &hold.partitions))
-        .evidence([owner, timeout])
-        .remedy(remedy, [case.command("txn abort").argument(id).finish()])
+        .evidence([owner, timeout]);
+    // Only the external transaction manager knows the outcome of a two-phase commit.
+    if hold.waiting != Waiting::Proven || transaction.timeout_ms == NO_TIMEOUT_MS {
+        let command = case.command(if case.kind == Kind::Txn { "txn describe" } else { "explain txn" });
+        return draft.remedy(
+            "Wait for its producer to end the transaction. The command shows more about it.",
+            [command.argument(id).finish()],
+        );
+    }
+    draft.remedy("Wait for its producer to end the transaction.", []).destructive("If the producer has stopped or hangs, abort the transaction. This discards its records and fences the producer.", case.command("txn abort").argument(id).finish())
 }
 
 /// One that may be alive: the caller cannot see its id, or the coordinators did not all respond.
-fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Finding {
+fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Draft {
     let idle = hold.partitions.iter().filter_map(|partition| idle_ms(case, partition)).min();
     let whose = producer_id.map(|id| format!(" of producer {id}")).unwrap_or_default();
-    let message = format!("{} behind an open transaction{whose}.", hold.who_waits(case));
-    let remedy = "Its transactional id could not be established. Ask again, with READ on the topic and DESCRIBE on the cluster and on every transactional id.";
+    let message = format!("{} an open transaction{whose}.", hold.who_waits(case));
+    let remedy = "Its transactional id could not be determined. Run the command again with READ on the topic and DESCRIBE on the cluster and on every transactional id.";
     // Without READ the leader names no producer, and which of these wrote there first is not known.
     let is_candidate = |open: &&v1::TransactionInspection| {
         producer_id.is_none() && hold.partitions.iter().any(|partition| partition.is_in(open))
@@ -157,7 +209,7 @@ fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Findi
             span(open.open_for_ms?)
         ))
     });
-    Finding::new(Cause::OpenTransaction, Severity::warning_if(is_long), message)
+    hold.draft(case, Cause::OpenTransaction, Severity::warning_if(is_long), message)
         .evidence(candidates)
         .evidence(hold.lines(case))
         .evidence(idle.map(|idle| format!("its last record has a timestamp of {} ago", span(idle))))
@@ -165,10 +217,10 @@ fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Findi
         .remedy(remedy, [case.command("txn list").finish()])
 }
 
-fn hanging(case: &Case<'_>, partition: &Partition, producer_id: i64) -> Finding {
-    let hold = Hold { partitions: vec![partition], offsets: Vec::new() };
+fn hanging(case: &Case<'_>, partition: &Partition, producer_id: i64, waiting: Waiting) -> Draft {
+    let hold = Hold { waiting, partitions: vec![partition], offsets: Vec::new() };
     let message = format!(
-        "{} behind a transaction of producer {producer_id} that no coordinator knows, and that will never end by itself.",
+        "{} a transaction of producer {producer_id} that no coordinator knows, and that will never end by itself.",
         hold.who_waits(case)
     );
     let first_offset = partition
@@ -178,32 +230,46 @@ fn hanging(case: &Case<'_>, partition: &Partition, producer_id: i64) -> Finding 
         .map_or(partition.log.last_stable_offset, |open| open.first_offset);
     let abort =
         case.command("txn abort").flag("topic", &partition.topic).flag("partition", partition.index());
-    Finding::new(Cause::HangingTransaction, Severity::Critical, message)
+    hold.draft(case, Cause::HangingTransaction, Severity::Critical, message)
         .evidence(hold.lines(case))
         .evidence(
             idle_ms(case, partition)
                 .map(|idle| format!("its last record has a timestamp of {} ago", span(idle))),
         )
         .evidence(waiting_groups(case, &hold.partitions))
-        .remedy(
-            "Abort it in this partition. Its records there are dropped, also if it was committed in others.",
-            [abort.flag("producer", producer_id).flag("offset", first_offset).finish()],
-        )
+        .remedy("Only an operator can end it; `semel txn find-hanging` lists such transactions.", [])
+.destructive("Abort it in this partition. This discards its records there, even if it was committed in other partitions.", abort.flag("producer", producer_id).flag("offset", first_offset).finish())
 }
 
 impl Hold<'_> {
+    fn draft(&self, case: &Case<'_>, cause: Cause, severity: Severity, message: String) -> Draft {
+        // A hanging transaction is a fault of the topic, whoever reads it.
+        let is_harmless = self.waiting == Waiting::NotYet
+            && (case.kind == Kind::Group || cause != Cause::HangingTransaction);
+        let is_unknown = case.kind == Kind::Group && self.waiting == Waiting::Possible;
+        let doubt = "the isolation level is unknown: no recent fetch by the member is visible, or clients with its client id and host use both levels";
+        Draft::new(cause, if is_harmless { Severity::Note } else { severity }, message)
+            .secondary_if(is_unknown || self.waiting == Waiting::Possible && cause == Cause::OpenTransaction)
+            .evidence(is_unknown.then(|| doubt.to_owned()))
+    }
+
     fn names(&self) -> String {
         list(self.partitions.iter().map(|partition| partition.name()))
     }
 
-    /// The beginning of a sentence that goes on with "behind".
+    /// The beginning of a sentence that continues with the transaction.
     fn who_waits(&self, case: &Case<'_>) -> String {
-        match case.kind {
-            Kind::Group if self.partitions.is_empty() => {
-                format!("The offsets of {} are held", case.subject())
+        let (subject, names) = (case.subject(), self.names());
+        match (case.kind, self.waiting) {
+            (Kind::Group, _) if self.partitions.is_empty() => format!("Offsets of {subject} are pending in"),
+            (Kind::Group, Waiting::Proven) => capitalized(format!("{subject} is blocked in {names} by")),
+            (Kind::Group, Waiting::Possible) => {
+                format!("If {subject} uses read_committed, it is blocked in {names} by")
             }
-            Kind::Group => capitalized(format!("{} is held in {}", case.subject(), self.names())),
-            Kind::Topic | Kind::Txn => format!("Consumers with read_committed are held in {}", self.names()),
+            (Kind::Group, Waiting::NotYet) => {
+                format!("In {names}, the offset of {subject} has not yet reached")
+            }
+            (Kind::Topic | Kind::Txn, _) => format!("Any read_committed consumer of {names} is blocked by"),
         }
     }
 
@@ -226,7 +292,7 @@ impl Hold<'_> {
             line
         });
         let offsets = self.offsets.iter().map(|(group, at)| {
-            format!("{}-{}: it has offset {} of group {group}; a member that takes the partition over waits for its end", at.topic, at.partition, at.offset)
+            format!("{}-{}: the transaction includes offset {} of group {group}; a member that takes over the partition waits until it ends", at.topic, at.partition, at.offset)
         });
         partitions.chain(offsets)
     }
@@ -246,5 +312,5 @@ fn waiting_groups(case: &Case<'_>, partitions: &[&Partition]) -> Option<String> 
     };
     let waiting: BTreeSet<&str> =
         case.evidence.groups.iter().filter(waits).map(|group| &*group.group_id).collect();
-    (!waiting.is_empty()).then(|| format!("groups that cannot get past it: {}", list(waiting)))
+    (!waiting.is_empty()).then(|| format!("groups whose offsets have not passed it: {}", list(waiting)))
 }

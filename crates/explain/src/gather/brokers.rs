@@ -1,0 +1,116 @@
+//! The evidence that every explanation needs: health, refusals, addresses, denials, throttling and stalled partitions.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use semel_client::{
+    Cluster,
+    diagnosis_v1::{DescribeActivityRequest, DescribeActivityResponse},
+    v1,
+};
+use semel_metadata::{CoordinatorKind, shard_of};
+use tokio::time::{Instant, sleep};
+
+use super::{Gathering, NEEDS_CLUSTER, is_unknown_topic, within};
+use crate::{
+    addresses,
+    evidence::{Evidence, Partition},
+};
+
+/// A high watermark that does not move for this long is stalled, as in the health check.
+const STALLED: Duration = Duration::from_secs(3);
+const STALL_POLL: Duration = Duration::from_millis(250);
+
+impl Gathering<'_> {
+    pub(super) async fn state_partition(&mut self, kind: CoordinatorKind, key: &str) {
+        let what = format!("Its partition of {}", kind.topic());
+        let topics = self
+            .optional(&what, self.cluster.admin().describe_topics(vec![kind.topic().to_string()]))
+            .await
+            .unwrap_or_default();
+        let Some(topic) = topics.first() else { return };
+        if let Some(error) = topic.error.as_ref().filter(|error| !is_unknown_topic(Some(error.error_code())))
+        {
+            return self.gap(&what, &error.to_string());
+        }
+        let index = i32::try_from(topic.partitions.len())
+            .ok()
+            .and_then(|count| shard_of(key, count))
+            .map(|index| index.get());
+        let Some(placement) = topic.partitions.iter().find(|one| Some(one.partition) == index) else {
+            return;
+        };
+        let partition =
+            Partition { topic: topic.name.clone(), placement: placement.clone(), ..Default::default() };
+        let log = Box::pin(self.cluster.inspector().partitions_of(&topics, &[partition.query(Vec::new())]))
+            .await
+            .pop();
+        self.evidence.state_partition = log.map(|log| Partition { log, ..partition });
+    }
+
+    /// Sends all requests at the same time, so that a node that does not respond costs one timeout.
+    pub(super) async fn ask_brokers(&mut self, mut request: DescribeActivityRequest) {
+        request.topics = self.evidence.partitions.iter().map(|one| one.topic.clone()).collect();
+        request.topics.dedup();
+        let (cluster, inspector, admin) = (self.cluster, self.cluster.inspector(), self.cluster.admin());
+        let (health, activity, (addresses, unchecked), throttles, denials, stalled) = tokio::join!(
+            within(admin.check_health(v1::CheckHealthRequest::default())),
+            Box::pin(inspector.activity(&request)),
+            Box::pin(addresses::check(cluster)),
+            Box::pin(inspector.throttles()),
+            within(async { Ok(inspector.denials().await) }),
+            within(stalled(cluster, &self.evidence)),
+        );
+        self.evidence.health = self.or_gap("The cluster's health", health).unwrap_or_default().causes;
+        for (broker, response) in self.responses("Refused reads and writes", activity) {
+            self.add_activity(broker, response);
+        }
+        self.evidence.addresses = addresses;
+        self.responses("Advertised addresses", unchecked);
+        for (broker, response) in self.responses("Throttled clients", throttles) {
+            self.evidence.throttles.extend(response.throttles.into_iter().map(|throttle| (broker, throttle)));
+        }
+        let denials = self.or_gap("Denied clients", denials).unwrap_or_default();
+        self.evidence.denials =
+            self.responses("Denied clients", denials).into_iter().flat_map(|(_, denials)| denials).collect();
+        let stalled = self.or_gap("The progress of replication", stalled).unwrap_or_default();
+        for partition in self.evidence.partitions.iter_mut().chain(&mut self.evidence.state_partition) {
+            partition.is_stalled = stalled.contains(&partition.name());
+        }
+    }
+
+    fn add_activity(&mut self, broker: i32, response: DescribeActivityResponse) {
+        if response.restricted {
+            self.gap("Other users' refused, denied and throttled requests", NEEDS_CLUSTER);
+        }
+        let evidence = &mut self.evidence;
+        evidence.refusals.extend(response.refusals.into_iter().map(|refusal| (broker, refusal)));
+        evidence.readers.extend(response.readers);
+        evidence.share_read_committed = evidence.share_read_committed.or(response.share_read_committed);
+        for mut log in response.uncommitted {
+            if let Ok(at) = evidence
+                .partitions
+                .binary_search_by(|one| (&one.topic, one.index()).cmp(&(&log.topic, log.partition)))
+            {
+                evidence.partitions[at].uncommitted = log.readable.pop();
+            }
+        }
+    }
+}
+
+/// Watches the partitions that have unreplicated records. Unlike the health check, this needs no permission on the cluster.
+async fn stalled(cluster: &Cluster, evidence: &Evidence) -> Result<BTreeSet<String>, semel_client::Error> {
+    let mut waiting: Vec<&Partition> = evidence.needed_partitions().collect();
+    waiting.retain(|one| {
+        one.log.high_watermark < one.log.log_end_offset && one.placement.isr.len() >= one.min_isr()
+    });
+    let deadline = Instant::now() + STALLED;
+    while !waiting.is_empty() && Instant::now() < deadline {
+        sleep(STALL_POLL).await;
+        let queries: Vec<_> = waiting.iter().map(|one| one.query(Vec::new())).collect();
+        let mut logs = cluster.inspector().partitions(&queries).await?.into_iter();
+        waiting.retain(|one| {
+            logs.next().is_some_and(|log| log.error.is_none() && log.high_watermark == one.log.high_watermark)
+        });
+    }
+    Ok(waiting.into_iter().map(Partition::name).collect())
+}
