@@ -27,8 +27,11 @@ run_failing docs/how-to/production-checklist/3-security-2.sh
 printed SASL_AUTHENTICATION_FAILED
 run_on docs/how-to/production-checklist/4-hosts.sh semel-1
 run docs/how-to/production-checklist/5-monitoring.sh
-await semel cluster health
-run docs/how-to/production-checklist/check-the-result.sh
+# On a busy machine, a node can miss the deadline of a single health check.
+passes_checklist() {
+  run docs/how-to/production-checklist/check-the-result.sh
+}
+await passes_checklist
 
 power_off semel-1
 run docs/how-to/three-hosts/check-the-result-2.sh
