@@ -372,7 +372,7 @@ fn certificates_are_read_as_saved_or_refused_with_the_remedy() -> Result<()> {
             "is not the key of the first certificate",
         ),
         ("tls.crt", plain_key.clone().into(), "", "holds a private key"),
-        ("ca.crt", ca.pem()[..100].into(), "", "ca.crt is cut short"),
+        ("ca.crt", ca.pem()[..100].into(), "", "ca.crt is truncated"),
         ("tls.crt", VERSION_1.into(), "", "X.509 version 1"),
         ("tls.crt", server_only.clone().into(), "", "lacks the extended key usage clientAuth"),
         ("tls.crt", client_only.into(), "--check-config", "lacks the extended key usage serverAuth"),

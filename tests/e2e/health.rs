@@ -482,7 +482,7 @@ fn a_transaction_that_blocks_a_group() -> Result<()> {
     for flag in ["", "--open-for 0s"] {
         let said = cli.run(&format!("txn find-hanging {flag}"))?;
         let is_named = said.stderr.contains("t-0 from offset 2: checkout, open for");
-        ensure!(said.code == Some(0) && is_named && !said.stderr.contains("nothing hangs"), "{said:?}");
+        ensure!(said.code == Some(0) && is_named && !said.stderr.contains("no hanging"), "{said:?}");
     }
 
     let strict = Cli(cli.0, "--max-transaction-age 1s".to_owned());

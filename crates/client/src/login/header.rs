@@ -1,6 +1,6 @@
 //! The header by which a call logs in, for each kind of credentials.
 
-use std::{fs::File, io::Read as _, path::Path, sync::Arc, time::Duration};
+use std::{fs::File, path::Path, sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use semel_env::{Entropy as _, RealEntropy};
@@ -78,7 +78,8 @@ impl LoginHeader {
                 (NODE, secrets.proof(cluster.now()), NODE_PROOF_LIFETIME)
             }
         };
-        let mut value = HeaderValue::try_from(value).map_err(|_| unusable("the login is no valid header"))?;
+        let mut value = HeaderValue::try_from(value)
+            .map_err(|_| unusable("the credentials are not a valid header value"))?;
         value.set_sensitive(true);
         let is_file = matches!(*credentials.0, Kind::TokenFile(_));
         let renew_after = if is_file { TOKEN_FILE_INTERVAL } else { lifetime / 5 * 4 };
@@ -107,7 +108,7 @@ async fn scram(
         Ok(challenge) => challenge,
         Err(failed) if failed.may_retry(Safety::Read) => return Err(failed.before_asking()),
         Err(failed) if failed.code() == ErrorCode::UnsupportedVersion => {
-            return Err(refused(broker, "this server takes no logins over gRPC"));
+            return Err(refused(broker, "this server does not accept logins over gRPC"));
         }
         Err(failed) => return Err(refused(broker, &crate::cluster::reason(&failed))),
     };
@@ -123,10 +124,10 @@ async fn scram(
 async fn read_token(path: &Path) -> Result<String, String> {
     let path = path.to_owned();
     let read = move || {
-        let mut text = String::new();
-        let file = File::open(path).map_err(|error| error.to_string())?;
-        file.take(TOKEN_BYTES_MAX as u64 + 1).read_to_string(&mut text).map_err(|error| error.to_string())?;
-        bearer(&text).map_err(str::to_owned)
+        // UTF-16 takes two bytes for each character, and two for its byte order mark.
+        let text =
+            File::open(path).and_then(|file| semel_input::read_text(file, 2 * TOKEN_BYTES_MAX as u64 + 2));
+        bearer(&text.map_err(|error| error.to_string())?).map_err(str::to_owned)
     };
     tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
 }

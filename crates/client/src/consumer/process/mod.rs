@@ -85,6 +85,7 @@ pub struct Process {
     forwarder: Arc<Forwarder>,
     /// What the last poll gave has not been committed.
     unfinished: Option<Unfinished>,
+    dead_letter_count: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -230,11 +231,27 @@ impl Cluster {
         consumer.subscribe(config.topics.iter().map(String::as_str))?;
         let trials = Trials::new(trials, self.entropy().next_u64());
         let forwarder = Arc::new(Forwarder::new(self));
-        Ok(Process { cluster: self.clone(), config, consumer, producer, trials, forwarder, unfinished: None })
+        Ok(Process {
+            cluster: self.clone(),
+            config,
+            consumer,
+            producer,
+            trials,
+            forwarder,
+            unfinished: None,
+            dead_letter_count: 0,
+        })
     }
 }
 
 impl Process {
+    /// How many of the records that [`step`](Self::step) has counted went to the dead-letter topic.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn dead_letter_count(&self) -> usize {
+        self.dead_letter_count
+    }
+
     /// Has somebody told when partitions come and go.
     ///
     /// ```no_run
@@ -462,10 +479,11 @@ impl Process {
         let letter = DeadLetter::of(record, group, attempts, &*why);
         tracing::warn!(
             partition = %record.partition, offset = %record.offset, attempts, error = letter.error,
-            topic = letters.topic, "a record can't be handled and goes to the dead letters"
+            topic = letters.topic, "cannot process a record, sending it to the dead-letter topic"
         );
         let Err(cause) = self.send_letter(handled, &letter.write(), &letters.topic).await else {
             self.consumer.metrics.died(record);
+            self.dead_letter_count += 1;
             return Ok(true);
         };
         let failure = Failure::Transaction(cause);
