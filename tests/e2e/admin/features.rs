@@ -66,7 +66,7 @@ fn long_semel_is_upgraded_to_a_release_by_kafkas_tool() -> Result<()> {
 
     // The newest release whose level the cluster has.
     let release = match levels(&mut client)?["metadata.version"] {
-        29 => "4.2",
+        30 => "4.3",
         level => anyhow::bail!("name the release of metadata.version {level} here"),
     };
     let upgrade = format!("upgrade --release-version {release}");
