@@ -313,7 +313,7 @@ pub(crate) mod tests {
             config.validate().unwrap_err().to_string()
         };
         assert_eq!(named(|c| c.id = BrokerId(-1)), "node-id must be 0 or greater, not -1");
-        assert_eq!(named(|c| c.log_dirs.push("a".into())), "log-dirs names a twice");
+        assert_eq!(named(|c| c.log_dirs.push("a".into())), "log-dirs lists a twice");
         assert!(named(|c| c.controllers.clear()).contains("at least one controller"));
         assert!(named(|c| c.grpc_advertised = Some("0.0.0.0:9190".into())).contains("grpc.advertised"));
         assert!(named(|c| c.kafka.advertised = Some("[::]:9092".into())).contains("kafka.advertised"));

@@ -387,7 +387,7 @@ mod tests {
             ),
             ("listener.name.a.ssl.client.auth=required", "uses plaintext"),
             ("listener.name.c.semel.tls.dir=/tls", "uses plaintext"),
-            ("listener.name.b.sasl.enabled.mechanisms=PLAIN", "and speaks SSL"),
+            ("listener.name.b.sasl.enabled.mechanisms=PLAIN", "but uses SSL"),
             ("listener.name.grpc.ssl.client.auth=required", "gRPC cannot have"),
             ("listener.security.protocol.map=A:PLAINTEXT", "no protocol for B"),
             (

@@ -213,7 +213,10 @@ fn lengths_and_sums_that_do_not_fit_are_refused() {
         raw(8, &i32::MAX.to_be_bytes()),
         expect!["MESSAGE_TOO_LARGE: batch of 2147483659 bytes is larger than the allowed 1048588"],
     );
-    check(raw(8, &59_i32.to_be_bytes()), expect!["CORRUPT_MESSAGE: batch needs 71 bytes, only 70 are there"]);
+    check(
+        raw(8, &59_i32.to_be_bytes()),
+        expect!["CORRUPT_MESSAGE: batch needs 71 bytes, only 70 are available"],
+    );
     check(
         raw(8, &57_i32.to_be_bytes()),
         expect!["INVALID_RECORD: expected exactly one batch, found 1 extra bytes"],

@@ -270,9 +270,9 @@ fn topics_are_checked_as_kafka_checks_them() {
             c2: InvalidConfig: unknown topic config name: nonsense
             c3: ok
             m1: ok
-            m2: InvalidReplicaAssignment: partition 0 names broker 1 twice
+            m2: InvalidReplicaAssignment: partition 0 lists broker 1 twice
             m3: InvalidReplicaAssignment: partition 1 has 2 replicas, others 1
-            m4: InvalidReplicaAssignment: partition 0 names broker 7, which is not registered
+            m4: InvalidReplicaAssignment: partition 0 lists broker 7, which is not registered
             m5: InvalidReplicaAssignment: partition 0 has no replica
             m6: InvalidRequest: topic 'm6' has assignments as well as a number of partitions or replicas
             wide: ok
@@ -392,7 +392,7 @@ fn topics_grow_and_never_shrink() {
         &told.join("\n"),
         &expect![[r#"
             UnknownTopicOrPartition: there is no topic 'x'
-            InvalidPartitions: topic 't' has 2 partitions, more than the 1 asked for
+            InvalidPartitions: topic 't' has 2 partitions, more than the 1 requested
             InvalidPartitions: topic 't' already has 2 partitions
             InvalidReplicaAssignment: 2 new partitions with 1 assignments
             InvalidReplicaAssignment: partitions must be consecutive from 2, not 3

@@ -241,8 +241,8 @@ mod tests {
             invalid value x for configuration log.retention.hours: expected a duration, such as 500ms, 30s, 20m, 12h or 7d; this setting deletes no data until it is corrected
             invalid value 0 for configuration num.partitions: must be at least 1; it is ignored
             ofsets.retention.minutes is ignored: there is no such setting; did you mean offsets.retention.minutes?
-            ignored: node.id. Takes effect only in a broker's own file.
-            ignored: sasl.jaas.config. Not supported by Semel: users are created with `semel user`."#]].assert_eq(&said(Role::GroupCoordinator, file));
+            ignored: sasl.jaas.config. Not supported by Semel: users are created with `semel user`.
+            ignored: node.id. Takes effect only in a broker's own file."#]].assert_eq(&said(Role::GroupCoordinator, file));
         assert!(said(Role::GroupCoordinator, "group.max.size=many").starts_with("refused"));
     }
 }

@@ -189,7 +189,7 @@ fn the_own_key_wins_with_a_warning() {
         "node-id = 1 #",
         "rack = z #",
         "node.id in b.toml is ignored: it is 2, but node-id in b.toml is 1",
-        "advertised.listeners in b.toml is ignored: nobody can connect",
+        "advertised.listeners in b.toml is ignored: clients cannot connect",
         "\nlisteners in b.toml is ignored",
     ];
     has(&printed, &expected);
@@ -245,15 +245,15 @@ fn what_asks_for_security_never_comes_up_open() {
             "sasl.enabled.mechanisms",
         ),
         ("listener.security.protocol.map=PLAINTEXT:SASL_SSL\nsemel.tls.dir=/tls", "the default listener"),
-        ("listeners=A://:1", "gives A none of"),
-        ("listeners=PLAINTEXT://:1,plaintext://:2", "names PLAINTEXT twice"),
+        ("listeners=A://:1", "must map A to one of"),
+        ("listeners=PLAINTEXT://:1,plaintext://:2", "lists PLAINTEXT twice"),
         ("listeners=GRPC://:1\nlistener.security.protocol.map=GRPC:PLAINTEXT", "cannot be named"),
         (
             "listeners=SASL_PLAINTEXT://:1,PLAINTEXT://:2\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
              listener.name.sasl_plaintext.sasl.enabled.mechanisms=",
             "set sasl.enabled.mechanisms",
         ),
-        ("listeners=A://:1\nlistener.security.protocol.map=A:TLS", "gives A none of"),
+        ("listeners=A://:1\nlistener.security.protocol.map=A:TLS", "must map A to one of"),
         ("listeners=\"SSL://:1\"", "without quotes"),
         ("listener.security.protocol.map=CONTROLLER:SSL", "between nodes"),
         ("security.inter.broker.protocol=SASL_PLAINTEXT", "between nodes"),

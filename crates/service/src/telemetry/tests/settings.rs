@@ -80,7 +80,11 @@ fn the_nodes_own_keys_win() {
     assert_eq!(targets(&settings), "http://k http://k");
     assert_lines(
         &warnings,
-        &["otlp-endpoint wins", "service-name takes precedence", "trace-sample-ratio takes precedence"],
+        &[
+            "otlp-endpoint takes precedence",
+            "service-name takes precedence",
+            "trace-sample-ratio takes precedence",
+        ],
     );
     assert_eq!(settings.resource.get(&"service.name".into()), Some("mine".into()));
     assert_eq!(format!("{:?}", settings.traces.unwrap().1.sampler), "ParentBased(TraceIdRatioBased(0.5))");
