@@ -1,4 +1,4 @@
-"""The procedures of docs/how-to/recovery.md and the runbooks, followed to the letter on the history's data. The verdict is that of a fault."""
+"""The procedures of docs/how-to/recovery.md and the runbooks, followed exactly on the history's data. The verdict is that of a fault."""
 import shutil
 import signal
 from collections.abc import Callable

@@ -159,6 +159,8 @@ def run(plan: Plan) -> bool:
         for job in jobs:
             job.task.end()
     passed = [one for one in outcomes if not one.failure]
+    explained = collections.Counter(cause for one in outcomes for cause in one.explained)
+    print(f"sweep: explain was run for {explained.total()} failures", *(f"{n} {cause}" for cause, n in explained.most_common()), sep="; ")
     print(f"sweep: {len(passed)} of {len(outcomes)} cases passed, in {len(plan.runs)} runs and {time.monotonic() - begin:.0f} s with seed "
           f"{plan.seed}; {sum(bool(one.remedies) for one in passed)} in runs that needed the operator, "
           f"{sum(one.is_loss_reported for one in passed)} with a reported loss in the only replica")

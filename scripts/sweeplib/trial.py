@@ -29,6 +29,8 @@ class Outcome:
     is_loss_reported: bool
     # Whether it is a case of I/O errors in which the node never touched such a file.
     is_idle: bool = False
+    # The first cause of each failure that `semel explain` was run for. Only the first outcome of a run has them.
+    explained: tuple[str, ...] = ()
 
 
 class Trial:
@@ -74,6 +76,7 @@ class Trial:
             own = self.owned.get(case, [])
             reason = next((self.verdict.failed[one] for one in own if one in self.verdict.failed), failure)
             outcomes.append(Outcome(case.name, reason, tuple(self.operator.done), bool(lost.intersection(own)), self.is_idle(case)))
+        outcomes[0] = dataclasses.replace(outcomes[0], explained=tuple(self.verdict.auditor.counts.elements()))
         return outcomes
 
     def is_idle(self, case: Case) -> bool:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Collection
 
 from .client import SINGLES_TRANSACTIONS, Client, Findings
 from .cluster import TIMEOUT_S, Cause, Cluster, SweepError
+from .explanations import Auditor
 from .history import is_single
 from .remedies import Operator
 
@@ -28,6 +29,7 @@ class Verdict:
         # Partitions with one replica whose damage health reports, and which nothing can repair.
         self.reported: set[str] = set()
         self.seen: list[str] = []
+        self.auditor = Auditor(cluster, client, operator.faults)
 
     def is_judged(self, partition: str) -> bool:
         return partition not in self.failed and partition not in self.reported
@@ -64,7 +66,9 @@ class Verdict:
         for subject, finding in findings.items():
             if finding.final and not (finding.is_loss and is_single(subject) and any(subject in one.affected for one in self.causes())):
                 self.fail(subject, finding.text)
-        return {subject: finding for subject, finding in findings.items() if self.is_judged(subject)}
+        findings = {subject: finding for subject, finding in findings.items() if self.is_judged(subject)}
+        self.auditor.audit(findings)
+        return findings
 
     def reach(self, check: Check) -> None:
         """Returns when the cluster is healthy, passes the check, and is still healthy."""
@@ -98,6 +102,8 @@ class Verdict:
                 raise SweepError(f"the remedies do not help: {cause}")
             if not self.is_served_meanwhile(causes, cause, check):
                 return False
+            outages = [one for one in causes if one.name in UNAVAILABLE]
+            self.auditor.provoke([name for name in self.partitions() if any(name in one.affected for one in outages)])
             self.operator.act(cause)
             return True
         for cause in causes:

@@ -1,6 +1,6 @@
 //! The causes from the cluster's health check that concern the subject, and the addresses of the brokers that it uses.
 
-use semel_client::v1::{HealthCause, HealthSeverity};
+use semel_client::v1::{ErrorCode, HealthCause, HealthSeverity};
 
 use super::{Case, Draft, partitions};
 use crate::{
@@ -143,12 +143,19 @@ fn of_partitions(case: &Case<'_>, report: &HealthCause) -> Option<Draft> {
             case.evidence.refusals.iter().any(|(id, refusal)| {
                 Some(*id) == broker
                     && refusal.topic == one.topic
-                    && refusal.error.as_ref().is_some_and(|error| error.name == "KAFKA_STORAGE_ERROR")
+                    && refusal.error.as_ref().is_some_and(|error| {
+                        error.error_code() == ErrorCode::KafkaStorageError
+                            || error.error_code() == ErrorCode::CorruptMessage && !refusal.write
+                    })
             })
         };
         match cause {
-            // Readers are stopped only at the damaged batches.
-            Cause::LogsDamaged if is_needed && !explains_failure && !is_refusing() => Effect::MayBlock,
+            // A group or a transaction may never reach the damaged batches.
+            Cause::LogsDamaged
+                if is_needed && case.kind != Kind::Topic && !explains_failure && !is_refusing() =>
+            {
+                Effect::MayBlock
+            }
             _ if explains_failure || is_needed && (is_certain(one) || is_refusing()) => Effect::Blocks,
             _ if is_needed || cause == Cause::DiskSlow && is_in_sync => Effect::MayBlock,
             _ => Effect::Nearby,

@@ -173,7 +173,7 @@ const FAULTS: &[(Cause, &[Kind], Change)] = &[
     (Cause::PartitionsStalled, ALL, |it| it.partition().is_stalled = true),
     (Cause::LogsDamaged, ALL, |it| {
         it.on_leader("logs_damaged");
-        it.refuse(false, v1::ErrorCode::KafkaStorageError, 0);
+        it.refuse(false, v1::ErrorCode::CorruptMessage, 0);
     }),
     (Cause::OffsetOutOfRange, GROUP, |it| it.partition().log.log_start_offset = 8),
     (Cause::Denied, ALL, |it| {
