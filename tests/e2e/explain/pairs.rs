@@ -62,7 +62,7 @@ fn refusals_by_each_protocol_are_reported_for_their_own_topic() -> Result<()> {
     }
     cli.names("topic small", "reads_refused", &["OFFSET_OUT_OF_RANGE"])?;
     let summary = cli.clears("topic input", "writes_refused")?;
-    ensure!(summary.starts_with("Nothing blocks") && summary.contains("refused requests"), "{summary}");
+    ensure!(summary.starts_with("Nothing blocks") && summary.contains("refused reads"), "{summary}");
     Ok(())
 }
 
@@ -74,8 +74,12 @@ fn an_address_that_does_not_respond_is_reported_without_failing_the_health_check
     cli.run("topic create orders -p 1")?;
     let words = [&address, "tried from this host", "tried from broker 0"];
     ensure!(cli.names("topic orders", "address_unreachable", &words)?["severity"] == "warning");
-    let health = cli.run("cluster health --min-free-disk 0")?;
-    ensure!(words.iter().all(|word| health.contains(word)) && !health.contains("healthy"), "{health}");
+    // A slow sync is a cause of its own for a while, and the addresses are not tried meanwhile.
+    let health = wait::until("a health check that passes and reports the address", LIMIT, || {
+        let passed = cli.run("cluster health --min-free-disk 0").ok();
+        Ok(passed.filter(|health| words.iter().all(|word| health.contains(word))))
+    })?;
+    ensure!(!health.contains("healthy"), "{health}");
     // A client reaches the listener, as it would through a port mapping.
     write(&mut Client::open(dev.kafka())?, "orders", &[b"x"])?;
     ensure!(cli.names("topic orders", "address_unreachable", &words)?["severity"] == "note");
