@@ -355,7 +355,8 @@ RULES: dict[str, list[Rule]] = {
         Rule("Produce", "[A-Z_]+/OUT_OF_ORDER_SEQUENCE_NUMBER", both(is_stored_already, after("EndTxn", lambda step: not step.failed))),
     ],
     "Producer's first batch in a partition has a sequence above 0": [
-        Rule("Produce", "[A-Z_]+/NOT_ENOUGH_REPLICAS", lambda found, _: "is unknown to this partition" in str(found.responses[1]), diverges=True),
+        Rule("Produce", "[A-Z_]+/NOT_ENOUGH_REPLICAS", lambda found, _: "is unknown to this partition" in str(found.responses[1]),
+             diverges=True),
     ],
     "Transaction starts with a retried or rejected batch": [
         Rule("Produce", "OUT_OF_ORDER_SEQUENCE_NUMBER/NONE", follows_unwritten_batch, diverges=True),

@@ -53,7 +53,7 @@ class Auditor:
         for _ in range(ROUNDS):
             before = self.client.partitions()
             done = self.cluster.run("explain", kind, name, "--stuck-after", "2")
-            told = json.loads(done.stdout) if done.stdout else {"summary": done.stderr.strip(), "findings": []}
+            told: dict[str, Any] = json.loads(done.stdout) if done.stdout else {"summary": done.stderr.strip(), "findings": []}
             first = next((one for one in told["findings"] if one["severity"] != "note"), None)
             self.cluster.note(f"explain {kind} {name}: {first and first['cause']}: {told['summary']}")
             if first and fits(first["cause"], failures) and any(self.is_true(first, one) for one in (before, self.client.partitions())):
