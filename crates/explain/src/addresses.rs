@@ -65,8 +65,9 @@ impl Address {
                 if error.is_empty() { "connected" } else { error }
             ),
             format!(
-                "{} client has produced or fetched through it in the last 10 min",
-                if *in_use { "a" } else { "no" }
+                "{} client has produced or fetched on this listener in the last 10 min{}",
+                if *in_use { "a" } else { "no" },
+                if *in_use { ", possibly through another address" } else { "" }
             ),
         ]
     }

@@ -51,6 +51,10 @@ pub(crate) struct Evidence {
     pub(crate) brokers_in_service: BTreeSet<i32>,
     /// As the coordinators list them, by producer id. Asked for only if a transaction is in the way.
     pub(crate) open_transactions: BTreeMap<i64, v1::TransactionInspection>,
+    /// Why the open transactions could not be listed, if a coordinator did not respond.
+    pub(crate) transactions_unavailable: Option<String>,
+    /// The partitions that blocking transactions write to, except those in `partitions` and `state_partition`.
+    pub(crate) other_partitions: Vec<Partition>,
     /// By topic, index and producer id: transactions that were open in a partition both before and after every coordinator said that
     /// they were not.
     pub(crate) hanging: BTreeSet<(String, i32, i64)>,
@@ -63,6 +67,7 @@ pub(crate) struct Evidence {
     pub(crate) state_partition: Option<Partition>,
     /// Everything that the health check reports, whether it concerns the subject or not.
     pub(crate) health: Vec<v1::HealthCause>,
+    pub(crate) is_health_unknown: bool,
     /// Each with its broker.
     pub(crate) refusals: Vec<(i32, RefusedRequests)>,
     pub(crate) readers: Vec<TopicReader>,

@@ -39,6 +39,9 @@ pub(crate) async fn group(cluster: &Cluster, name: &str) -> Result<(Subject<Grou
             .collect();
     }
     gathering.state_partition(CoordinatorKind::Group, name).await;
+    if let Subject::Found(group) = &subject {
+        Box::pin(gathering.other_partitions(&group.inspection.pending_offsets)).await;
+    }
     Ok((subject, gathering.finish(request).await))
 }
 
@@ -51,6 +54,7 @@ pub(crate) async fn topic(cluster: &Cluster, name: &str) -> Result<Evidence, Err
     }
     if gathering.evidence.partitions.iter().any(Partition::is_held) {
         gathering.open_transactions().await;
+        Box::pin(gathering.other_partitions(&[])).await;
         gathering
             .groups(v1::InspectGroupsRequest { topic: Some(name.to_owned()), ..Default::default() })
             .await;
@@ -209,10 +213,16 @@ impl<'a> Gathering<'a> {
     }
 
     async fn open_transactions(&mut self) {
-        let Some(open) =
-            self.optional("The open transactions", self.cluster.inspector().open_transactions()).await
-        else {
-            return;
+        let (what, inspector) = ("The open transactions", self.cluster.inspector());
+        let open = match subject(Box::pin(async { inspector.open_transactions().await.map(Some) })).await {
+            Ok(Subject::Found(open)) => open,
+            Ok(Subject::Missing) => return,
+            Ok(Subject::Unavailable(why)) => {
+                self.gap(what, &why);
+                self.evidence.transactions_unavailable = Some(why);
+                return;
+            }
+            Err(error) => return self.gap(what, &reason(&error)),
         };
         self.evidence.open_transactions =
             open.into_iter().filter_map(|one| Some((producer_id(&one)?, one))).collect();
@@ -226,6 +236,29 @@ impl<'a> Gathering<'a> {
         if !queries.is_empty() {
             self.look_again(&queries).await;
         }
+    }
+
+    /// A blocking transaction cannot complete while any of its partitions is unavailable.
+    async fn other_partitions(&mut self, pending: &[v1::group_inspection::PendingOffset]) {
+        let evidence = &self.evidence;
+        let with_records = evidence.partitions.iter().filter_map(Partition::holder);
+        let producers: BTreeSet<i64> =
+            with_records.chain(pending.iter().map(|offset| offset.producer_id)).collect();
+        let blocking =
+            producers.iter().filter_map(|id| evidence.open_transactions.get(id)?.transaction.as_ref());
+        let mut written: BTreeSet<(&str, i32)> =
+            blocking.flat_map(|one| &one.partitions).map(|one| (&*one.topic, one.partition)).collect();
+        for known in evidence.needed_partitions() {
+            written.remove(&(&*known.topic, known.index()));
+        }
+        if written.is_empty() {
+            return;
+        }
+        let mut other = Self::new(self.cluster);
+        let topics = other.topics(written.iter().map(|(topic, _)| *topic).collect()).await;
+        other.partitions(&topics, |topic, index| written.contains(&(topic, index)).then(Vec::new)).await;
+        self.evidence.other_partitions = other.evidence.partitions;
+        self.evidence.gaps.extend(other.evidence.gaps);
     }
 
     /// A transaction that no coordinator lists has ended meanwhile, or is hidden from the caller, or hangs.

@@ -43,15 +43,15 @@ enum Effect {
     Nearby,
 }
 
+/// The reports that can become findings.
+pub(super) fn reports<'a>(case: &Case<'a>) -> impl Iterator<Item = &'a HealthCause> {
+    case.evidence.health.iter().filter(|one| !SKIPPED.contains(&&*one.kind) && !DETAILS.contains(&&*one.kind))
+}
+
 /// Adds to the findings about the subject itself.
 pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
-    let reports = case
-        .evidence
-        .health
-        .iter()
-        .filter(|one| !SKIPPED.contains(&&*one.kind) && !DETAILS.contains(&&*one.kind));
     let (quorum, others): (Vec<_>, Vec<_>) =
-        reports.partition(|one| matches!(cause(one), Cause::NoQuorum | Cause::QuorumStalled));
+        reports(case).partition(|one| matches!(cause(one), Cause::NoQuorum | Cause::QuorumStalled));
     let is_unserved = drafts.iter().any(|draft| draft.finding.cause == Cause::NoCoordinator);
     for report in others {
         drafts.extend(match cause(report) {
@@ -68,7 +68,7 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
             _ => of_partitions(case, report),
         });
     }
-    // Leaders keep serving without a quorum. It blocks clients only when a failure needs a decision of the controllers.
+    // Leaders keep serving without a quorum. It blocks a topic only when a failure needs a decision of the controllers.
     let needs_quorum = drafts.iter().filter(|draft| draft.blocks()).any(|draft| {
         use Cause as C;
         matches!(
@@ -83,8 +83,10 @@ pub(super) fn add(case: &Case<'_>, drafts: &mut Vec<Draft>) {
     });
     let controllers = case.evidence.health.iter().filter(|one| one.subject.starts_with("controller "));
     for report in quorum {
-        let effect = if needs_quorum { Effect::Blocks } else { Effect::MayBlock };
-        drafts.push(draft(case, report, effect).evidence(controllers.clone().map(line)));
+        let stops_coordinator = case.kind != Kind::Topic && cause(report) == Cause::NoQuorum;
+        let lease = stops_coordinator.then(|| "coordinators cannot confirm their leases without a quorum, so requests can fail with NOT_COORDINATOR".to_owned());
+        let effect = if needs_quorum || stops_coordinator { Effect::Blocks } else { Effect::MayBlock };
+        drafts.push(draft(case, report, effect).evidence(controllers.clone().map(line)).evidence(lease));
     }
     drafts.extend(unreachable_addresses(case));
 }
@@ -107,13 +109,15 @@ fn of_coordinator(case: &Case<'_>, report: &HealthCause, is_unserved: bool) -> O
             _ if is_unserved => Effect::Blocks,
             _ => Effect::Nearby,
         },
+        // The producer needs a group coordinator if it sends offsets to its transactions.
+        (Kind::Txn, false) => Effect::MayBlock,
         (_, true) if case.evidence.partitions.iter().any(Partition::is_held) => Effect::MayBlock,
         _ => Effect::Nearby,
     };
     Some(draft(case, report, effect))
 }
 
-fn of_partitions(case: &Case<'_>, report: &HealthCause) -> Option<Draft> {
+pub(super) fn of_partitions(case: &Case<'_>, report: &HealthCause) -> Option<Draft> {
     let (cause, broker) = (cause(report), broker(report));
     // For an unreachable broker, the report lists only the partitions that it leads.
     let is_whole_broker = report.affected_count == 0 || cause == Cause::BrokerUnreachable;

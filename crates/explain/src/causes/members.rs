@@ -64,7 +64,7 @@ fn no_members(case: &Case<'_>, group: &Group) -> Draft {
         .evidence(commits_alone.then(|| "its offsets were committed without joining, as by a reset or by consumers that assign their partitions themselves".to_owned()))
         .evidence(offsets::lag_lines(case, group));
     finding.remedy(
-        "Start its consumers. If they are running, check their logs for connection or login errors.",
+        "Start its consumers. If they are running, check their logs for connection errors, failed logins and joins that the coordinator refused.",
         [],
     )
 }

@@ -5,6 +5,7 @@ mod health;
 mod isolation;
 mod members;
 mod offsets;
+mod outages;
 mod partitions;
 mod ranking;
 mod refusals;
@@ -205,23 +206,33 @@ impl<'a> Case<'a> {
             };
             return format!("It is not known whether anything blocks {subject}: {state}. {first}{more}");
         }
-        let own = match self.kind {
-            Kind::Group => "members, offsets, ",
-            Kind::Topic => "",
-            Kind::Txn => "fencing, ",
+        let (own, unseen) = match self.kind {
+            Kind::Group => (
+                "members, offsets, ",
+                "requests that the coordinator refused (such as joins and offset commits), ",
+            ),
+            Kind::Topic => ("", ""),
+            Kind::Txn => (
+                "fencing, ",
+                "requests that the coordinator refused (such as an invalid transaction timeout), ",
+            ),
         };
-        let verdict = if findings.is_empty() {
+        let verdict = if findings.is_empty() && self.kind == Kind::Topic {
             format!("Nothing blocks {subject}")
+        } else if findings.is_empty() {
+            format!("No cause was found for {subject}")
         } else {
             format!("No blocking cause was confirmed for {subject}, but see the notes")
         };
         format!(
-            "{verdict}: {state}. Checked: {own}partitions, transactions, cluster health, refused requests, ACL denials, quotas and advertised addresses."
+            "{verdict}: {state}. Checked: {own}partitions, transactions, cluster health, refused reads and writes, ACL denials, quotas and advertised addresses. \
+             Not visible: {unseen}failed logins and clients' own errors; check the clients' logs for these."
         )
     }
 
     fn conclude(&self, mut drafts: Vec<Draft>, state: &str) -> Explanation {
         health::add(self, &mut drafts);
+        outages::promote(self, &mut drafts);
         let mut findings = ranking::rank(drafts);
         let mut counts = BTreeMap::<Cause, usize>::new();
         findings.retain(|finding| {

@@ -181,7 +181,7 @@ fn stalled_member(
     let longest = stalls.iter().max_by_key(|stall| (stall.committed.is_some(), stall.for_ms))?;
     let (partition, next) = (longest.partition, longest.readable.first_offset?);
     let message = format!(
-        "{} has not advanced in {} for {}, with {} waiting.",
+        "{} has not advanced in {} for {}, with {} waiting. This relies on record timestamps: a record with an inaccurate timestamp may have only just arrived.",
         member.map_or_else(|| case.subject(), |member| words::member(&identity(member))),
         list(stalls.iter().map(|stall| stall.partition.name())),
         span(longest.for_ms),
@@ -193,7 +193,7 @@ fn stalled_member(
             |offset| format!("the group is at offset {offset}"),
         );
         format!(
-            "{}: {at}, with {} waiting for {}",
+            "{}: {at}, with {} waiting for up to {}",
             stall.partition.name(),
             records([stall.readable]),
             span(stall.for_ms)
@@ -219,15 +219,16 @@ fn stalled_member(
         if case.isolation(partition) == Isolation::Uncommitted { "uncommitted" } else { "committed" };
     let show = show.literal("--count 1").flag("isolation", isolation).finish();
     if group.inspection.r#type == "share" {
-        let remedy = "No member acknowledges the next record, which the command shows. Look at the members' logs, and restart those that hang. \
+        let remedy = "The next record, which the command shows, is not acknowledged yet. Check the members' logs for refused acknowledgements, and restart those that hang. \
                       If the group has a dead-letter topic, the health check reports whether dead-letter records can be written.";
         return Some(finding.remedy(remedy, [show, case.command("cluster health").finish()]));
     }
     if longest.committed.is_none() {
-        let remedy = "If it should have committed by now, look at its log, and restart it if it hangs. The command shows the first record.";
+        let remedy = "If it should have committed by now, check its log for commits that the coordinator refused, and restart it if it hangs. The command shows the first record.";
         return Some(finding.remedy(remedy, [show]));
     }
     // Nothing shows that the next record is at fault, so skipping it is not suggested.
-    let remedy = "The member is not committing new offsets. Check its log, and restart it if it hangs. The command shows its next record.";
+    let remedy = "Run semel explain again after the member's commit interval. If the offset has not moved, check the member's log for \
+                  commits that the coordinator refused, and restart it if it hangs. The command shows its next record.";
     Some(finding.remedy(remedy, [show]))
 }

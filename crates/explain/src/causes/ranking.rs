@@ -53,6 +53,8 @@ pub(super) struct Draft {
     pub(super) finding: Finding,
     /// The problem is real, but the subject's clients are not known to be waiting for it now.
     pub(super) is_secondary: bool,
+    /// The problem affects the subject only by keeping a transaction from completing.
+    is_indirect: bool,
     /// Advice and a command that drops data, reduces durability or cannot be undone.
     destructive: Option<(String, String)>,
 }
@@ -67,7 +69,7 @@ impl Draft {
             remedy: String::new(),
             commands: Vec::new(),
         };
-        Self { finding, is_secondary: false, destructive: None }
+        Self { finding, is_secondary: false, is_indirect: false, destructive: None }
     }
 
     pub(super) fn evidence(mut self, lines: impl IntoIterator<Item = String>) -> Self {
@@ -97,17 +99,24 @@ impl Draft {
         Self { is_secondary, ..self }
     }
 
+    /// Ranks the finding directly before the transactions that it may delay, and after the subject's own failures.
+    pub(super) fn precede_transaction(&mut self, is_secondary: bool) {
+        (self.is_indirect, self.is_secondary, self.destructive) = (true, is_secondary, None);
+    }
+
     pub(super) fn blocks(&self) -> bool {
         self.finding.severity != Severity::Note && !self.is_secondary
     }
 }
 
 pub(super) fn rank(mut drafts: Vec<Draft>) -> Vec<Finding> {
-    drafts.sort_by_key(|Draft { finding, is_secondary, .. }| {
+    let position = |cause: Cause| ORDER.iter().position(|one| *one == cause);
+    drafts.sort_by_key(|Draft { finding, is_secondary, is_indirect, .. }| {
         (
             finding.severity == Severity::Note,
             *is_secondary,
-            ORDER.iter().position(|cause| *cause == finding.cause),
+            position(if *is_indirect { Cause::MarkersPending } else { finding.cause }),
+            position(finding.cause),
         )
     });
     let first = drafts.first().map(|draft| draft.finding.cause);

@@ -83,7 +83,7 @@ fn hold(evidence: &mut Evidence) {
 #[test]
 fn the_record_to_show_is_the_first_readable_one_and_not_a_marker() {
     expect![[r"
-        Member m (a client at 10.0.0.1) has not advanced in t-0 for 60 min, with 5 readable records waiting.
+        Member m (a client at 10.0.0.1) has not advanced in t-0 for 60 min, with 5 readable records waiting. This relies on record timestamps: a record with an inaccurate timestamp may have only just arrived.
         warning member_stalled: semel consume t --partition 0 --from 5 --count 1 --isolation committed"]]
     .assert_eq(&explain(|_, _| ()));
 }
@@ -97,7 +97,7 @@ fn a_member_is_not_stalled_if_the_record_the_partition_or_its_offset_is_new() {
     ];
     for change in changes {
         assert!(explain(change).starts_with(
-            "Nothing blocks group g: it is Stable, with 1 member and a lag of 5 readable records. Checked: "
+            "No cause was found for group g: it is Stable, with 1 member and a lag of 5 readable records. Checked: "
         ));
     }
     let from_the_future =
@@ -181,4 +181,15 @@ fn the_manual_lists_every_cause() {
     let listed = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     assert!(Cause::ALL.iter().all(|cause| ranking::ORDER.contains(cause)));
     assert!(listed.eq(ranking::ORDER.iter().map(|cause| cause.name())));
+}
+
+#[test]
+fn a_clean_summary_says_what_was_not_checked() {
+    let (evidence, options) = (&stalled().1, &Options::default());
+    let group = explain(|group, _| group.inspection.positions[0].unchanged_for_ms = Some(0));
+    let transaction = of_transaction("x", &Subject::Found(Default::default()), evidence, options).unwrap();
+    for summary in [group, transaction.summary] {
+        assert!(summary.contains("Not visible: requests that the coordinator refused"), "{summary}");
+    }
+    assert!(of_topic("t", evidence, options).unwrap().summary.contains("Not visible: failed logins"));
 }

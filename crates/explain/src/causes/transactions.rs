@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::v1::{self, TransactionState, group_inspection::PendingOffset};
 
-use super::{Case, Draft, Isolation};
+use super::{Case, Draft, Isolation, outages};
 use crate::{
     evidence::{Group, Partition, position, producer_id},
     finding::{Cause, Kind, Severity},
@@ -61,12 +61,16 @@ pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
             .offsets
             .push((case.name, offset));
     }
-    findings.extend(holds.iter().map(|((id, is_listed, _), hold)| {
+    for ((id, is_listed, _), hold) in &holds {
         match id.filter(|_| *is_listed).and_then(|id| evidence.open_transactions.get(&id)) {
-            Some(transaction) => open(case, transaction, hold),
-            None => unlisted(case, *id, hold),
+            Some(transaction) => {
+                let draft = open(case, transaction, hold);
+                outages::add_other_partitions(case, transaction, &draft, &mut findings);
+                findings.push(draft);
+            }
+            None => findings.push(unlisted(case, *id, hold)),
         }
-    }));
+    }
     findings
 }
 
@@ -178,6 +182,9 @@ fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>
         .evidence(hold.lines(case))
         .evidence(waiting_groups(case, &hold.partitions))
         .evidence([owner, timeout]);
+    if let Some(advice) = outages::instead_of_abort(case) {
+        return draft.remedy(advice, [case.command("cluster health").finish()]);
+    }
     // Only the external transaction manager knows the outcome of a two-phase commit.
     if hold.waiting != Waiting::Proven || transaction.timeout_ms == NO_TIMEOUT_MS {
         let command = case.command(if case.kind == Kind::Txn { "txn describe" } else { "explain txn" });
@@ -194,7 +201,11 @@ fn unlisted(case: &Case<'_>, producer_id: Option<i64>, hold: &Hold<'_>) -> Draft
     let idle = hold.partitions.iter().filter_map(|partition| idle_ms(case, partition)).min();
     let whose = producer_id.map(|id| format!(" of producer {id}")).unwrap_or_default();
     let message = format!("{} an open transaction{whose}.", hold.who_waits(case));
-    let remedy = "Its transactional id could not be determined. Run the command again with READ on the topic and DESCRIBE on the cluster and on every transactional id.";
+    let remedy = if case.evidence.transactions_unavailable.is_some() {
+        "Its transactional id could not be determined. Run the command again when every transaction coordinator responds."
+    } else {
+        "Its transactional id could not be determined. Run the command again. With ACLs, you need READ on the topic and DESCRIBE on the cluster and on every transactional id."
+    };
     // Without READ the leader names no producer, and which of these wrote there first is not known.
     let is_candidate = |open: &&v1::TransactionInspection| {
         producer_id.is_none() && hold.partitions.iter().any(|partition| partition.is_in(open))

@@ -60,6 +60,7 @@ impl Gathering<'_> {
             within(async { Ok(inspector.denials().await) }),
             within(stalled(cluster, &self.evidence)),
         );
+        self.evidence.is_health_unknown = health.is_err();
         self.evidence.health = self.or_gap("The cluster's health", health).unwrap_or_default().causes;
         for (broker, response) in self.responses("Refused reads and writes", activity) {
             self.add_activity(broker, response);
@@ -73,7 +74,8 @@ impl Gathering<'_> {
         self.evidence.denials =
             self.responses("Denied clients", denials).into_iter().flat_map(|(_, denials)| denials).collect();
         let stalled = self.or_gap("The progress of replication", stalled).unwrap_or_default();
-        for partition in self.evidence.partitions.iter_mut().chain(&mut self.evidence.state_partition) {
+        let Evidence { partitions, state_partition, other_partitions, .. } = &mut self.evidence;
+        for partition in partitions.iter_mut().chain(state_partition).chain(other_partitions) {
             partition.is_stalled = stalled.contains(&partition.name());
         }
     }
@@ -99,7 +101,8 @@ impl Gathering<'_> {
 
 /// Watches the partitions that have unreplicated records. Unlike the health check, this needs no permission on the cluster.
 async fn stalled(cluster: &Cluster, evidence: &Evidence) -> Result<BTreeSet<String>, semel_client::Error> {
-    let mut waiting: Vec<&Partition> = evidence.needed_partitions().collect();
+    let mut waiting: Vec<&Partition> =
+        evidence.needed_partitions().chain(&evidence.other_partitions).collect();
     waiting.retain(|one| {
         one.log.high_watermark < one.log.log_end_offset && one.placement.isr.len() >= one.min_isr()
     });

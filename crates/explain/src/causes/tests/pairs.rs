@@ -139,7 +139,10 @@ impl Scene {
         let explanation = match kind {
             Kind::Group => of_group("t", &Subject::Found(group), &evidence, options),
             Kind::Topic => of_topic("t", &evidence, options),
-            Kind::Txn => of_transaction("t", &Subject::Found(Default::default()), &evidence, options),
+            Kind::Txn => {
+                let own = evidence.open_transactions.values().next().cloned().unwrap_or_default();
+                of_transaction("t", &Subject::Found(own), &evidence, options)
+            }
         };
         explanation.unwrap().findings
     }
@@ -258,13 +261,12 @@ fn both_faults_are_found_and_only_the_first_may_have_a_destructive_remedy() {
 
 #[test]
 fn a_stalled_member_comes_before_a_problem_that_it_has_not_reached() {
-    let later: [Change; 6] = [
+    let later: [Change; 5] = [
         |it| it.transaction(&[true], OPEN),
         |it| it.transaction(&[], OPEN),
         |it| it.partition().placement.isr.truncate(1),
         |it| it.on_leader("disk_full"),
         |it| it.on_leader("logs_damaged"),
-        |it| it.health("no_quorum", "cluster", "controller 1"),
     ];
     for change in later {
         let mut scene = Scene::of(&[change]);
@@ -285,5 +287,74 @@ fn an_abort_is_suggested_only_for_a_member_that_is_known_to_read_committed() {
         let mut scene = Scene::of(&[|it| it.evidence.readers.push(reader("another host", true))]);
         scene.transaction(levels, OPEN);
         assert_eq!(scene.explain(Kind::Group).first().map(is_destructive), expected, "{levels:?}");
+    }
+}
+
+/// The last transaction also writes to z-0, which is on brokers 50 and 51.
+fn other_partition(scene: &mut Scene) -> &mut Partition {
+    let open = scene.evidence.open_transactions.values_mut().next_back().unwrap();
+    let written = &mut open.transaction.as_mut().unwrap().partitions;
+    written.insert(0, Default::default());
+    written[0].topic = "z".into();
+    let placement =
+        v1::Partition { leader: 50, replicas: vec![50, 51], isr: vec![50, 51], ..Default::default() };
+    scene.evidence.other_partitions =
+        vec![Partition { topic: "z".into(), placement, ..stalled().1.partitions.remove(0) }];
+    &mut scene.evidence.other_partitions[0]
+}
+
+#[test]
+fn an_outage_that_a_transaction_may_wait_for_comes_first_and_rules_out_an_abort() {
+    let outages: [(Cause, &[Kind], Change); 9] = [
+        (Cause::NoLeader, READERS, |it| other_partition(it).placement.leader = -1),
+        (Cause::UnderMinIsr, READERS, |it| other_partition(it).placement.isr.truncate(1)),
+        (Cause::DiskFull, READERS, |it| {
+            other_partition(it);
+            it.health("disk_full", "broker 50", "z-0");
+        }),
+        (Cause::NoCoordinator, ALL, |it| it.health("shards_without_owner", "group coordinators", "")),
+        (Cause::NoCoordinator, ALL, |it| it.health("shards_without_owner", "transaction coordinators", "")),
+        (Cause::NoCoordinator, READERS, |it| {
+            it.evidence.open_transactions.clear();
+            it.evidence.transactions_unavailable = Some("no response".into());
+        }),
+        (Cause::NoQuorum, ALL, |it| it.health("no_quorum", "cluster", "")),
+        (Cause::OpenTransaction, ALL, |it| it.health("partitions_offline", "cluster", "input-0")),
+        (Cause::OpenTransaction, ALL, |it| it.evidence.is_health_unknown = true),
+    ];
+    for (cause, kinds, outage) in outages {
+        for kind in kinds {
+            let mut scene = Scene::of(&[|it| it.transaction(&[true], OPEN)]);
+            assert!(is_destructive(&scene.clone().explain(*kind)[0]));
+            outage(&mut scene);
+            let found = scene.explain(*kind);
+            let is_misleading = |one: &Finding| is_destructive(one) || one.remedy.contains("READ");
+            assert!(found[0].cause == cause && !found.iter().any(is_misleading), "{kind}: {found:#?}");
+        }
+    }
+}
+
+#[test]
+fn other_partitions_matter_only_as_much_as_their_transaction() {
+    let changes: [(Cause, Change); 2] = [
+        (Cause::MemberStalled, Scene::stall),
+        (Cause::UnderMinIsr, |it| it.partition().placement.isr.truncate(1)),
+    ];
+    for (cause, change) in changes {
+        let mut scene = Scene::of(&[|it| it.transaction(&[true], OPEN)]);
+        other_partition(&mut scene).placement.leader = -1;
+        change(&mut scene);
+        assert_eq!(scene.explain(Kind::Group)[0].cause, cause);
+    }
+}
+
+#[test]
+fn a_lost_quorum_blocks_groups_and_transactional_ids() {
+    for kind in ALL {
+        let found = Scene::of(&[|it| it.health("no_quorum", "cluster", ""), Scene::stall]).explain(*kind);
+        assert_eq!(
+            (found[0].cause, found[0].severity == Severity::Critical),
+            (Cause::NoQuorum, *kind != Kind::Topic)
+        );
     }
 }
