@@ -24,7 +24,18 @@ pub(crate) async fn rebalance(cluster: &Cluster, pace: Pace, json: bool, io: &mu
         if !pace.dry_run {
             moves::carry_out(cluster, &planned, pace, io).await?;
         }
-        return io.print("the brokers are balanced: nothing to move\n");
+        io.print("the brokers are balanced: nothing to move\n")?;
+        // The hint is optional, so a failed lookup does not fail the command.
+        let topics = cluster.admin().list_topics().await.unwrap_or_default();
+        if topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .any(|one| one.replicas.first() != Some(&one.leader))
+        {
+            io.flush()?;
+            io.tell_line("note: some partitions are not led by their preferred replica; run: semel topic elect-leaders");
+        }
+        return Ok(());
     }
     if !json {
         moves::show(&layout, &planned, io)?;

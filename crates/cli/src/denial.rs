@@ -38,6 +38,8 @@ pub(crate) fn advice(error: &str, global: &Global) -> Option<String> {
     // A client looks a resource up before it uses it, so this is the first right to be missed, and seldom the one to grant.
     let also = if said.contains(" lacks DESCRIBE on ") && *resource != "--cluster" {
         "READ or WRITE implies DESCRIBE; "
+    } else if said.contains(" lacks IDEMPOTENT_WRITE on ") {
+        "WRITE on the topic implies IDEMPOTENT_WRITE; "
     } else {
         ""
     };

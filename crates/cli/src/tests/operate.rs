@@ -570,3 +570,14 @@ async fn topics_become_what_a_file_says() {
     )
     .await;
 }
+
+#[tokio::test]
+async fn rebalance_suggests_an_election_only_if_a_leader_is_not_preferred() {
+    let fake = FakeCluster::start(2).await;
+    fake.create_topic("t", 2);
+    fake.place("t", 0, &[0, 1]);
+    fake.place("t", 1, &[1, 0]);
+    assert_eq!(semel(&fake, "cluster rebalance --dry-run", "").await.err, "");
+    fake.move_leader("t", 0, 1);
+    assert!(semel(&fake, "cluster rebalance --dry-run", "").await.err.contains("elect-leaders"));
+}
