@@ -92,6 +92,15 @@ pub(crate) async fn run(mut args: ConsumeArgs, global: &Global, io: &mut Io) -> 
     args.topics.retain(|topic| seen.insert(topic.clone()));
     // rpk's spelling of --json.
     args.json |= io.options.raw("format") == Some("json");
+    if io
+        .options
+        .raw("format")
+        .is_some_and(|text| Template::tokens(text).any(|(_, has_modifier)| has_modifier))
+    {
+        io.tell_line(
+            r"warning: --format prints braces as text and does not support rpk's modifiers; use --json for headers and binary data; to hide this warning, write { as \x7b",
+        );
+    }
     match io.options.raw("from") {
         Some(from) if from.starts_with("e@") => {
             io.tell_line("warning: -o sets where to start; to stop at this time as kcat does, use --to")

@@ -99,6 +99,14 @@ impl Template {
         Ok(Self { pieces })
     }
 
+    /// The letter of each token in `text`, and whether a brace follows it, as in rpk's `%v{hex}`.
+    pub(crate) fn tokens(text: &str) -> impl Iterator<Item = (char, bool)> {
+        text.split("%%").flat_map(|part| part.split('%').skip(1)).filter_map(|token| {
+            let mut letters = token.chars();
+            Some((letters.next()?, letters.next() == Some('{')))
+        })
+    }
+
     /// Value and `delimiter`, with the key and `key_delimiter` before it if there is one: what is printed without a
     /// template.
     pub(crate) fn plain(key_delimiter: Option<&[u8]>, delimiter: &[u8]) -> Self {

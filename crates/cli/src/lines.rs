@@ -9,8 +9,10 @@ use bytes::Bytes;
 use crate::input::Splitter;
 
 pub(crate) const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The most bytes that are looked at to tell UTF-16 from binary data.
+/// The size of the first sample that distinguishes UTF-16 from binary data.
 const SAMPLE_BYTES: usize = 4096;
+/// The sample doubles up to this size while it is inconclusive.
+const SAMPLE_BYTES_MAX: usize = 4 << 20;
 
 /// The records of one input.
 pub(crate) struct RecordReader {
@@ -27,16 +29,16 @@ impl RecordReader {
     /// `raw`: nothing is taken for text. Reads the first bytes, and so may block.
     pub(crate) fn new(from: Box<dyn Read + Send>, delimiter: &[u8], raw: bool) -> io::Result<Self> {
         let text_delimiter = str::from_utf8(delimiter).ok().filter(|text| !raw && is_text(text));
-        let from = match text_delimiter {
+        let (from, warning) = match text_delimiter {
             Some(delimiter) => as_utf8(from, delimiter)?,
-            None => from,
+            None => (from, None),
         };
         Ok(Self {
             splitter: Splitter::new(from, delimiter.to_vec()),
             is_undecided: text_delimiter.is_some(),
             is_line_delimited: delimiter == b"\n",
             strips_cr: false,
-            warning: None,
+            warning,
         })
     }
 
@@ -84,8 +86,11 @@ fn is_unmarked_utf16(line: &[u8]) -> bool {
             || pairs.iter().all(|[high, low]| is_ascii([*low, *high])))
 }
 
-/// `from` as it is, or as UTF-8 if it has the byte order mark of UTF-16 and goes on as text.
-fn as_utf8(mut from: Box<dyn Read + Send>, delimiter: &str) -> io::Result<Box<dyn Read + Send>> {
+/// Converts text that has a UTF-16 byte order mark. Also returns a warning if the input has the mark but is not converted.
+fn as_utf8(
+    mut from: Box<dyn Read + Send>,
+    delimiter: &str,
+) -> io::Result<(Box<dyn Read + Send>, Option<&'static str>)> {
     let mut head = Vec::new();
     // No more than it takes to decide: a pipe's next byte may be long in coming.
     from.by_ref().take(1).read_to_end(&mut head)?;
@@ -96,23 +101,31 @@ fn as_utf8(mut from: Box<dyn Read + Send>, delimiter: &str) -> io::Result<Box<dy
         [0xff, 0xfe] => u16::from_le_bytes,
         [0xfe, 0xff] => u16::from_be_bytes,
         // A terminal reports its end only once.
-        [] => return Ok(Box::new(io::empty())),
-        _ => return Ok(Box::new(Cursor::new(head).chain(from))),
+        [] => return Ok((Box::new(io::empty()), None)),
+        _ => return Ok((Box::new(Cursor::new(head).chain(from)), None)),
     };
-    from.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut head)?;
-    // A full sample may end in the middle of a surrogate pair.
-    let is_cut = |end: usize| head.len() > SAMPLE_BYTES && end < head.len();
-    let ends = [head.len(), head.len() - 2].into_iter().filter(|end| *end == head.len() || is_cut(*end));
-    let sample = ends.filter_map(|end| semel_input::decode(&head[..end]).ok()).next();
     // Most pairs of random bytes are letters too.
     let is_plausible = |text: &str| {
         text.contains(delimiter) || text.chars().filter(char::is_ascii).count() * 2 >= text.chars().count()
     };
-    if !sample.is_some_and(|text| is_text(&text) && is_plausible(&text)) {
-        return Ok(Box::new(Cursor::new(head).chain(from)));
+    let mut size = SAMPLE_BYTES;
+    loop {
+        from.by_ref().take((size - head.len()) as u64).read_to_end(&mut head)?;
+        let is_full = head.len() == size;
+        // A full sample may end in the middle of a surrogate pair.
+        let mut ends = [head.len()].into_iter().chain(is_full.then_some(size - 2));
+        let sample = ends.find_map(|end| semel_input::decode(&head[..end]).ok());
+        match sample.filter(|text| is_text(text)).map(|text| is_plausible(&text)) {
+            Some(true) => break,
+            Some(false) if is_full && size < SAMPLE_BYTES_MAX => size *= 2,
+            _ => {
+                let warning = "starts with a UTF-16 byte order mark but may be binary, and is produced byte for byte: save it as UTF-8 if it is text, or add --raw";
+                return Ok((Box::new(Cursor::new(head).chain(from)), Some(warning)));
+            }
+        }
     }
     let from = Cursor::new(head.split_off(2)).chain(from);
-    Ok(Box::new(Utf16Reader { from, unit, undecoded: Vec::new(), decoded: Cursor::default() }))
+    Ok((Box::new(Utf16Reader { from, unit, undecoded: Vec::new(), decoded: Cursor::default() }), None))
 }
 
 /// UTF-16 as UTF-8, for input of any length.

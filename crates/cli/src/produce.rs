@@ -48,7 +48,7 @@ const RECEIPTS_MAX: usize = 1 << 16;
 pub struct ProduceArgs {
     /// The topic
     pub(crate) topic: String,
-    /// The partition; by default it is chosen by the key's hash, or round-robin
+    /// The partition; by default it is chosen by the key's hash, and records without a key move to the next partition after each batch
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Split each line into key and value at this delimiter (escapes such as \t and \x00 work); a line without it has no key. For
@@ -195,6 +195,11 @@ pub(crate) async fn run(args: ProduceArgs, global: &Global, io: &mut Io) -> Resu
     {
         io.tell_line(&format!(
             "warning: each line is split at {text:?}, because -k is the key delimiter in Semel; to set the key as in rpk and kcat, use --key {text:?}; to hide this warning, write --key-delimiter"
+        ));
+    }
+    for (name, _) in args.header.iter().filter(|(name, _)| name.contains(':')) {
+        io.tell_line(&format!(
+            "warning: the header's name is {name:?}, because --header expects NAME=VALUE, not rpk's NAME:VALUE"
         ));
     }
     let cluster = global.connect().await?;

@@ -5,6 +5,7 @@
 mod rules;
 #[cfg(test)]
 mod tests;
+mod values;
 
 use std::ffi::OsString;
 
@@ -15,7 +16,10 @@ use clap::{
 };
 use semel_input::escaped;
 
-use self::rules::{COMMAND_HINTS, COMMANDS, ERROR_HINTS, FLAGS, Rule};
+use self::{
+    rules::{COMMAND_HINTS, COMMANDS, ERROR_HINTS, FLAGS, Rule},
+    values::Dialect,
+};
 use crate::{confirm::DESTRUCTIVE, examples};
 
 /// Parses `words`, which `root` has rejected with `error`, as another tool's command line.
@@ -26,19 +30,28 @@ pub(crate) fn reparse(root: &mut Command, words: &[OsString], error: Error) -> R
         words.iter().skip(1).map(|word| word.to_str().map(str::to_owned)).collect();
     let Some(words) = words.filter(|_| error.use_stderr()) else { return Err(error) };
     root.build();
-    let Some(Translation { words, path, is_restructured }) = translate(root, words)? else {
+    let Some(Translation { words, path, is_restructured, .. }) = translate(root, words)? else {
         return Err(error);
     };
-    let matches = root.try_get_matches_from_mut(&words).map_err(|error| with_advice(error, root, &path))?;
+    let lines =
+        if path == "group reset-offsets" { values::split_by_topic(&words) } else { vec![words.clone()] };
+    let mut parse = |line: &[String]| {
+        root.try_get_matches_from_mut(line).map_err(|error| with_advice(error, root, &path))
+    };
     // Defaults differ between the tools: Kafka's --reset-offsets, for example, is a dry run without --execute.
-    if is_restructured && DESTRUCTIVE.contains(&path.as_str()) {
-        let line = words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ");
+    if (is_restructured || lines.len() > 1) && DESTRUCTIVE.contains(&path.as_str()) {
+        let mut commands = Vec::new();
+        for line in &lines {
+            parse(line)?;
+            commands.push(line.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "));
+        }
+        let line = commands.join("`, then `");
         return Err(usage_error(
             "this command can lose data, so it runs only in Semel's own syntax; nothing was changed",
             &format!("use `{line}`; --dry-run previews it"),
         ));
     }
-    Ok(matches)
+    parse(&words)
 }
 
 struct Translation {
@@ -48,6 +61,7 @@ struct Translation {
     path: String,
     /// Whether anything but the names of flags was changed.
     is_restructured: bool,
+    dialect: Dialect,
 }
 
 /// Returns `None` for a command that does not connect to a cluster.
@@ -62,7 +76,8 @@ fn translate(root: &Command, mut words: Vec<String>) -> Result<Option<Translatio
             words = rest;
         }
     }
-    let is_foreign = translate_command(&mut words)?;
+    let dialect = translate_command(&mut words)?;
+    let is_foreign = dialect != Dialect::Semel;
     let (mut command, mut names) = (root, Vec::new());
     while let Some(inner) = words.get(names.len()).and_then(|word| command.find_subcommand(word)) {
         command = inner;
@@ -78,8 +93,12 @@ fn translate(root: &Command, mut words: Vec<String>) -> Result<Option<Translatio
             "use `semel produce TOPIC --key KEY` or `semel produce TOPIC --key-delimiter DELIMITER`",
         ));
     }
-    let mut translation =
-        Translation { words: vec!["semel".to_owned()], path: String::new(), is_restructured: is_foreign };
+    let mut translation = Translation {
+        words: vec!["semel".to_owned()],
+        path: String::new(),
+        is_restructured: is_foreign,
+        dialect,
+    };
     translation.push_arguments(root, &leading)?;
     translation.words.extend(names);
     translation.path = path;
@@ -101,16 +120,20 @@ fn take_global_flags(root: &Command, words: &mut Vec<String>, from: usize) -> Ve
     words.drain(from..end.min(words.len())).collect()
 }
 
-/// Returns whether the command was another tool's.
-fn translate_command(words: &mut Vec<String>) -> Result<bool, Error> {
+/// Replaces another tool's command with Semel's.
+fn translate_command(words: &mut Vec<String>) -> Result<Dialect, Error> {
     if let Some(script) = words.first_mut().filter(|first| first.starts_with("kafka-")) {
         script.truncate(script.trim_end_matches(".sh").len());
     }
-    let mut is_foreign = false;
+    // Only these rpk commands have values that need translation.
+    let is_rpk = ["topic produce", "topic consume", "group seek"].iter().any(|command| {
+        strip_command(words, command).or_else(|| strip_command(words, &format!("rpk {command}"))).is_some()
+    });
+    let mut dialect = Dialect::Semel;
     for (patterns, replacement) in COMMANDS {
         if let Some(rest) = patterns.split('|').find_map(|pattern| strip_command(words, pattern)) {
             *words = replacement.split_whitespace().map(str::to_owned).chain(rest).collect();
-            is_foreign = true;
+            dialect = if is_rpk { Dialect::Rpk } else { Dialect::Other };
         }
     }
     for (patterns, hint) in COMMAND_HINTS {
@@ -118,7 +141,7 @@ fn translate_command(words: &mut Vec<String>) -> Result<bool, Error> {
             return Err(usage_error(&format!("'{pattern}' is not a Semel command"), hint));
         }
     }
-    Ok(is_foreign)
+    Ok(dialect)
 }
 
 /// The remaining words, if `words` match `pattern`.
@@ -141,6 +164,15 @@ impl Translation {
             let Some(found) = rule(&self.path, name).filter(|_| own.is_none()) else {
                 let has_value = attached.is_none()
                     && own.is_some_and(|arg| arg.get_action().takes_values() && !arg.is_require_equals_set());
+                if let Some(value) = attached.or_else(|| rest.clone().next())
+                    && let Some(flag) = values::translate(self.dialect, &self.path, name, value)?
+                {
+                    self.words.push(flag);
+                    if has_value {
+                        rest.next();
+                    }
+                    continue;
+                }
                 let verbatim = if word == "--" { usize::MAX } else { usize::from(has_value) };
                 self.words.extend([word].into_iter().chain(rest.by_ref().take(verbatim)).map(str::to_owned));
                 continue;
@@ -181,6 +213,10 @@ impl Translation {
                     &format!("'{name}' needs a value that does not start with '-'"),
                     &format!("see `semel {} --help`", self.path),
                 ));
+            }
+            (Rule::Value("{}"), Some(topics)) if self.path.starts_with("topic ") && topics.contains(',') => {
+                self.is_restructured = true;
+                self.words.extend(semel_input::list(topics).map(str::to_owned));
             }
             (Rule::Replace(words) | Rule::Value(words), _) => {
                 self.is_restructured = true;

@@ -284,6 +284,7 @@ pub(super) const ERROR_HINTS: &[(&str, &str, &str)] = &[
         "'--group",
         "a group resumes from its committed offsets, and a new group starts at the earliest offset; to move it, use `semel group reset-offsets`",
     ),
+    ("consume", "'--from <POSITION>' cannot be used multiple", "for a range, use --from START --to END"),
     ("produce|topic create", "'-1'", "leave the flag out to use the default"),
     (
         "produce",

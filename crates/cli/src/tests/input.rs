@@ -214,3 +214,25 @@ async fn a_reset_says_what_it_understood() {
     assert_eq!(semel(&fake, "consume t -e -o -1h -f %o,", "").await.out, "3,4,");
     assert_eq!(semel(&fake, "consume t -e -f %o,", "").await.out, "0,1,2,3,4,");
 }
+
+#[tokio::test]
+async fn utf16_without_ascii_is_converted_or_reported() {
+    for line in ["你".repeat(2050), "😀".repeat(9000)] {
+        let (records, notes) = produced("", &utf16(&format!("{line}\r\nb\r\n"), u16::to_le_bytes)).await;
+        assert!(pairs(&records) == [format!("null={line}"), "null=b".to_owned()] && notes.is_empty());
+    }
+    let (_, notes) = produced("", &utf16("你好", u16::to_be_bytes)).await;
+    assert!(notes.contains("UTF-16 byte order mark"), "{notes}");
+}
+
+#[tokio::test]
+async fn rpk_values_in_semel_commands_keep_their_meaning_with_a_warning() {
+    let fake = FakeCluster::start(1).await;
+    fake.create_topic("t", 1);
+    assert!(semel(&fake, "produce t -H sig:YQ==", "1").await.err.contains("NAME:VALUE"));
+    assert_eq!(fake.records("t", 0)[0].headers[0].key, "sig:YQ");
+    for (format, out, warns) in [("%v{hex}", "1{hex}", true), (r"{%s\x7b%%s{", "{1{%s{", false)] {
+        let ran = semel(&fake, &format!("consume t -e -f {format}"), "").await;
+        assert_eq!((ran.out.as_str(), ran.err.contains("modifiers")), (out, warns));
+    }
+}
