@@ -19,6 +19,8 @@ struct Row {
     topic: String,
     partition: PartitionIndex,
     committed: Option<Offset>,
+    /// Looked up only if the group is behind.
+    log_start: Offset,
     /// The last stable offset; `None`: its leader could not be asked.
     end: Option<Offset>,
     high_watermark: Option<Offset>,
@@ -30,9 +32,13 @@ struct Row {
 }
 
 impl Row {
-    /// What a read_committed consumer can still read.
+    /// The number of retained offsets between the committed offset and the last stable offset.
     fn lag(&self) -> Option<i64> {
-        Some(if self.has_read_all { 0 } else { (self.end?.get() - self.committed?.get()).max(0) })
+        Some(if self.has_read_all {
+            0
+        } else {
+            (self.end?.get() - self.committed?.max(self.log_start).get()).max(0)
+        })
     }
 
     /// What it cannot read before a transaction ends.
@@ -193,6 +199,7 @@ async fn rows(
             topic: topic.to_owned(),
             partition,
             committed: None,
+            log_start: Offset::ZERO,
             end: None,
             high_watermark: None,
             blocker: None,
@@ -241,8 +248,32 @@ async fn rows(
         for (row, seen) in
             lagging.into_iter().zip(cluster.inspector().partitions(&queries).await.unwrap_or_default())
         {
+            row.log_start = Offset(seen.log_start_offset);
             row.has_read_all = seen.readable.first().is_some_and(|count| count.records == 0);
         }
     }
     rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_records_are_not_lag() {
+        for (committed, log_start, lag) in [(1, 0, 4), (1, 4, 1), (1, 5, 0), (3, 2, 2), (9, 4, 0)] {
+            let row = Row {
+                topic: "t".to_owned(),
+                partition: PartitionIndex(0),
+                committed: Some(Offset(committed)),
+                log_start: Offset(log_start),
+                end: Some(Offset(5)),
+                high_watermark: Some(Offset(5)),
+                blocker: None,
+                member: None,
+                has_read_all: false,
+            };
+            assert_eq!(row.lag(), Some(lag));
+        }
+    }
 }
