@@ -205,7 +205,10 @@ fn denied_user(case: &Case<'_>, user: &str, denials: &[&v1::Denial]) -> Draft {
     finding.remedy(remedy, [explain, command("acl add", &asked).finish()])
 }
 
-fn throttled(case: &Case<'_>, is_related: impl Fn(&v1::Throttle, &v1::ClientIdentity) -> bool) -> Vec<Draft> {
+pub(super) fn throttled(
+    case: &Case<'_>,
+    is_related: impl Fn(&v1::Throttle, &v1::ClientIdentity) -> bool,
+) -> Vec<Draft> {
     let related = case.evidence.throttles.iter().filter_map(|(broker, throttle)| {
         let client = throttle.client.as_ref().filter(|client| is_related(throttle, client))?;
         Some(((&client.user, &client.client_id, &throttle.quota), (*broker, throttle)))

@@ -13,7 +13,7 @@ mod refusals;
 mod tests;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use semel_client::v1::{self, TransactionState};
 
@@ -102,7 +102,7 @@ pub(crate) fn of_transaction(
     };
     let findings = [
         partitions::unavailable(&case),
-        Vec::from_iter(transactions::own(&case, transaction)),
+        transactions::own(&case, transaction).unwrap_or_default(),
         Vec::from_iter(clients::fenced(&case, transaction)),
         clients::of_transaction(&case, transaction),
         refusals::all(&case, None),
@@ -234,6 +234,9 @@ impl<'a> Case<'a> {
         health::add(self, &mut drafts);
         outages::promote(self, &mut drafts);
         let mut findings = ranking::rank(drafts);
+        // A throttled client can be found both through the subject and through a transaction.
+        let mut throttled = BTreeSet::new();
+        findings.retain(|one| one.cause != Cause::Throttled || throttled.insert(one.message.clone()));
         let mut counts = BTreeMap::<Cause, usize>::new();
         findings.retain(|finding| {
             let count = counts.entry(finding.cause).or_default();

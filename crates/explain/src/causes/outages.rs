@@ -2,7 +2,7 @@
 
 use semel_client::v1::{self, HealthSeverity};
 
-use super::{Case, Draft, health, partitions};
+use super::{Case, Draft, clients, health, partitions};
 use crate::{
     evidence::Evidence,
     finding::{Cause, Kind, Severity},
@@ -11,6 +11,8 @@ use crate::{
 
 /// Critical causes in the health check that do not make any client wait.
 const NOT_OUTAGES: [&str; 2] = ["logs_set_aside", "truncation_refused"];
+/// How long a producer may need to resume after a retriable error.
+const RETRY_MS: i64 = 60_000;
 
 /// Adds the failures of a transaction's partitions that the subject does not use itself. `blocked` is the finding about the transaction.
 pub(super) fn add_other_partitions(
@@ -75,8 +77,21 @@ pub(super) fn promote(case: &Case<'_>, drafts: &mut Vec<Draft>) {
     }
 }
 
+/// Puts the throttling of a transaction's producer before `blocked`, the finding about the transaction.
+pub(super) fn throttled_producer(case: &Case<'_>, id: &str, blocked: &Draft) -> Vec<Draft> {
+    let is_reported =
+        blocked.finding.cause == Cause::OpenTransaction && blocked.finding.severity != Severity::Note;
+    let mut drafts = clients::throttled(case, |throttle, _| is_reported && delays(case, throttle, id));
+    drafts.iter_mut().for_each(|draft| draft.precede_transaction(blocked.is_secondary));
+    drafts
+}
+
+fn delays(case: &Case<'_>, throttle: &v1::Throttle, id: &str) -> bool {
+    throttle.transactional_id == id && !case.is_long(throttle.age_ms.saturating_sub(throttle.delay_ms))
+}
+
 /// The advice that replaces an abort. Any outage counts, because the producer may need partitions that are not in its transaction.
-pub(super) fn instead_of_abort(case: &Case<'_>) -> Option<String> {
+pub(super) fn instead_of_abort(case: &Case<'_>, id: &str) -> Option<String> {
     let evidence = case.evidence;
     let reported = evidence
         .health
@@ -89,6 +104,21 @@ pub(super) fn instead_of_abort(case: &Case<'_>) -> Option<String> {
         return Some(format!(
             "Its producer may be waiting because of an outage: {}. Fix that first.",
             list(outages)
+        ));
+    }
+    if evidence.throttles.iter().any(|(_, throttle)| delays(case, throttle, id)) {
+        return Some("Its producer is throttled. Wait for it, or raise its quota.".to_owned());
+    }
+    let recent =
+        evidence.refusals.iter().filter(|(_, one)| one.transactional_id == id && one.age_ms < RETRY_MS);
+    let mut errors = recent.filter_map(|(_, one)| one.error.as_ref());
+    // The first write of any transaction may meet the markers of the previous one.
+    if let Some(error) =
+        errors.find(|error| error.retriable && error.error_code() != v1::ErrorCode::ConcurrentTransactions)
+    {
+        return Some(format!(
+            "Its producer received {} in the last minute, and may still be retrying. Wait for it.",
+            error.name
         ));
     }
     evidence.is_health_unknown.then(|| {

@@ -64,9 +64,9 @@ pub(super) fn in_the_way(case: &Case<'_>, group: Option<&Group>) -> Vec<Draft> {
     for ((id, is_listed, _), hold) in &holds {
         match id.filter(|_| *is_listed).and_then(|id| evidence.open_transactions.get(&id)) {
             Some(transaction) => {
-                let draft = open(case, transaction, hold);
-                outages::add_other_partitions(case, transaction, &draft, &mut findings);
-                findings.push(draft);
+                let drafts = with_throttling(case, transaction, hold);
+                outages::add_other_partitions(case, transaction, &drafts[0], &mut findings);
+                findings.extend(drafts);
             }
             None => findings.push(unlisted(case, *id, hold)),
         }
@@ -104,7 +104,7 @@ fn waiting(case: &Case<'_>, group: Option<&Group>, partition: &Partition) -> Opt
 }
 
 /// The transaction that the id itself has open.
-pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Draft> {
+pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> Option<Vec<Draft>> {
     transaction.open_for_ms?;
     let id = producer_id(transaction)?;
     let has_records = |partition: &&Partition| {
@@ -131,7 +131,16 @@ pub(super) fn own(case: &Case<'_>, transaction: &v1::TransactionInspection) -> O
     // Behind an older transaction, aborting this one would release no consumer.
     let is_first = !offsets.is_empty() || partitions.iter().any(|one| one.holder() == Some(id));
     let waiting = if is_first { Waiting::Proven } else { Waiting::Possible };
-    Some(open(case, transaction, &Hold { waiting, partitions, offsets }))
+    Some(with_throttling(case, transaction, &Hold { waiting, partitions, offsets }))
+}
+
+/// The finding about a transaction, and then those about its producer's quotas.
+fn with_throttling(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>) -> Vec<Draft> {
+    let mut drafts = vec![open(case, inspection, hold)];
+    if let Some(transaction) = &inspection.transaction {
+        drafts.extend(outages::throttled_producer(case, &transaction.transactional_id, &drafts[0]));
+    }
+    drafts
 }
 
 fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>) -> Draft {
@@ -182,7 +191,7 @@ fn open(case: &Case<'_>, inspection: &v1::TransactionInspection, hold: &Hold<'_>
         .evidence(hold.lines(case))
         .evidence(waiting_groups(case, &hold.partitions))
         .evidence([owner, timeout]);
-    if let Some(advice) = outages::instead_of_abort(case) {
+    if let Some(advice) = outages::instead_of_abort(case, id) {
         return draft.remedy(advice, [case.command("cluster health").finish()]);
     }
     // Only the external transaction manager knows the outcome of a two-phase commit.
@@ -249,7 +258,7 @@ fn hanging(case: &Case<'_>, partition: &Partition, producer_id: i64, waiting: Wa
         )
         .evidence(waiting_groups(case, &hold.partitions))
         .remedy("Only an operator can end it; `semel txn find-hanging` lists such transactions.", [])
-.destructive("Abort it in this partition. This discards its records there, even if it was committed in other partitions.", abort.flag("producer", producer_id).flag("offset", first_offset).finish())
+        .destructive("Abort it in this partition. This discards its records there, even if it was committed in other partitions.", abort.flag("producer", producer_id).flag("offset", first_offset).finish())
 }
 
 impl Hold<'_> {

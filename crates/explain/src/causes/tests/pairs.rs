@@ -82,6 +82,7 @@ impl Scene {
             RefusedRequests {
                 client,
                 topic: "t".into(),
+                transactional_id: "t".into(),
                 write,
                 error,
                 count: 1,
@@ -135,7 +136,6 @@ impl Scene {
             denial.resource_type =
                 if kind == Kind::Txn { "transactional-id".into() } else { kind.to_string() };
         }
-        evidence.refusals.iter_mut().for_each(|(_, refusal)| refusal.transactional_id = "t".into());
         let explanation = match kind {
             Kind::Group => of_group("t", &Subject::Found(group), &evidence, options),
             Kind::Topic => of_topic("t", &evidence, options),
@@ -305,7 +305,19 @@ fn other_partition(scene: &mut Scene) -> &mut Partition {
 
 #[test]
 fn an_outage_that_a_transaction_may_wait_for_comes_first_and_rules_out_an_abort() {
-    let outages: [(Cause, &[Kind], Change); 9] = [
+    let outages: [(Cause, &[Kind], Change); 11] = [
+        (Cause::Throttled, ALL, |it| {
+            let throttle = v1::Throttle {
+                client: client("producer"),
+                transactional_id: "txn-0".into(),
+                ..Default::default()
+            };
+            it.evidence.throttles.push((0, throttle));
+        }),
+        (Cause::OpenTransaction, ALL, |it| {
+            it.refuse(true, v1::ErrorCode::NotEnoughReplicas, 15_000);
+            it.evidence.refusals[0].1.transactional_id = "txn-0".into();
+        }),
         (Cause::NoLeader, READERS, |it| other_partition(it).placement.leader = -1),
         (Cause::UnderMinIsr, READERS, |it| other_partition(it).placement.isr.truncate(1)),
         (Cause::DiskFull, READERS, |it| {
