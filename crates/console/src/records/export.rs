@@ -57,13 +57,8 @@ pub(crate) async fn start(
             "the export limit must be 1 to {RECORDS_MAX} records; `semel consume` has no limit"
         )));
     }
-    let mut search = Search::begin(&session, &selection, &filter, PART_BYTES_MAX).await?;
     // A backward scan buffers matches, and these records are not shortened.
-    if search.is_backward() {
-        return Err(Failure::bad_request(
-            "an export reads from older to newer records: start at earliest, an offset, -N or a time",
-        ));
-    }
+    let mut search = Search::begin(&session, &selection, &filter, PART_BYTES_MAX).await?.forward();
     // Before the response begins, so that the lack of a right is an error and not a broken file.
     let mut next = search.step(limit).await?;
     let (content_type, extension) = match format {

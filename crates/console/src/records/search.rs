@@ -84,8 +84,10 @@ impl Search {
         Ok(Self { cluster: cluster.clone(), selector, logs, direction, cursor, bytes: 0, matches: 0 })
     }
 
-    pub(super) const fn is_backward(&self) -> bool {
-        self.cursor.is_backward
+    /// The same search from its start towards newer records.
+    pub(super) fn forward(mut self) -> Self {
+        (self.cursor.is_backward, self.direction) = (false, Direction::Forward(None));
+        self
     }
 
     /// The next matches, perhaps none; `None` at the end, or when it has `limit` in all.
@@ -120,7 +122,7 @@ impl Search {
     fn remaining(&self) -> i64 {
         let of_log = |log: &v1::PartitionInspection| {
             let offset = self.cursor.offsets[&log.partition];
-            if self.is_backward() { offset - log.log_start_offset } else { log.high_watermark - offset }
+            if self.cursor.is_backward { offset - log.log_start_offset } else { log.high_watermark - offset }
         };
         self.logs.iter().map(of_log).sum()
     }
