@@ -49,7 +49,9 @@ impl Gathering<'_> {
 
     /// Sends all requests at the same time, so that a node that does not respond costs one timeout.
     pub(super) async fn ask_brokers(&mut self, mut request: DescribeActivityRequest) {
-        request.topics = self.evidence.partitions.iter().map(|one| one.topic.clone()).collect();
+        let partitions = self.evidence.partitions.iter().chain(&self.evidence.other_partitions);
+        request.topics = partitions.map(|one| one.topic.clone()).collect();
+        request.topics.sort_unstable();
         request.topics.dedup();
         let (cluster, inspector, admin) = (self.cluster, self.cluster.inspector(), self.cluster.admin());
         let (health, activity, (addresses, unchecked), throttles, denials, stalled) = tokio::join!(
@@ -85,8 +87,15 @@ impl Gathering<'_> {
             self.gap("Other users' refused, denied and throttled requests", NEEDS_CLUSTER);
         }
         let evidence = &mut self.evidence;
-        evidence.refusals.extend(response.refusals.into_iter().map(|refusal| (broker, refusal)));
-        evidence.readers.extend(response.readers);
+        // In the other topics of blocking transactions, only transactional writes matter.
+        let is_own =
+            |topic: &String| evidence.partitions.binary_search_by(|one| one.topic.cmp(topic)).is_ok();
+        let refusals = response
+            .refusals
+            .into_iter()
+            .filter(|one| is_own(&one.topic) || !one.transactional_id.is_empty());
+        evidence.refusals.extend(refusals.map(|refusal| (broker, refusal)));
+        evidence.readers.extend(response.readers.into_iter().filter(|one| is_own(&one.topic)));
         evidence.share_read_committed = evidence.share_read_committed.or(response.share_read_committed);
         for mut log in response.uncommitted {
             if let Ok(at) = evidence
