@@ -27,7 +27,7 @@ static ETAG: LazyLock<String> = LazyLock::new(|| {
 
 /// A file below `/assets/`. Any other path is a view, which the one page finds by itself.
 pub(crate) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Result<Response> {
-    let missing = || Failure::not_found(format!("no route for {method} {}", uri.path()));
+    let missing = || Failure::not_found(format!("there is no {method} {}", uri.path()));
     if uri.path().starts_with("/api/") || !matches!(method, Method::GET | Method::HEAD) {
         return Err(missing());
     }

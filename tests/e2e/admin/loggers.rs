@@ -57,10 +57,10 @@ fn semel_says_why_it_refuses_a_level_and_changes_none() -> Result<()> {
         (LOGGERS, (SET, "root", "LOUD"), E::InvalidConfig, "use FATAL, ERROR"),
         (LOGGERS, (SET, "semel::audit", "FATAL"), E::InvalidConfig, "only at startup"),
         (LOGGERS, (DELETE, "root", ""), E::InvalidRequest, "cannot be removed"),
-        (LOGGERS, (APPEND, "root", "INFO"), E::InvalidRequest, "no list"),
+        (LOGGERS, (APPEND, "root", "INFO"), E::InvalidRequest, "not a list"),
         (LOGGERS, (SET, GATEWAY, "WARN"), E::InvalidRequest, "twice"),
-        ((8, "1"), (SET, "root", "WARN"), E::InvalidRequest, "name broker 0"),
-        ((8, ""), (SET, "root", "WARN"), E::InvalidRequest, "name broker 0"),
+        ((8, "1"), (SET, "root", "WARN"), E::InvalidRequest, "specify broker 0"),
+        ((8, ""), (SET, "root", "WARN"), E::InvalidRequest, "specify broker 0"),
     ] {
         let refusal = alter(&mut client, resource, &[(SET, GATEWAY, "DEBUG"), change])?;
         ensure!(refusal.0 == code && refusal.1.contains(why), "{change:?}: {refusal:?}");
