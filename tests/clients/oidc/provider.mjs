@@ -12,12 +12,14 @@ import { pathToFileURL } from 'node:url';
 const [tools, httpPort, httpsPort, tlsDir, alg] = process.argv.slice(2);
 const { default: Provider } = await import(pathToFileURL(`${tools}/oidc/node_modules/oidc-provider/lib/index.js`));
 
+// In one call: a separate export is suspected of hanging Node.js 20 at times.
+const privateKeyEncoding = { format: 'jwk' };
 const { privateKey } = alg === 'ES256'
-  ? generateKeyPairSync('ec', { namedCurve: 'P-256' })
-  : generateKeyPairSync('rsa', { modulusLength: 2048 });
+  ? generateKeyPairSync('ec', { namedCurve: 'P-256', privateKeyEncoding })
+  : generateKeyPairSync('rsa', { modulusLength: 2048, privateKeyEncoding });
 
 const provider = new Provider(`http://127.0.0.1:${httpPort}`, {
-  jwks: { keys: [{ ...privateKey.export({ format: 'jwk' }), kid: randomUUID(), use: 'sig' }] },
+  jwks: { keys: [{ ...privateKey, kid: randomUUID(), use: 'sig' }] },
   clients: ['java', 'librdkafka', 'franz-go', 'grpc', 'brief', 'astray'].map((name) => ({
     client_id: name,
     client_secret: 'secret',
