@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use semel_broker_ops::{Operations, QuotaKind};
+use semel_broker_ops::{Failure, Operations, QuotaKind, RequestContext};
 use semel_proto::diagnosis_v1::{self as diagnosis, diagnosis_service_server::DiagnosisService};
 use semel_proto::v1::{self, broker_inspection_service_server::BrokerInspectionService};
 use semel_service::budget::Budget;
@@ -26,6 +26,22 @@ impl InspectionApi {
     pub(crate) fn new(gate: Arc<Gate<Operations>>) -> Self {
         Self { gate, permits: Budget::new("partition_inspections", INSPECTIONS_MAX) }
     }
+
+    /// Runs a call that reads logs on a blocking thread, within the caller's quota and share.
+    async fn inspect<M: Send + 'static, T: Send + 'static>(
+        &self,
+        request: Request<M>,
+        read: fn(&Operations, &RequestContext, &M) -> Result<T, Failure>,
+    ) -> Result<T, Status> {
+        let (ops, (context, request)) = (self.gate.get()?, split(request));
+        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
+        let permit = self.permits.of(&context).acquire(1).await;
+        let reading = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            read(&ops, &context, &request)
+        });
+        Ok(reading.await.map_err(|error| Status::internal(error.to_string()))??)
+    }
 }
 
 service!(
@@ -34,16 +50,7 @@ impl BrokerInspectionService for InspectionApi {
         &self,
         request: Request<v1::InspectPartitionsRequest>,
     ) -> Result<Response<v1::InspectPartitionsResponse>, Status> {
-        let (ops, (context, request)) = (self.gate.get()?, split(request));
-        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
-        let permit = self.permits.of(&context).acquire(1).await;
-        let inspect = move || {
-            let _permit = permit;
-            ops.records.inspect(&context, &request.partitions)
-        };
-        let partitions = tokio::task::spawn_blocking(inspect)
-            .await
-            .map_err(|error| Status::internal(error.to_string()))??;
+        let partitions = self.inspect(request, |ops, context, request| ops.records.inspect(context, &request.partitions)).await?;
         Ok(Response::new(v1::InspectPartitionsResponse { partitions }))
     }
 
@@ -85,14 +92,7 @@ impl DiagnosisService for InspectionApi {
         &self,
         request: Request<diagnosis::DescribeActivityRequest>,
     ) -> Result<Response<diagnosis::DescribeActivityResponse>, Status> {
-        let (ops, (context, request)) = (self.gate.get()?, split(request));
-        ops.quotas.throttle(&context, QuotaKind::RequestTime).await;
-        let permit = self.permits.of(&context).acquire(1).await;
-        let described = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            ops.inspection.activity(&context, &request)
-        });
-        Ok(Response::new(described.await.map_err(|error| Status::internal(error.to_string()))??))
+        self.inspect(request, |ops, context, request| ops.inspection.activity(context, request)).await.map(Response::new)
     }
 
     async fn check_listeners(
