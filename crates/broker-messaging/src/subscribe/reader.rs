@@ -159,22 +159,13 @@ impl Reader {
     async fn in_turn<T>(&self, lookup: impl Future<Output = T>) -> T {
         let call = &self.source.member.call;
         let permit = call.node.lookups.of(principal(&call.context)).acquire(1).await;
-        let mut lookup = Box::pin(lookup);
-        if let Ok(found) = timeout(RESERVATION_TIMEOUT, &mut lookup).await {
-            return found;
-        }
-        drop(permit);
-        lookup.await
+        holding(Some(permit), Box::pin(lookup)).await.0
     }
 
     async fn fetch_reserved(&self, offset: Offset) -> Result<(v1::FetchResponse, Option<Memory>), Error> {
         let reserved = if self.is_behind { self.source.reserve_page().await } else { None };
-        let mut fetch = pin!(self.fetch(offset));
-        if let Ok(response) = timeout(RESERVATION_TIMEOUT, &mut fetch).await {
-            return Ok((response?, reserved));
-        }
-        drop(reserved);
-        Ok((fetch.await?, None))
+        let (response, reserved) = holding(reserved, pin!(self.fetch(offset))).await;
+        Ok((response?, reserved))
     }
 
     async fn fetch(&self, offset: Offset) -> Result<v1::FetchResponse, Error> {
@@ -274,6 +265,15 @@ impl Reader {
         };
         retry(Instant::now() + REQUEST_TIMEOUT, || call.at_leader(self.partition, list)).await
     }
+}
+
+/// Awaits a request, and returns the reservation with its result. The reservation is released after [`RESERVATION_TIMEOUT`].
+async fn holding<T, R>(reserved: Option<R>, mut request: impl Future<Output = T> + Unpin) -> (T, Option<R>) {
+    if let Ok(result) = timeout(RESERVATION_TIMEOUT, &mut request).await {
+        return (result, reserved);
+    }
+    drop(reserved);
+    (request.await, None)
 }
 
 /// A single record beyond [`PAGE_BYTES`] counts as that much, so that it can always be read.
