@@ -54,9 +54,33 @@ enum LogCommand {
     Read(semel_import::read::Arguments),
 }
 
+/// `semel dev` alone. Declaring every other command would take a tenth of a node's start.
+#[derive(Parser, Debug)]
+struct DevCli {
+    #[command(flatten)]
+    global: semel_cli::Global,
+    #[command(subcommand)]
+    command: DevCommand,
+}
+
+#[derive(Subcommand, Debug)]
+enum DevCommand {
+    Dev(dev::Arguments),
+}
+
+/// Help and errors always come from the full declaration.
+fn parse() -> Result<(Cli, semel_cli::Options), clap::Error> {
+    if std::env::args_os().nth(1).is_some_and(|word| word == "dev")
+        && let Ok((DevCli { global, command: DevCommand::Dev(arguments) }, options)) =
+            semel_cli::parse(std::env::args_os())
+    {
+        return Ok((Cli { global, command: Command::Dev(arguments) }, options));
+    }
+    semel_cli::parse(std::env::args_os())
+}
+
 fn main() -> ExitCode {
-    let (Cli { global, command }, options) =
-        semel_cli::parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let (Cli { global, command }, options) = parse().unwrap_or_else(|error| error.exit());
     run(command, global, options).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "semel: {error:#}");
         ExitCode::FAILURE
