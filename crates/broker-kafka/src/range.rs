@@ -18,6 +18,10 @@ impl Range {
     }
 
     pub(crate) fn push_spliced(ranges: &mut Vec<Self>, batches: Slice, splice: Option<Splice>) -> Records {
+        let splice = match splice.map(Splice::into_bytes) {
+            Some(Ok(bytes)) => return Records::Bytes(bytes),
+            other => other.and_then(Result::err),
+        };
         let len = splice.as_ref().map_or(batches.len, Splice::size);
         let external = External { token: u32::try_from(ranges.len()).unwrap_or(u32::MAX), len };
         ranges.push(Self(batches, splice));

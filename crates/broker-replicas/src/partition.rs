@@ -227,18 +227,30 @@ impl Partition {
 
     /// Finds what a reader may see at an offset. The records stay in the page cache, and leave by `sendfile`.
     pub fn read(&self, spec: &ReadSpec) -> Result<Read, Failure> {
+        self.read_and_load(spec, 0).map(|(read, _)| read)
+    }
+
+    /// See [`Store::read_and_load`].
+    fn read_and_load(
+        &self,
+        spec: &ReadSpec,
+        load_bytes: u32,
+    ) -> Result<(Read, Option<bytes::Bytes>), Failure> {
         // Each round but the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
-            let read = state.store.read(spec).map_err(|error| self.fetch_failed(&state.store, &error))?;
-            let Some(slice) = &read.slice else { return Ok(read) };
+            let (read, loaded) = state
+                .store
+                .read_and_load(spec, load_bytes)
+                .map_err(|error| self.fetch_failed(&state.store, &error))?;
+            let (Some(slice), None) = (&read.slice, &loaded) else { return Ok((read, loaded)) };
             let (check, offsets) = (self.check_due(&mut state, slice), state.store.log.offset_check(slice));
             drop(state);
             page_in(slice);
             if check.map_or(Ok(true), |check| self.is_intact(&check, slice.len))?
                 && self.are_offsets_intact(offsets)?
             {
-                return Ok(read);
+                return Ok((read, None));
             }
         }
     }

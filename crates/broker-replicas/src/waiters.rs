@@ -99,14 +99,13 @@ impl Waiters {
 
     /// Something a reader may want to see changed: watermarks, log start, leadership.
     pub fn changed(&self) {
-        let waiting = {
-            let mut readers = self.readers.lock();
-            if readers.waiting.is_empty() {
-                return;
-            }
-            std::mem::take(&mut readers.waiting)
-        };
-        waiting.iter().for_each(Reader::wake);
+        let mut readers = self.readers.lock();
+        // The usual single reader leaves the list its memory.
+        let last = readers.waiting.pop();
+        let others =
+            if readers.waiting.is_empty() { Vec::new() } else { std::mem::take(&mut readers.waiting) };
+        drop(readers);
+        others.iter().chain(&last).for_each(Reader::wake);
     }
 
     /// Ends every wait: the partition can't move here any more.

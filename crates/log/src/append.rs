@@ -210,6 +210,7 @@ impl<D: Disk> PartitionLog<D> {
         }
         let active = &mut self.active;
         let position = active.size;
+        active.tail.push(position, header);
         if let Some(entry) = active.tally.add(position, header) {
             active.index.push(entry);
             if let Some(entry) = active.tally.time_entry(active.times.last()) {

@@ -82,6 +82,7 @@ mod snapshot;
 mod snapshot_seal;
 pub mod survey;
 mod synced;
+mod tail;
 mod torn;
 mod truncate;
 mod txn_index;

@@ -28,6 +28,7 @@ use crate::{
     scan::{MaxTimestamp, Tally},
     seal::{PrefixDigest, Seals},
     snapshot,
+    tail::Tail,
     truncate::Truncated,
     txn_index::{self, TxnIndex},
     warm::Cache,
@@ -113,6 +114,7 @@ pub(crate) struct Active<D: Disk> {
     /// Up to where room in the file is set aside, in bytes; at most `size` if none is.
     pub reserved: u64,
     pub tally: Tally,
+    pub tail: Tail,
     pub index: Growing<OffsetEntry>,
     pub times: Growing<TimeEntry>,
     pub txn: TxnIndex<D>,
@@ -150,6 +152,7 @@ impl<D: Disk> Active<D> {
             file,
             size: 0,
             reserved: 0,
+            tail: Tail::default(),
             tally: Tally::new(base_offset, config.index_interval_bytes),
             index: Growing::stored(names::segment_file(dir, base_offset, INDEX), Vec::new()),
             times: Growing::stored(names::segment_file(dir, base_offset, TIME_INDEX), Vec::new()),

@@ -17,6 +17,7 @@ use crate::{
     partition::{Active, PartitionLog},
     read::Place,
     scan::{Headers, Indexed, Stop},
+    tail::Tail,
     txn_index::{self, TxnIndex},
 };
 
@@ -165,6 +166,7 @@ impl<D: Disk> PartitionLog<D> {
         self.note_truncation(end, self.flushed_end)?;
         self.truncations += 1;
         self.cache().clear();
+        self.active.tail = Tail::default();
         // If this fails halfway, what is gone was not lost.
         let durable = self.durable;
         (self.durable.offset, self.flushed_end) = (durable.offset.min(end), self.flushed_end.min(end));
@@ -234,6 +236,7 @@ impl<D: Disk> PartitionLog<D> {
             None => self.rebuild_txn_index(&file, base_offset, size)?,
         };
         Ok(Active {
+            tail: Tail::default(),
             reserved: 0,
             base_offset,
             file,

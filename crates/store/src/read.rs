@@ -1,5 +1,6 @@
 //! A consumer's fetch from one partition.
 
+use bytes::Bytes;
 use semel_env::Disk;
 use semel_kafka_wire::ErrorCode;
 use semel_log::{AbortedTransaction, Reach, ReadError, Slice};
@@ -90,6 +91,16 @@ impl FetchError {
 impl<D: Disk> Store<D> {
     /// Finds what a reader may see at an offset. Reads no records.
     pub fn read(&mut self, spec: &ReadSpec) -> Result<Read<D>, FetchError> {
+        self.read_and_load(spec, 0).map(|(read, _)| read)
+    }
+
+    /// As [`read`](Self::read), with the slice's verified bytes if it is in the log's tail and has at most `load_bytes`.
+    #[doc(hidden)]
+    pub fn read_and_load(
+        &mut self,
+        spec: &ReadSpec,
+        load_bytes: u32,
+    ) -> Result<(Read<D>, Option<Bytes>), FetchError> {
         self.replica.validate_fetch_epoch(spec.leader_epoch, spec.served_by)?;
         self.enforce_invariants()?;
         if !spec.is_proven && self.replica.may_lie_with_a_successor(spec.offset) {
@@ -99,9 +110,9 @@ impl<D: Disk> Store<D> {
         // Also for an offset at or past the bound: out of the log is an error, in it is "nothing yet".
         // Most partitions of a wide fetch have nothing new, and their logs are not in the processor's cache.
         if spec.offset == bound {
-            return Ok(self.read_result(None, bound, Vec::new()));
+            return Ok((self.read_result(None, bound, Vec::new()), None));
         }
-        let slice = self.slice(spec, bound).map_err(|error| {
+        let (slice, loaded) = self.slice(spec, bound, load_bytes).map_err(|error| {
             let has_others = self.replica.isr().is_none_or(|isr| isr.len() > 1);
             if has_others { FetchError::ReplicatedLog(error) } else { FetchError::Log(error) }
         })?;
@@ -114,10 +125,15 @@ impl<D: Disk> Store<D> {
             }
             _ => Vec::new(),
         };
-        Ok(self.read_result(slice, bound, aborted))
+        Ok((self.read_result(slice, bound, aborted), loaded))
     }
 
-    fn slice(&self, spec: &ReadSpec, mut bound: Offset) -> Result<Slice<D>, ReadError> {
+    fn slice(
+        &self,
+        spec: &ReadSpec,
+        mut bound: Offset,
+        load_bytes: u32,
+    ) -> Result<(Slice<D>, Option<Bytes>), ReadError> {
         if spec.isolation == Isolation::ReadCommitted
             && spec.offset >= self.log.log_start_offset()
             && let Some(undecided) = self.log.undecided_range(spec.offset)?
@@ -127,7 +143,10 @@ impl<D: Disk> Store<D> {
             }
             bound = bound.min(undecided.start);
         }
-        self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one)
+        Ok(match self.log.read_tail(spec.offset, spec.max_bytes.min(load_bytes), bound) {
+            Some((slice, bytes)) => (slice, Some(bytes)),
+            None => (self.log.read(spec.offset, spec.max_bytes, bound, spec.at_least_one)?, None),
+        })
     }
 
     /// A damaged index of aborted transactions is built again on the way.

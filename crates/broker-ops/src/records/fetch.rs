@@ -1,4 +1,4 @@
-//! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. The records stay in their files.
+//! Fetch: finds the batches that a reader may see, at once if there are enough, else by a long poll. Most records stay in their files.
 
 use semel_access::Denied;
 use semel_acl::Operation;
@@ -14,6 +14,9 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{Records, TopicRef, TopicRights};
 use crate::{activity::Refused, context::RequestContext};
+
+/// Only the start of a response may be in memory, because a slow reader holds it for long.
+const LOADED_BYTES_MAX: u32 = 256 << 10;
 
 /// The bounds of a fetch.
 #[derive(Clone, Debug)]
@@ -269,7 +272,8 @@ impl Fetch {
                     .as_mut()
                     .map_or(Ok(()), |rights| rights.require(partition))
                     .map_err(Denied::unnamed)?;
-                let (fetched, splice) = self.read_one(partition, &spec)?;
+                let (fetched, splice) =
+                    self.read_one(partition, &spec, LOADED_BYTES_MAX.saturating_sub(bytes))?;
                 splices.extend(splice.map(|splice| (index, splice)));
                 Ok(fetched)
             });
@@ -293,13 +297,18 @@ impl Fetch {
         }
     }
 
-    fn read_one(&self, partition: &Partition, spec: &ReadSpec) -> Result<(Fetched, Option<Splice>), Failure> {
+    fn read_one(
+        &self,
+        partition: &Partition,
+        spec: &ReadSpec,
+        load_bytes: u32,
+    ) -> Result<(Fetched, Option<Splice>), Failure> {
         let rack = self.options.rack.as_deref();
         let preferred_replica =
             rack.and_then(|rack| self.records.preferred_replica(partition, spec.offset, rack));
         if preferred_replica.is_none() {
             let (read, splice) = match self.at_holes {
-                Some(at_holes) => partition.read_around_holes(spec, at_holes)?,
+                Some(at_holes) => partition.read_around_holes(spec, at_holes, load_bytes)?,
                 None => (partition.read(spec)?, None),
             };
             return Ok((Fetched { read, preferred_replica }, splice));

@@ -32,7 +32,7 @@ pub enum AtHoles {
     Wait,
 }
 
-/// The bytes that a consumer gets in place of a slice: parts of its file, and then a batch that is not stored.
+/// The bytes that a consumer gets in place of a slice: parts of its file, and then batches in memory.
 #[derive(Debug, Default)]
 pub struct Splice {
     /// Where each part ends, in the splice and in the file.
@@ -56,6 +56,12 @@ impl Splice {
     #[must_use]
     pub fn size(&self) -> u32 {
         self.stored_size() + self.tail.len() as u32
+    }
+
+    /// Its bytes, if all of them are in memory.
+    #[doc(hidden)]
+    pub fn into_bytes(self) -> Result<Bytes, Self> {
+        if self.parts.is_empty() { Ok(self.tail) } else { Err(self) }
     }
 
     /// Reads from its own `position` on. `slice` is the one that it was made of.
@@ -115,21 +121,24 @@ impl KnownHoles {
 }
 
 impl Partition {
-    /// As [`read`](Self::read), with what to send in place of the slice if that has holes.
+    /// As [`read`](Self::read), with what to send in place of the slice if that has holes, or if it was loaded.
+    /// At most `load_bytes` are loaded.
     #[doc(hidden)]
     pub fn read_around_holes(
         &self,
         spec: &ReadSpec,
         at_holes: AtHoles,
+        load_bytes: u32,
     ) -> Result<(Read, Option<Splice>), Failure> {
         let (mut spec, mut has_skipped) = (*spec, false);
         loop {
-            let mut read = self.read(&spec)?;
+            let (mut read, loaded) = self.read_and_load(&spec, load_bytes)?;
+            let whole = loaded.map(|bytes| Splice::of(&[], bytes));
             let Some(slice) = read.slice.as_ref().filter(|slice| self.may_have_holes(slice)) else {
-                return Ok((read, None));
+                return Ok((read, whole));
             };
             let (mut kept, Some(last)) = self.batches_with_records(slice, spec.offset)? else {
-                return Ok((read, None));
+                return Ok((read, whole));
             };
             if kept.is_empty() && at_holes == AtHoles::Wait {
                 if std::mem::replace(&mut has_skipped, true) {
@@ -151,7 +160,7 @@ impl Partition {
                     kept.pop();
                     trimmed.bytes
                 }
-                Some(_) if is_whole => return Ok((read, None)),
+                Some(_) if is_whole => return Ok((read, whole)),
                 Some(_) => Bytes::new(),
             };
             return Ok((read, Some(Splice::of(&kept, tail))));

@@ -3,7 +3,7 @@
 //! Records leave for consumers by `sendfile`, unread. Those that may have come from the disk are always checked. Recent ones were
 //! checked when they were appended and are still in the page cache, so a budget bounds their checks: on a quiet broker, all are made.
 //! A consumer that is stuck at a batch has a budget of its own. What coordinators read is always checked, and so is what a follower
-//! could not check itself. So are the offsets in a compacted segment.
+//! could not check itself. So are the offsets in a compacted segment, and the small slices that are loaded from a log's tail.
 
 use std::{io, time::Duration};
 
@@ -18,7 +18,7 @@ use super::{Call, Partition, Slice, State};
 use crate::{failure::Failure, wakeups::blocking};
 
 /// A larger check leaves the network's threads alone.
-const IN_PLACE_BYTES_MAX: u32 = 256 << 10;
+const IN_PLACE_BYTES_MAX: u32 = 1 << 20;
 /// An offset that is fetched again after a time in this range has a reader that may be stuck.
 const REPEATED_AFTER: std::ops::Range<Duration> = Duration::from_millis(200)..Duration::from_secs(5);
 
@@ -131,8 +131,10 @@ impl Partition {
         // Who no longer leads may have cut its log and written other batches there while they were read.
         let (check, offsets) = self.as_leader(Some(leader_epoch), |_, log| {
             let offsets = log.offset_check(slice);
+            let is_own = read.as_ref().is_ok_and(|(bytes, _)| log.has_appended(slice.start_offset, bytes));
             Ok((
-                (is_due || offsets.is_some() || log.is_overwritten(slice)).then(|| log.scrub_slice(slice)),
+                (is_due || offsets.is_some() || !is_own && log.is_overwritten(slice))
+                    .then(|| log.scrub_slice(slice)),
                 offsets,
             ))
         })?;

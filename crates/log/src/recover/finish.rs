@@ -20,6 +20,7 @@ use crate::{
     producers::read_control,
     scan::{Headers, Indexed, Stop},
     seal::Seal,
+    tail::Tail,
     txn_index::{self, TxnIndex},
     warm::{Cache, store_index},
 };
@@ -219,6 +220,7 @@ impl<D: Disk> Opening<D> {
             times.extend(last);
         }
         Ok(Active {
+            tail: Tail::default(),
             reserved: 0,
             base_offset,
             file: scanned.file,
