@@ -29,9 +29,9 @@ const LIMITS: Limits = Limits {
     workers: 4,
     logs_per_worker: 16,
     backlog_bytes: 8 << 20,
-    direct_bytes: 32 << 10,
+    direct_bytes: 64 << 10,
     direct_bytes_per_ms: 64 << 10,
-    checkpoint_bytes: 1 << 20,
+    write_back_bytes: 512 << 10,
     step_bytes: 256 << 10,
 };
 /// A thread only syncs: it needs little stack.
@@ -106,13 +106,13 @@ struct Shared {
     /// Never held together with a partition's lock, or while the disk works.
     state: Mutex<State>,
     /// By lane.
-    workers: [Arc<Condvar>; 3],
+    workers: [Arc<Condvar>; 4],
 }
 
 struct State {
     scheduler: Scheduler<Log>,
     /// By lane: its workers exit when they have nothing to do.
-    is_stopped: [bool; 3],
+    is_stopped: [bool; 4],
 }
 
 impl Flusher {
@@ -123,7 +123,7 @@ impl Flusher {
         health: Arc<DiskMonitor>,
         metrics: Arc<PartitionMetrics>,
     ) -> io::Result<Self> {
-        let state = Mutex::new(State { scheduler: Scheduler::new(LIMITS), is_stopped: [false; 3] });
+        let state = Mutex::new(State { scheduler: Scheduler::new(LIMITS), is_stopped: [false; 4] });
         let (foreground, workers) = Default::default();
         let shared = Arc::new(Shared { journal, health, foreground, metrics, state, workers });
         let spawn = |name: String, lane: Lane| {
@@ -133,7 +133,10 @@ impl Flusher {
             let thread = std::thread::Builder::new().name(name).stack_size(STACK_BYTES);
             thread.spawn(critical::thread(run)).map(|thread| (lane, thread))
         };
-        let mut threads = vec![spawn(format!("journal-{number}"), Lane::Commit)?];
+        let mut threads = vec![
+            spawn(format!("journal-{number}"), Lane::Commit)?,
+            spawn(format!("write-back-{number}"), Lane::WriteBack)?,
+        ];
         for thread in 0..LIMITS.workers {
             threads.push(spawn(format!("flush-{number}-{thread}"), Lane::Sync)?);
             threads.push(spawn(format!("release-{number}-{thread}"), Lane::Checkpoint)?);
@@ -214,22 +217,27 @@ impl Shared {
     fn run_syncs(&self, lane: Lane) {
         let mut logs = Vec::new();
         while let Some(mut state) = self.wait(lane) {
-            state.scheduler.next_syncs(lane, &mut logs);
+            let writes_back = state.scheduler.next_syncs(lane, &mut logs);
             let step_bytes = state.scheduler.step_bytes(lane);
             self.wake(&state, lane);
             drop(state);
-            if logs.len() > 1 || step_bytes.is_some() {
+            if writes_back {
                 let goes_on = || self.state.lock().scheduler.step_bytes(lane) == step_bytes;
                 for partition in logs.iter().filter_map(|log| log.0.upgrade()) {
                     self.monitored(lane, || partition.write_back(step_bytes, &goes_on));
                 }
             }
-            logs.drain(..).for_each(|log| self.sync(lane, &log));
+            for log in logs.drain(..) {
+                if lane != Lane::WriteBack {
+                    self.sync(lane, &log);
+                }
+                self.state.lock().scheduler.done(lane, &log);
+            }
         }
     }
 
     fn monitored<T>(&self, lane: Lane, operation: impl FnOnce() -> T) -> T {
-        if lane == Lane::Checkpoint { operation() } else { self.foreground.timed(operation) }
+        if lane == Lane::Sync { self.foreground.timed(operation) } else { operation() }
     }
 
     fn sync(&self, lane: Lane, log: &Log) {
@@ -246,7 +254,6 @@ impl Shared {
                 }
             }
         }
-        self.state.lock().scheduler.done(lane, log);
     }
 
     fn run_commits(&self) {
@@ -259,7 +266,6 @@ impl Shared {
                 state.scheduler.add(&mut batch, log, commit);
                 self.wake(&state, Lane::Sync);
             }
-            self.wake(&state, Lane::Checkpoint);
             drop(state);
             let is_committed = !batch.logs.is_empty()
                 && self.commit(&batch).unwrap_or_else(|error| {
@@ -268,7 +274,7 @@ impl Shared {
                     }
                     false
                 });
-            let _wakeups = DeferredWakeups::begin();
+            let wakeups = DeferredWakeups::begin();
             for (log, ticket) in batch.drain() {
                 let is_durable =
                     is_committed && log.0.upgrade().is_some_and(|partition| partition.journaled(&ticket));
@@ -276,6 +282,9 @@ impl Shared {
                 state.scheduler.committed(&log, is_durable);
                 self.wake(&state, Lane::Sync);
             }
+            drop(wakeups);
+            // Only now, so that the commit did not wait for these writes.
+            self.wake(&self.state.lock(), Lane::WriteBack);
         }
     }
 

@@ -1,6 +1,9 @@
 //! The journal's two files, written in turn.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::IoSlice,
+    path::{Path, PathBuf},
+};
 
 use semel_env::{Disk, DiskFile as _, Open};
 use semel_model::SplitMix64;
@@ -133,9 +136,11 @@ impl<D: Disk> JournalFile<D> {
     fn grow(&mut self, len: u64) -> Result<(), WriteError> {
         if len > self.len {
             let len = len.next_multiple_of(GROWTH.min(len.next_power_of_two()).max(PAGE));
-            let zeros = vec![0; (len - self.len) as usize];
+            let zeros = vec![0; (len - self.len).min(GROWTH) as usize];
+            let part = |at: u64| IoSlice::new(&zeros[..(len - at).min(GROWTH) as usize]);
+            let mut parts: Vec<_> = (self.len..len).step_by(zeros.len()).map(part).collect();
             self.file
-                .write_all_at(&zeros, self.len)
+                .write_all_vectored_at(&mut parts, self.len)
                 .doing("extend", &self.path)
                 .map_err(WriteError::Refused)?;
             self.len = len;

@@ -25,7 +25,7 @@ const LIMITS: Limits = Limits {
     backlog_bytes: 512,
     direct_bytes: 192,
     direct_bytes_per_ms: 64,
-    checkpoint_bytes: 64 << 10,
+    write_back_bytes: 64 << 10,
     step_bytes: 4096,
 };
 
@@ -43,6 +43,7 @@ pub(super) struct Commits {
 struct Worker {
     lane: Lane,
     logs: Vec<TopicPartition>,
+    writes_back: bool,
     /// Whether the sync of its first log has begun. It waits while another worker syncs that log.
     is_syncing: bool,
 }
@@ -118,7 +119,10 @@ impl Running {
                 commits.start_timer(self.me, Timer::Committed, world);
             }
         }
-        while self.begin_sync(world) || self.wake_worker(Lane::Sync) || self.wake_worker(Lane::Checkpoint) {}
+        while self.begin_sync(world)
+            || [Lane::Sync, Lane::Checkpoint, Lane::WriteBack].into_iter().any(|lane| self.wake_worker(lane))
+        {
+        }
     }
 
     /// Returns whether an idle worker found work.
@@ -130,8 +134,8 @@ impl Running {
             return false;
         }
         let mut logs = Vec::new();
-        scheduler.next_syncs(lane, &mut logs);
-        workers.push(Worker { lane, logs, is_syncing: false });
+        let writes_back = scheduler.next_syncs(lane, &mut logs);
+        workers.push(Worker { lane, logs, writes_back, is_syncing: false });
         true
     }
 
@@ -146,16 +150,18 @@ impl Running {
         if let Some(hosted) = self.partitions.get_mut(&id)
             && let Some(ticket) = hosted.store.flush_ticket()
         {
-            let writes_ahead = step_bytes.is_some() || workers[at].logs.len() > 1;
-            let written =
-                ticket.write_back_steps(step_bytes).filter(|_| writes_ahead).try_for_each(|step| step());
-            if written.is_ok() {
+            let written = ticket
+                .write_back_steps(step_bytes)
+                .filter(|_| workers[at].writes_back)
+                .try_for_each(|step| step());
+            if written.is_err() {
+                // Housekeeping finds the failed directory.
+                let _ = hosted.store.synced(&self.dir, &ticket, written);
+            } else if workers[at].lane != Lane::WriteBack {
                 (hosted.flushing, workers[at].is_syncing) = (Some((ticket, world.now)), true);
                 self.commits.start_timer(self.me, Timer::Flushed(id), world);
                 return true;
             }
-            // Housekeeping finds the failed directory.
-            let _ = hosted.store.synced(&self.dir, &ticket, written);
         }
         self.commits.finish_sync(at);
         true

@@ -3,7 +3,7 @@
 //! - Appends normally share one sync of the journal, and are written to their segments later.
 //! - Under a backlog, bandwidth matters more than the number of syncs, so large appends bypass the journal and are written once.
 //! - Checkpoints free the journal. They run one at a time and in small steps, so that commits do not wait behind them.
-//! - A busy log is checkpointed early. Otherwise the kernel would write its many dirty pages in one burst, ahead of the commits.
+//! - A busy log is written back early. Otherwise the kernel would write its many dirty pages in one burst, ahead of the commits.
 
 mod queue;
 #[cfg(test)]
@@ -30,6 +30,8 @@ pub enum Lane {
     Sync,
     /// A sync of one log, which nothing waits for.
     Checkpoint,
+    /// The start of a log's writes, without a sync. It has one worker.
+    WriteBack,
 }
 
 /// The thresholds of a [`Scheduler`].
@@ -45,8 +47,8 @@ pub struct Limits {
     pub direct_bytes: u64,
     /// It also needs this many for each millisecond that a sync takes, so that a slow disk keeps sharing its syncs.
     pub direct_bytes_per_ms: u64,
-    /// A log is checkpointed each time it has grown by this many bytes.
-    pub checkpoint_bytes: u64,
+    /// A log is written back each time it has grown by this many bytes.
+    pub write_back_bytes: u64,
     /// The size of a checkpoint's steps.
     pub step_bytes: u64,
 }
@@ -81,7 +83,7 @@ impl<K, D: Disk> CommitBatch<K, D> {
 pub struct Scheduler<K> {
     limits: Limits,
     routing: Routing,
-    queues: [Queue<K>; 3],
+    queues: [Queue<K>; 4],
     /// Whether paced checkpoints fail to keep up.
     is_behind: bool,
     /// The fastest sync of this period and of the previous one. Averages would measure the load, not the disk.
@@ -93,7 +95,7 @@ impl<K: Ord + Clone> Scheduler<K> {
     /// With empty queues.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
-        let queues = [Queue::new(), Queue::new(), Queue::new()];
+        let queues = std::array::from_fn(|_| Queue::new());
         Self {
             limits,
             routing: Routing::default(),
@@ -134,11 +136,14 @@ impl<K: Ord + Clone> Scheduler<K> {
         self.waiting(lane) > 0 && !(is_paced && self.queues[lane as usize].running() > 0)
     }
 
-    /// Gives an idle worker its next logs. It starts their writes, then syncs each and calls [`done`](Self::done).
-    pub fn next_syncs(&mut self, lane: Lane, logs: &mut Vec<K>) {
+    /// Gives an idle worker its next logs. It syncs each, except in [`Lane::WriteBack`], and calls [`done`](Self::done).
+    ///
+    /// Returns whether it has to write them back first.
+    pub fn next_syncs(&mut self, lane: Lane, logs: &mut Vec<K>) -> bool {
         let share = (self.waiting(lane) / self.limits.workers).clamp(1, self.limits.logs_per_worker);
         let count = if self.step_bytes(lane).is_some() { usize::from(self.has_work(lane)) } else { share };
         logs.extend((0..count).map_while(|_| self.queues[lane as usize].pop()));
+        lane == Lane::WriteBack || logs.len() > 1 || self.step_bytes(lane).is_some()
     }
 
     /// The size of the steps in which a log is written before its sync; `None` for all at once.
@@ -162,8 +167,9 @@ impl<K: Ord + Clone> Scheduler<K> {
     pub fn add<D: Disk>(&mut self, batch: &mut CommitBatch<K, D>, log: K, commit: Commit<D>) {
         match commit {
             Commit::Journal(ticket) if !(ticket.needs_one_sync() && self.writes_once(ticket.bytes())) => {
-                if ticket.passes_mark(self.limits.checkpoint_bytes) {
-                    self.request(Lane::Checkpoint, &log);
+                // Under a backlog, the commits need the disk's bandwidth.
+                if ticket.passes_mark(self.limits.write_back_bytes) && !self.has_backlog(ticket.bytes()) {
+                    self.request(Lane::WriteBack, &log);
                 }
                 batch.bytes += ticket.bytes();
                 batch.tickets.push(ticket);
@@ -190,14 +196,18 @@ impl<K: Ord + Clone> Scheduler<K> {
     }
 
     /// The other waiting logs are assumed to have as many bytes, because counting them would take their locks.
-    fn writes_once(&self, bytes: u64) -> bool {
+    fn has_backlog(&self, bytes: u64) -> bool {
         let logs = 1
             + self.waiting(Lane::Commit)
             + self.waiting(Lane::Sync)
             + self.queues[Lane::Sync as usize].running();
+        bytes * logs as u64 >= self.limits.backlog_bytes
+    }
+
+    fn writes_once(&self, bytes: u64) -> bool {
         let latency = self.fastest[0].min(self.fastest[1]);
         bytes >= self.limits.direct_bytes
-            && bytes * logs as u64 >= self.limits.backlog_bytes
+            && self.has_backlog(bytes)
             && u128::from(bytes) * 1000 >= latency.as_micros() * u128::from(self.limits.direct_bytes_per_ms)
     }
 

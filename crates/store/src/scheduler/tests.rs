@@ -8,7 +8,7 @@ const LIMITS: Limits = Limits {
     backlog_bytes: 1000,
     direct_bytes: 100,
     direct_bytes_per_ms: 50,
-    checkpoint_bytes: 1000,
+    write_back_bytes: 1000,
     step_bytes: 10,
 };
 
@@ -40,6 +40,18 @@ fn an_append_during_a_sync_gets_another_sync_after_it() {
 fn a_worker_leaves_work_for_the_others() {
     let scheduler = &mut with_waiting(Lane::Sync, 8);
     assert_eq!([(); 6].map(|()| next(scheduler, Lane::Sync).len()), [3, 2, 1, 1, 1, 0]);
+}
+
+#[test]
+fn only_a_single_sync_that_appends_wait_for_is_not_written_back_first() {
+    for (lane, logs, expected) in [
+        (Lane::Sync, 1, false),
+        (Lane::Sync, 4, true),
+        (Lane::Checkpoint, 1, true),
+        (Lane::WriteBack, 1, true),
+    ] {
+        assert_eq!(with_waiting(lane, logs).next_syncs(lane, &mut Vec::new()), expected, "{lane:?}");
+    }
 }
 
 #[test]
