@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// How much one poll of a connection may do before others get their turn: rounds of the loop, time, and bytes sent.
-const ROUNDS_MAX: usize = 16;
+const ROUNDS_MAX: usize = 64;
 const TURN_MAX: Duration = Duration::from_millis(2);
 const SEND_BYTES_MAX: usize = 4 << 20;
 /// Bytes of an unfinished frame that count as a sign of life. A slow sender who lives on single bytes is idle.

@@ -11,8 +11,8 @@ use tokio::{runtime::Handle, time::Instant};
 
 /// The address space of one buffer. Only the pages that a request has filled take memory.
 pub(crate) const BUFFER_BYTES: usize = 64 << 20;
-/// A buffer that is not used for this long is freed.
-const IDLE_MAX: Duration = Duration::from_secs(1);
+/// A buffer that is not used for this long is freed. Under a backlog, large requests are seconds apart.
+const IDLE_MAX: Duration = Duration::from_secs(3);
 
 /// A bounded cache. A request that finds it empty uses the allocator, so nobody waits for it.
 #[derive(Debug)]

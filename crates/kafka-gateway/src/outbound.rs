@@ -22,6 +22,8 @@ use crate::backend::FileRange;
 const SLICES_MAX: usize = 64;
 /// A file range up to this size is copied, and leaves with its neighbours: a packet for each would cost both ends more.
 const COPIED_BYTES_MAX: u64 = 8 << 10;
+/// The bytes before a larger file range leave at once, so that the client wakes up while the range is being sent.
+const JOINED_BYTES_MAX: u64 = 256 << 10;
 /// Whether the system has Linux's `sendfile`. Without it file ranges are read and written, as under TLS.
 const HAS_SENDFILE: bool = cfg!(target_os = "linux");
 /// The most bytes in one `sendfile`: measured best, and it leaves the thread to others in between.
@@ -143,7 +145,7 @@ impl<R: FileRange> Outbound<R> {
                     self.frames -= 1;
                 }
                 Some(Piece::Bytes(_)) => {
-                    self.read_small_ranges()?;
+                    self.read_small_ranges(HAS_SENDFILE && stream.plain().is_some())?;
                     let count = ready!(self.poll_bytes(stream, cx))?;
                     sent.bytes += count;
                 }
@@ -174,19 +176,20 @@ impl<R: FileRange> Outbound<R> {
     }
 
     /// Moves the small file ranges into memory that the next write can take along.
-    fn read_small_ranges(&mut self) -> io::Result<()> {
+    fn read_small_ranges(&mut self, has_sendfile: bool) -> io::Result<()> {
         for piece in self.pieces.iter_mut().take(SLICES_MAX) {
             let Piece::File { range, position, remaining } = piece else { continue };
-            if *remaining > COPIED_BYTES_MAX {
+            if *remaining > COPIED_BYTES_MAX && (has_sendfile || self.memory as u64 + *remaining > READ_BYTES)
+            {
                 break;
             }
-            let mut buffer = vec![0; *remaining as usize];
+            let buffer = read(range, *position, *remaining)?;
             // A short read is finished as a large range would be.
-            if range.read_at(&mut buffer, *position)? < buffer.len() || buffer.is_empty() {
+            if (buffer.len() as u64) < *remaining || buffer.is_empty() {
                 break;
             }
             self.memory += buffer.len();
-            *piece = Piece::Bytes(buffer.into());
+            *piece = Piece::Bytes(buffer);
         }
         Ok(())
     }
@@ -203,7 +206,7 @@ impl<R: FileRange> Outbound<R> {
                 }
                 Piece::End => {}
                 next => {
-                    precedes_file = matches!(next, Piece::File { remaining: 1.., .. });
+                    precedes_file = matches!(next, Piece::File { remaining: 1..=JOINED_BYTES_MAX, .. });
                     break;
                 }
             }
@@ -240,18 +243,30 @@ impl<R: FileRange> Outbound<R> {
     /// Moves the start of the file range at the front into memory.
     fn read_piece(&mut self) -> io::Result<()> {
         let Some(Piece::File { range, position, remaining }) = self.pieces.front_mut() else { return Ok(()) };
-        let mut buffer = vec![0; (*remaining).min(READ_BYTES) as usize];
-        let count = range.read_at(&mut buffer, *position)?;
+        let buffer = read(range, *position, (*remaining).min(READ_BYTES))?;
+        let count = buffer.len();
         if count == 0 {
             return Err(short_file());
         }
-        buffer.truncate(count);
         *position += count as u64;
         *remaining -= count as u64;
         self.memory += count;
-        self.pieces.push_front(Piece::Bytes(Bytes::from(buffer)));
+        self.pieces.push_front(Piece::Bytes(buffer));
         Ok(())
     }
+}
+
+/// Reads up to `len` bytes of a range.
+fn read(range: &impl FileRange, position: u64, len: u64) -> io::Result<Bytes> {
+    // Large blocks begin at a page, and TLS copies them to 5 bytes after the start of another. AMD's processors copy several times
+    // slower between addresses that are so close within their pages.
+    let skew = if len > COPIED_BYTES_MAX { 2048 } else { 0 };
+    let mut buffer = vec![0; skew + len as usize];
+    let count = range.read_at(&mut buffer[skew..], position)?;
+    buffer.truncate(skew + count);
+    let mut bytes = Bytes::from(buffer);
+    bytes.advance(skew);
+    Ok(bytes)
 }
 
 /// Makes a system call that writes to the socket, once it has room.
