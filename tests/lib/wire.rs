@@ -24,6 +24,8 @@ pub mod code {
     pub const LEADER_NOT_AVAILABLE: i16 = 5;
     /// Asked the wrong node.
     pub const NOT_LEADER_OR_FOLLOWER: i16 = 6;
+    /// The outcome of the request is unknown.
+    pub const REQUEST_TIMED_OUT: i16 = 7;
     /// A batch above the topic's limit.
     pub const MESSAGE_TOO_LARGE: i16 = 10;
     /// A sequence that does not follow.
@@ -324,10 +326,21 @@ impl Conn {
     /// # Errors
     /// The topic can't be deleted.
     pub fn delete_topic(&mut self, topic: &str) -> Result<()> {
-        let answer = self.call(20, 3, &Body::new().i32(1).str(topic).i32(20_000))?;
-        let mut r = Reader(&answer);
-        let (_throttle, _count, name, code) = (r.i32()?, r.i32()?, r.str()?, r.i16()?);
-        ensure!(code == code::NONE, "deleting {name}: error {code}");
+        let mut delete = || -> Result<i16> {
+            let answer = self.call(20, 3, &Body::new().i32(1).str(topic).i32(20_000))?;
+            let mut r = Reader(&answer);
+            let (_throttle, _count, _name) = (r.i32()?, r.i32()?, r.str()?);
+            r.i16()
+        };
+        let code = match delete()? {
+            // The outcome is unknown, as when a load has stalled the controllers' disk and they elect another leader.
+            code::REQUEST_TIMED_OUT => match delete()? {
+                code::UNKNOWN_TOPIC_OR_PARTITION => code::NONE,
+                code => code,
+            },
+            code => code,
+        };
+        ensure!(code == code::NONE, "deleting {topic}: error {code}");
         Ok(())
     }
 

@@ -34,6 +34,7 @@ class Measure:
     grpc: bool = False  # Semel's own client in place of franz-go
     cold_bytes: int = 0  # the size of a second topic, which is replayed from disk meanwhile
     sustained: bool = False  # a round writes more than the kernel keeps dirty, to a topic of its own
+    seconds: int = 0  # of a round; 0: the usual
     half: bool = False  # the rate is half of what the slowest side sustains
 
     def variant(self, suffix: str, about: str) -> "Measure":
@@ -90,10 +91,13 @@ def limit_name(measure: Measure) -> str:
 
 
 ONE, THREE = Fleet(), Fleet(brokers=3)
+# Long enough for checkpoints, and for the kernel's own write-back.
+BUSY = Measure("workload-1b-100p-busy", "1 broker(s), 100 partition(s), 50,000 records/s for 30 s", ONE, 100, 50_000, 0, seconds=30)
 
 # Within a fleet the largest topics come last, so that their removal disturbs nothing.
 ALL = [
     *(plain(ONE, partitions, flat) for partitions in (1, 100, 1000) for flat in (False, True)),
+    BUSY,
     equal(plain(ONE, 100)),
     equal(plain(ONE, 100, flat=True)),
     equal(plain(ONE, 1000)),

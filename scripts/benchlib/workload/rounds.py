@@ -60,8 +60,7 @@ def run_measure(measure: Measure, compared: list[Side], run: Any, errors: dict[s
             if side.name == "kafka":
                 warm_up = warm(side, sustained.warm_up(measure) if measure.sustained else measure, seconds)
             side.settle()
-    if measure.sustained:
-        seconds = sustained.seconds(measure)
+    seconds = sustained.seconds(measure) if measure.sustained else measure.seconds or seconds
     for number in range(run.rounds if compared else 0):
         first = number % len(compared)
         for side in compared[first:] + compared[:first]:

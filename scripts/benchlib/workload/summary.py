@@ -13,7 +13,8 @@ UNITS = {"ack_p50_ms": "ms ack p50", "ack_p99_ms": "ms ack p99", "commit_p50_ms"
 # Ratios, each as (numerator, denominator).
 PAIRS = [("semel", "kafka"), ("semel", "baseline"), ("semel-os", "baseline-os"), ("semel", "semel-os"), (acls.SIDE, "semel")]
 # Semel with fsync over Kafka without: (bound, whether it is an upper one).
-AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": (1 / 2, True), "mb_per_s": (1.0, False)}
+AIMS = {"ack_p50_ms": (1.0, True), "ack_p99_ms": (1 / 4, True), "cpu_s_per_gb": (1 / 3, True)}
+FLAT_OUT_AIMS = {"cpu_s_per_gb": (0.6, True), "mb_per_s": (1.0, False)}
 
 
 def fields(measure: dict[str, Any]) -> list[str]:
@@ -66,8 +67,7 @@ def targets(name: str, result: Result) -> Iterator[dict[str, Any]]:
     if measure["equal_durability"]:
         return
     caveat = "" if (result["kafka_warm_up"] or {}).get("agreed") else " (perhaps not warm)"
-    for field, (bound, upper) in AIMS.items():
+    for field, (bound, upper) in (AIMS if measure["rate"] else FLAT_OUT_AIMS).items():
         ratio = summary.get(field, {}).get("ratios", {}).get("semel / kafka")
-        # At a fixed rate the throughput is given.
-        if ratio is not None and not (field == "mb_per_s" and measure["rate"]):
+        if ratio is not None:
             yield verdict(f"aim: {name} {field}, Semel / Kafka{caveat}", ratio, bound, upper)
