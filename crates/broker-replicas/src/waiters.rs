@@ -43,14 +43,19 @@ impl Reader {
         }
     }
 
+    fn mark(&self) {
+        if let Self::Session(changes, slot) = self
+            && let Some(changes) = changes.upgrade()
+        {
+            changes.mark(*slot);
+        }
+    }
+
     fn wake(&self) {
         match self {
             Self::Fetch(notify) => notify.upgrade().iter().for_each(wakeups::wake_task),
-            Self::Session(changes, slot) => {
-                if let Some(changes) = changes.upgrade() {
-                    changes.mark(*slot);
-                    wakeups::wake_task(changes.reader());
-                }
+            Self::Session(changes, _) => {
+                changes.upgrade().iter().for_each(|changes| wakeups::wake_task(changes.reader()))
             }
         }
     }
@@ -89,23 +94,30 @@ impl Waiters {
 
     /// The high watermark or the last stable offset moved.
     pub fn moved(&self, high_watermark: Offset) {
+        // First, because a producer may fetch its record as soon as it is acknowledged.
+        let readers = self.take_readers();
         let mut acks = self.acks.lock();
         while let Some(sender) = acks.pop_acknowledged(high_watermark) {
             wakeups::acknowledge(sender);
         }
         drop(acks);
-        self.changed();
+        readers.for_each(|reader| reader.wake());
     }
 
     /// Something a reader may want to see changed: watermarks, log start, leadership.
     pub fn changed(&self) {
+        self.take_readers().for_each(|reader| reader.wake());
+    }
+
+    /// Marks their sessions under the lock, so that a caller who finds no readers knows that they are marked.
+    fn take_readers(&self) -> impl Iterator<Item = Reader> + use<> {
         let mut readers = self.readers.lock();
+        readers.waiting.iter().for_each(Reader::mark);
         // The usual single reader leaves the list its memory.
         let last = readers.waiting.pop();
         let others =
             if readers.waiting.is_empty() { Vec::new() } else { std::mem::take(&mut readers.waiting) };
-        drop(readers);
-        others.iter().chain(&last).for_each(Reader::wake);
+        others.into_iter().chain(last)
     }
 
     /// Ends every wait: the partition can't move here any more.
@@ -162,6 +174,11 @@ impl Drop for AckWait {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        pin::Pin,
+        task::{Context, Wake},
+    };
+
     use super::*;
 
     #[tokio::test]
@@ -174,6 +191,25 @@ mod tests {
         assert!(five.receiver.try_recv().is_err());
         waiters.fail(WaitError::Storage);
         assert_eq!(five.done().await, Err(WaitError::Storage));
+    }
+
+    #[test]
+    fn a_session_knows_of_a_record_before_its_producer_is_answered() {
+        struct Producer(Arc<ChangeSet>, Mutex<Option<bool>>);
+        impl Wake for Producer {
+            fn wake(self: Arc<Self>) {
+                *self.1.lock() = Some(self.0.has_changed(0));
+            }
+        }
+        let (waiters, producer) =
+            (Arc::new(Waiters::default()), Arc::new(Producer(Arc::new(ChangeSet::new(1)), Mutex::new(None))));
+        waiters.watch(&producer.0, 0);
+        let mut ack = waiters.until_high_watermark(Offset(1));
+        assert!(
+            Pin::new(&mut ack.receiver).poll(&mut Context::from_waker(&producer.clone().into())).is_pending()
+        );
+        waiters.moved(Offset(1));
+        assert_eq!(*producer.1.lock(), Some(true));
     }
 
     #[tokio::test]
