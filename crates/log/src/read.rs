@@ -155,6 +155,7 @@ impl<D: Disk> PartitionLog<D> {
         let mut place = self.place_of(offset)?;
         loop {
             if let Some((position, header)) = self.locate(&place, offset)? {
+                self.note_if_replaced(position, &header);
                 // Opening the segment may have found damage.
                 let bound = self.bound_before_damage(offset, bound)?;
                 return self.cut(&place, offset, position, &header, max_bytes, bound, min_one);

@@ -6,10 +6,15 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use semel_env::{Disk, DiskFile as _};
-use semel_model::{LeaderEpoch, Offset};
+use semel_model::{LeaderEpoch, Offset, OffsetRange};
 use semel_record::BatchHeader;
 
-use crate::{partition::PartitionLog, read::Slice, scan::CRC_START};
+use crate::{
+    head_seal::is_foreign,
+    partition::PartitionLog,
+    read::Slice,
+    scan::{CRC_START, crc_matches},
+};
 
 const BATCHES_MAX: usize = 8;
 /// Above this size, `sendfile` is cheaper than a copy.
@@ -75,11 +80,29 @@ impl<D: Disk> PartitionLog<D> {
         self.active.file.read_exact_at(&mut bytes, position.into()).ok()?;
         let is_intact = batches.all(|batch| {
             let bytes = &bytes[(batch.position - position) as usize..][..batch.size as usize];
-            batch.has_header(bytes) && crc32c::crc32c(&bytes[CRC_START as usize..]) == batch.crc
+            let is_intact =
+                batch.has_header(bytes) && crc32c::crc32c(&bytes[CRC_START as usize..]) == batch.crc;
+            if !is_intact && let Ok(header) = BatchHeader::parse(bytes) {
+                self.note_if_replaced(batch.position, &header);
+            }
+            is_intact
         });
         let (file, position) = (Arc::clone(&self.active.file), position.into());
         is_intact
             .then(|| (Slice { file, position, len, start_offset: offset, next_offset: bound }, bytes.into()))
+    }
+
+    /// Notes the damage if a recent batch was replaced by another intact one, which no checksum shows.
+    pub(crate) fn note_if_replaced(&self, position: u32, found: &BatchHeader) {
+        let file = &*self.active.file;
+        if let Some(written) = self.active.tail.starting_at(found.base_offset).next()
+            && written.position == position && written.crc != found.crc
+            && crc_matches(file, position, found, &mut Vec::new()).unwrap_or(false)
+            // The check of a slice finds that the whole segment was replaced.
+            && !self.seals.head_of(self.active.base_offset).is_some_and(|crc| is_foreign(file, crc))
+        {
+            self.note_corrupt(OffsetRange { start: written.base_offset, end: written.next_offset });
+        }
     }
 
     /// Whether `bytes` begin with the header that this log recently appended at `offset`. Then they are not another log's.
@@ -112,6 +135,24 @@ mod tests {
                     assert_eq!(bytes, expected.read().unwrap());
                 }
             }
+        }
+    }
+
+    #[test]
+    fn an_intact_batch_in_the_place_of_a_recent_one_is_damage() {
+        for loads in [false, true] {
+            let (own, other, segment) = (disk(1), disk(2), path(0, "log"));
+            let (mut log, mut twin) = (fresh(&own, small()), fresh(&other, small()));
+            fill(&mut log, 2);
+            fill(&mut twin, 1);
+            append(&mut twin, &batch(5, 2, 20)).unwrap();
+            overwrite(&own, &segment, &file(&other, &segment));
+            if loads {
+                assert!(log.read_tail(Offset(0), 1000, Offset(4)).is_none());
+            } else {
+                assert!(log.read(Offset(2), 1000, Offset(4), true).is_err());
+            }
+            assert_eq!(log.read(Offset(0), 1000, Offset(4), true).unwrap().next_offset, Offset(2));
         }
     }
 
