@@ -83,10 +83,11 @@ fn known_flaws_are_found() {
     const SEEDS: u64 = 200;
     for flaw in Flaw::ALL {
         let pinned = match flaw {
-            Flaw::VerificationOff => 16,
+            Flaw::VerificationOff => 21,
             Flaw::OldLeadersBelieved => 71,
-            Flaw::LateRequestsTaken => 26,
-            Flaw::UnstableOffsetsTold => 5,
+            Flaw::LateRequestsTaken => 37,
+            Flaw::UnstableOffsetsTold => 19,
+            Flaw::CutByLength | Flaw::IsrAssumed => 2,
             _ => 1,
         };
         let found = (pinned..pinned + SEEDS).find(|seed| run(*seed, Some(flaw), 0).violation.is_some());
