@@ -75,8 +75,10 @@ pub(crate) fn produce(
     for topic in request.topic_data {
         let named = topic_ref(&call, &topic.name, topic.topic_id);
         let mut answers = Vec::with_capacity(topic.partition_data.len());
-        for PartitionProduceData { index, mut records } in topic.partition_data {
-            let answer = match produce.append(named, index, |_| new_batch(records.take())) {
+        for PartitionProduceData { index, records } in topic.partition_data {
+            // Kafka reports a corrupt batch before it looks for the partition.
+            let corruption = records.as_deref().and_then(|bytes| declared_size(bytes).err());
+            let answer = match produce.append(named, index, |_| new_batch(records)) {
                 Ok(pending) => match pending.acknowledged() {
                     Some(receipt) => acknowledged(index, &receipt),
                     None => {
@@ -85,8 +87,6 @@ pub(crate) fn produce(
                     }
                 },
                 Err(failure) => {
-                    // Kafka reports a corrupt batch before it looks for the partition.
-                    let corruption = records.as_deref().and_then(|bytes| declared_size(bytes).err());
                     let failure = corruption.unwrap_or(failure);
                     let mut answer = failed(index, &failure);
                     if call.version >= CURRENT_LEADER_FROM
