@@ -147,6 +147,20 @@ fn setting(text: &str) -> Result<(String, String)> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
+/// Asks again after a time-out, because a load may stall the controllers' disk until they elect another leader.
+fn delete(target: &Target) -> Result<()> {
+    let mut conn = Conn::open(target.address)?;
+    let code = match conn.try_delete_topic(&target.topic)? {
+        code::REQUEST_TIMED_OUT => match conn.try_delete_topic(&target.topic)? {
+            code::UNKNOWN_TOPIC_OR_PARTITION => code::NONE,
+            code => code,
+        },
+        code => code,
+    };
+    ensure!(code == code::NONE, "deleting {}: error {code}", target.topic);
+    Ok(())
+}
+
 fn main() -> Result<()> {
     let value = match Cli::parse().command {
         Task::Create { target, configs } => {
@@ -155,7 +169,7 @@ fn main() -> Result<()> {
             json!({})
         }
         Task::Delete { target } => {
-            Conn::open(target.address)?.delete_topic(&target.topic)?;
+            delete(&target)?;
             json!({})
         }
         Task::Produce { target, record, batch, bytes, acks, inflight, per_request } => {

@@ -326,22 +326,20 @@ impl Conn {
     /// # Errors
     /// The topic can't be deleted.
     pub fn delete_topic(&mut self, topic: &str) -> Result<()> {
-        let mut delete = || -> Result<i16> {
-            let answer = self.call(20, 3, &Body::new().i32(1).str(topic).i32(20_000))?;
-            let mut r = Reader(&answer);
-            let (_throttle, _count, _name) = (r.i32()?, r.i32()?, r.str()?);
-            r.i16()
-        };
-        let code = match delete()? {
-            // The outcome is unknown, as when a load has stalled the controllers' disk and they elect another leader.
-            code::REQUEST_TIMED_OUT => match delete()? {
-                code::UNKNOWN_TOPIC_OR_PARTITION => code::NONE,
-                code => code,
-            },
-            code => code,
-        };
+        let code = self.try_delete_topic(topic)?;
         ensure!(code == code::NONE, "deleting {topic}: error {code}");
         Ok(())
+    }
+
+    /// As [`delete_topic`](Self::delete_topic), but returns the error code.
+    ///
+    /// # Errors
+    /// There is no valid response.
+    pub fn try_delete_topic(&mut self, topic: &str) -> Result<i16> {
+        let answer = self.call(20, 3, &Body::new().i32(1).str(topic).i32(20_000))?;
+        let mut r = Reader(&answer);
+        let (_throttle, _count, _name) = (r.i32()?, r.i32()?, r.str()?);
+        r.i16()
     }
 
     fn has_leaders(&mut self, topic: &str, partitions: i32) -> Result<bool> {
