@@ -63,8 +63,7 @@ struct Actions {
 ///
 /// Errors: the user declined, or the command itself would fail.
 pub(crate) async fn clear(command: &Command, global: &Global, io: &mut Io) -> Result<bool, Failure> {
-    let has_own_dry_run =
-        matches!(command, Command::Topic(TopicCommand::Apply(_)) | Command::Profile(_) | Command::Schema(_));
+    let has_own_dry_run = matches!(command, Command::Topic(TopicCommand::Apply(_)) | Command::Profile(_));
     if io.options.dry_run && !has_own_dry_run {
         if let Command::Topic(TopicCommand::ElectLeaders { topics, unclean: true }) = command
             && let Some(planned) = election::plan(&global.connect().await?, topics).await?

@@ -237,7 +237,7 @@ mod tests {
             for example in *examples {
                 let start = example.find("semel ").filter(|_| example.contains(path)).expect(example);
                 let words = shlex::split(example[start..].split(['|', '>', ')']).next().unwrap()).unwrap();
-                if let Err(error) = crate::parse::<crate::Cli>(words) {
+                if let Err(error) = crate::parse::<crate::FullCli>(words) {
                     panic!("{example}: {error}");
                 }
             }

@@ -221,15 +221,34 @@ pub enum Command {
     Profile(ProfileCommand),
     /// Print a completion script for a shell
     Completion(CompletionArgs),
+}
+
+/// All subcommands. [`Command`] cannot grow, because programs may match all its variants.
+#[doc(hidden)]
+#[derive(Subcommand, Debug)]
+#[non_exhaustive]
+pub enum AnyCommand {
+    #[command(flatten)]
+    Released(Box<Command>),
     /// List, compare, check, register and import the schemas of a schema registry
     #[command(arg_required_else_help = true)]
     Schema(Box<SchemaArgs>),
 }
 
+/// [`Cli`] with all subcommands.
+#[derive(Parser, Debug)]
+#[command(name = "semel", version, about = "Talk to a Semel cluster")]
+struct FullCli {
+    #[command(flatten)]
+    global: Global,
+    #[command(subcommand)]
+    command: AnyCommand,
+}
+
 /// The command line as clap sees it, for completions and tests.
 #[must_use]
 pub fn command() -> clap::Command {
-    refine(Cli::command())
+    refine(FullCli::command())
 }
 
 /// Does what `command` says with the process's own standard streams.
@@ -242,6 +261,16 @@ pub fn run(command: Command, global: Global) -> Pin<Box<dyn Future<Output = Exit
 /// [`run`] with the options that [`parse`] found: a profile, `--dry-run`, and questions at a terminal.
 pub fn run_with_options(
     command: Command,
+    global: Global,
+    options: Options,
+) -> Pin<Box<dyn Future<Output = ExitCode>>> {
+    run_any(AnyCommand::Released(Box::new(command)), global, options)
+}
+
+/// [`run_with_options`] for all subcommands.
+#[doc(hidden)]
+pub fn run_any(
+    command: AnyCommand,
     global: Global,
     options: Options,
 ) -> Pin<Box<dyn Future<Output = ExitCode>>> {
@@ -267,20 +296,28 @@ pub fn endpoints(
     Ok((servers.map_err(|failure| semel_model::causes::one_line(&failure))?, global.tls()))
 }
 
-async fn run_with(command: Command, mut global: Global, mut io: Io) -> u8 {
-    let topic = command.topic().map(str::to_owned);
+async fn run_with(command: AnyCommand, mut global: Global, mut io: Io) -> u8 {
+    let released = if let AnyCommand::Released(command) = &command { Some(&**command) } else { None };
+    let topic = released.and_then(Command::topic).map(str::to_owned);
+    let connects = !matches!(released, Some(Command::Profile(_) | Command::Completion(_)));
+    let waits_for_node = released.is_some_and(|command| !command.waits_for_cluster());
     io.is_json = global.output == Output::Json;
     let result = async {
-        if !matches!(command, Command::Profile(_) | Command::Completion(_)) {
+        if connects {
             profile::apply(&mut global, &mut io)?;
             global.login = login::resolve(&mut io)?;
-            if !command.waits_for_cluster() {
+            if waits_for_node {
                 startup::wait_for_node(&global, &mut io).await;
             }
             login::fall_back_to_legacy_password(&mut global, &mut io).await;
         }
-        if confirm::clear(&command, &global, &mut io).await? {
-            Box::pin(dispatch(command, &global, &mut io)).await?;
+        match command {
+            AnyCommand::Schema(args) => Box::pin(schema::run(*args, &global, &mut io)).await?,
+            AnyCommand::Released(command) => {
+                if confirm::clear(&command, &global, &mut io).await? {
+                    Box::pin(dispatch(*command, &global, &mut io)).await?;
+                }
+            }
         }
         io.flush()
     };
@@ -303,7 +340,6 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
         Command::Topic(command) => topic::run(command, global, io).await,
         Command::Produce(args) => produce::run(*args, global, io).await,
         Command::Consume(args) => consume::run(*args, global, io).await,
-        Command::Schema(args) => Box::pin(schema::run(*args, global, io)).await,
         Command::Copy(args) => copy::run(args, global, io).await,
         Command::Dlq(command) => dlq::run(command, global, io).await,
         Command::Sink(command) => database::verify(command, global, io).await,
@@ -324,16 +360,15 @@ async fn dispatch(mut command: Command, global: &Global, io: &mut Io) -> Result<
 }
 
 impl Command {
-    /// Whether it has a wait of its own for a cluster that is starting, reports a node that is down, or needs no broker.
+    /// Whether it has a wait of its own for a cluster that is starting, or reports a node that is down.
     fn waits_for_cluster(&self) -> bool {
         matches!(
             self,
-            Self::Schema(_)
-                | Self::Cluster(
-                    ClusterCommand::Health(_)
-                        | ClusterCommand::Settle(_)
-                        | ClusterCommand::Watch { wait: true, .. }
-                )
+            Self::Cluster(
+                ClusterCommand::Health(_)
+                    | ClusterCommand::Settle(_)
+                    | ClusterCommand::Watch { wait: true, .. }
+            )
         )
     }
 
@@ -354,7 +389,6 @@ impl Command {
             | Self::Explain(_)
             | Self::User(_)
             | Self::Acl(_)
-            | Self::Schema(_)
             | Self::Whoami
             | Self::Cluster(_) => None,
         }

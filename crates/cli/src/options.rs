@@ -7,7 +7,7 @@ use clap::{
 };
 
 use crate::{
-    Command, confirm, examples, flags, habits,
+    AnyCommand, confirm, examples, flags, habits,
     login::{self, LoginFlags, LoginSources},
     profile,
     registry::{self, RegistryFlags},
@@ -133,7 +133,7 @@ fn refine_at(command: clap::Command, path: &str) -> clap::Command {
         command = RegistryFlags::augment_args(command);
     }
     // A binary's own commands connect to no cluster.
-    if path.split_whitespace().next().is_none_or(Command::has_subcommand) {
+    if path.split_whitespace().next().is_none_or(AnyCommand::has_subcommand) {
         command = login::add_flags(command);
     }
     if let Some(help) = examples::help(path) {

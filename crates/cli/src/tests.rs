@@ -12,7 +12,7 @@ use semel_client::{
     v1::{self, ErrorCode},
 };
 
-use crate::{Cli, output::Io, run_with};
+use crate::{FullCli as Cli, output::Io, run_with};
 
 mod dlq;
 mod input;

@@ -43,7 +43,7 @@ enum Command {
     #[command(subcommand)]
     Log(LogCommand),
     #[command(flatten)]
-    Client(semel_cli::Command),
+    Client(semel_cli::AnyCommand),
     /// Write the man pages of Semel's programs into a directory
     Man(man::Arguments),
 }
@@ -113,12 +113,12 @@ fn run(command: Command, global: semel_cli::Global, options: semel_cli::Options)
 }
 
 fn client(
-    command: semel_cli::Command,
+    command: semel_cli::AnyCommand,
     global: semel_cli::Global,
     options: semel_cli::Options,
 ) -> anyhow::Result<ExitCode> {
     let runtime = semel_runtime::build(None, "semel")?;
-    let code = runtime.block_on(semel_cli::run_with_options(command, global, options));
+    let code = runtime.block_on(semel_cli::run_any(command, global, options));
     // A reader of standard input can't be interrupted; the process must not wait for it.
     runtime.shutdown_background();
     Ok(code)

@@ -83,7 +83,7 @@ fn translate(root: &Command, mut words: Vec<String>) -> Result<Option<Translatio
         command = inner;
         names.push(inner.get_name().to_owned());
     }
-    if names.first().is_some_and(|name| name != "console" && !crate::Command::has_subcommand(name)) {
+    if names.first().is_some_and(|name| name != "console" && !crate::AnyCommand::has_subcommand(name)) {
         return Ok(None);
     }
     let (path, arguments) = (names.join(" "), &words[names.len()..]);
