@@ -121,7 +121,7 @@ impl<D: Disk> PartitionLog<D> {
         };
         let cache = self.cache();
         for (_, part) in cache.unconfirmed.iter().filter(|(base, _)| *base == segment) {
-            let (start, end) = bounds.as_mut()?;
+            let Some((start, end)) = &mut bounds else { break };
             if (part.start.position..part.end.position).contains(&start.position) {
                 *start = part.end;
             }
@@ -182,21 +182,22 @@ impl<D: Disk> PartitionLog<D> {
     }
 
     /// Whether a segment may have replaced batches before `end`.
-    pub(crate) fn contradicts_digest(&self, place: &Place<'_, D>, end: Offset) -> bool {
+    pub(crate) fn contradicts_digest(&self, place: &Place<'_, D>, end: Offset) -> std::io::Result<bool> {
         let (file, start, known) = (&**place.file(), place.base_offset(), self.corrupt_ranges());
         let (digests, segment) =
             (self.recorded_digests(start), OffsetRange { start, end: self.segment_end(start) });
         let Some(expected) = digests.last().filter(|last| last.position == place.size()) else {
-            return false;
+            return Ok(false);
         };
         let is_all_damaged = known.iter().any(|range| range.start <= start && range.end >= end);
         if is_all_damaged || !self.has_damage(start, segment.end) {
             let found = extend(file, PrefixDigest::default(), place.size());
-            return found.position == place.size() && found.digest != expected.digest;
+            if found.position == place.size() {
+                return Ok(found.digest != expected.digest);
+            }
         }
-        mismatches::find(file, &digests, segment, &known).is_ok_and(|found| {
-            found.iter().any(|part| part.is_unexplained && part.suspects(&known).start < end)
-        })
+        let found = mismatches::find(file, &digests, segment, &known)?;
+        Ok(found.iter().any(|part| part.is_unexplained && part.suspects(&known).start < end))
     }
 
     pub(crate) fn open_digests(&self, base_offset: Offset) -> Option<Lookup<D, PrefixDigest>> {

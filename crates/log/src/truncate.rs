@@ -163,7 +163,8 @@ impl<D: Disk> PartitionLog<D> {
             }
         };
         // The digest of what remains is computed from the file, which would hide replaced batches.
-        let is_replaced = size > 0 && self.contradicts_digest(&self.place_of(offset)?, end);
+        let is_replaced = size > 0
+            && self.contradicts_digest(&self.place_of(offset)?, end).doing("read a segment in", &self.dir)?;
         self.remove_digests_durably(base)?;
         self.active.digests_written = 0;
         self.leave_journal()?;

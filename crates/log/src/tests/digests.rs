@@ -217,6 +217,18 @@ fn a_destroyed_header_hides_no_foreign_batch() {
 }
 
 #[test]
+fn a_destroyed_header_that_is_cut_off_hides_no_foreign_batch() {
+    let [(disk, mut log), (other, _)] = [0, 1].map(sixty_batches);
+    let (mut bytes, foreign) = (file(&disk, &path(0, "log")), file(&other, &path(0, "log")));
+    let size = bytes.len() / 60;
+    bytes[5 * size..][..size].copy_from_slice(&foreign[5 * size..][..size]);
+    bytes[50 * size..][..512].fill(0);
+    overwrite(&disk, &path(0, "log"), &bytes);
+    log.truncate_to(Offset(30), NOW).unwrap();
+    assert!(refused(&mut log).contains(&5));
+}
+
+#[test]
 fn the_digest_outlasts_a_truncation_and_a_crash() {
     let ((disk, mut log), (other, _)) = (twenty_batches(NOW.get()), twenty_batches(NOW.get() + 1));
     log.truncate_to(Offset(10), NOW).unwrap();
