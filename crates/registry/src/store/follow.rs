@@ -134,8 +134,15 @@ impl Follower<'_> {
         let tombstone_retention = topic::check(&image, found, leader.leadership.broker)?;
         let offsets = leader.offsets().await?;
         let generation = Generation::of(&image, found);
-        if generation != self.read.generation || !self.can_continue(&leader, &offsets, tombstone_retention) {
+        let starts_over =
+            generation != self.read.generation || !self.can_continue(&leader, &offsets, tombstone_retention);
+        // A restored topic brings back ceilings that this instance has not read.
+        let ceiling_topic = image.topic_by_name(&ceiling_topic(name)).map(|topic| topic.id);
+        if starts_over || ceiling_topic != self.ceiling_topic {
             self.unchecked = Some(self.store.read_ceilings(&image, &generation).await?);
+            self.ceiling_topic = ceiling_topic;
+        }
+        if starts_over {
             tracing::debug!(topic = name, ?offsets, "reading the schema topic from its start");
             self.read = Snapshot {
                 leader: Some(leader.clone()),
@@ -145,12 +152,6 @@ impl Follower<'_> {
             };
             (self.log_start_offset, self.complete_at) = (offsets.start, started);
             (self.owes_repairs, self.is_own_topic) = (false, false);
-        }
-        // A restored topic brings back ceilings that this instance has not read.
-        let ceiling_topic = image.topic_by_name(&ceiling_topic(name)).map(|topic| topic.id);
-        if ceiling_topic != self.ceiling_topic {
-            self.unchecked = Some(self.store.read_ceilings(&image, &self.read.generation).await?);
-            self.ceiling_topic = ceiling_topic;
         }
         self.read_to(&leader, offsets.end).await?;
         self.complete_at = started;

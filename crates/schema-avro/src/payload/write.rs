@@ -329,7 +329,7 @@ fn integer<T: TryFrom<i128>>(of: &Type, logical: Option<Logical>, json: &Json) -
     T::try_from(value).map_err(|_| out_of_range(of, json))
 }
 
-fn float<T: FromStr + Into<f64> + ToString + Copy>(of: &Type, json: &Json, mode: Mode) -> Result<T, Error> {
+fn float<T: FromStr + Into<f64> + Copy>(of: &Type, json: &Json, mode: Mode) -> Result<T, Error> {
     let value = match json {
         Json::Number(_) => json.number().filter(|value: &T| (*value).into().is_finite()),
         Json::String(text) if matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity") => text.parse().ok(),
