@@ -14,13 +14,14 @@ Rounds = dict[str, list[Figures]]
 
 @dataclass(frozen=True)
 class Bound:
-    """A must: on a variant's median, or on its ratio to the first variant's."""
+    """A must or an aim: on a variant's median, or on its ratio to the first variant's."""
 
     variant: str
     field: str
     value: float
     is_upper: bool
     is_ratio: bool = True
+    kind: str = "must"
 
 
 @dataclass(frozen=True)
@@ -71,7 +72,7 @@ def targets(comparison: Comparison, rounds: Rounds) -> Iterator[dict[str, Any]]:
     first = next(iter(rounds))
     for bound in comparison.bounds:
         value = median(rounds[bound.variant], bound.field) / (median(rounds[first], bound.field) if bound.is_ratio else 1)
-        what = f"must: {comparison.name} {bound.field}, {bound.variant}" + (f" / {first}" if bound.is_ratio else "")
+        what = f"{bound.kind}: {comparison.name} {bound.field}, {bound.variant}" + (f" / {first}" if bound.is_ratio else "")
         is_met = value <= bound.value if bound.is_upper else value >= bound.value
         yield {"what": what, "value": value, "bound": bound.value, "at_most": bound.is_upper, "met": is_met}
 

@@ -5,7 +5,7 @@ from . import keys, messaging, registry, validation
 from .compare import Bound, Comparison
 
 THROUGHPUT = (Bound("keys", "mb_per_s", 0.7, is_upper=False),)
-VALIDATION_BY_ID = (Bound("id", "mb_per_s", 0.9, is_upper=False),)
+VALIDATION_BY_ID = (Bound("id", "mb_per_s", 0.9, is_upper=False, kind="aim"),)
 
 ALL = [
     Comparison("once-keys-16k", "1 KiB records without a key, with one that the topic ignores, and with one that it checks; "
