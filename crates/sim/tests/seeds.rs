@@ -98,7 +98,7 @@ fn known_flaws_are_found() {
 
 /// Each found a fault once. Whether a fault is still reached is the next test's to show.
 #[test]
-fn seeds_that_failed_pass() {
+fn long_seeds_that_failed_pass() {
     for (seed, fault) in [
         (35, "a static member started again between the rounds of a cooperative rebalance"),
         (458, "a follower kept uncommitted keys, as its log ended where its leader's began"),
