@@ -2,9 +2,9 @@
 
 use std::error::Error;
 
-use bytes::Bytes;
+use semel_client_core::dead_letter;
 use semel_model::{Offset, PartitionIndex, Timestamp, causes};
-use semel_record::{RecordHeader, escaping};
+use semel_record::escaping;
 
 use crate::{NewRecord, Record};
 
@@ -16,7 +16,7 @@ use crate::{NewRecord, Record};
 /// let is_an_order = letter.header(DEAD_LETTER_TOPIC) == Some(b"orders");
 /// # }
 /// ```
-pub const DEAD_LETTER_TOPIC: &str = "semel.dead-letter.topic";
+pub const DEAD_LETTER_TOPIC: &str = dead_letter::TOPIC;
 /// Header of a dead letter: its partition there, in decimal digits.
 ///
 /// ```no_run
@@ -25,7 +25,7 @@ pub const DEAD_LETTER_TOPIC: &str = "semel.dead-letter.topic";
 /// let is_from_the_first = letter.header(DEAD_LETTER_PARTITION) == Some(b"0");
 /// # }
 /// ```
-pub const DEAD_LETTER_PARTITION: &str = "semel.dead-letter.partition";
+pub const DEAD_LETTER_PARTITION: &str = dead_letter::PARTITION;
 /// Header of a dead letter: its offset there, in decimal digits. Absent: a producer gave it up.
 ///
 /// ```no_run
@@ -34,7 +34,7 @@ pub const DEAD_LETTER_PARTITION: &str = "semel.dead-letter.partition";
 /// let was_in_a_log = letter.header(DEAD_LETTER_OFFSET).is_some();
 /// # }
 /// ```
-pub const DEAD_LETTER_OFFSET: &str = "semel.dead-letter.offset";
+pub const DEAD_LETTER_OFFSET: &str = dead_letter::OFFSET;
 /// Header of a dead letter: the record's own time, in milliseconds since 1970. The letter's is that of its death, so that
 /// retention does not count the years before.
 ///
@@ -44,7 +44,7 @@ pub const DEAD_LETTER_OFFSET: &str = "semel.dead-letter.offset";
 /// let millis = letter.header(DEAD_LETTER_TIMESTAMP).map(String::from_utf8_lossy);
 /// # }
 /// ```
-pub const DEAD_LETTER_TIMESTAMP: &str = "semel.dead-letter.timestamp";
+pub const DEAD_LETTER_TIMESTAMP: &str = dead_letter::TIMESTAMP;
 /// Header of a dead letter: the consumer group that could not handle it.
 ///
 /// ```no_run
@@ -53,7 +53,7 @@ pub const DEAD_LETTER_TIMESTAMP: &str = "semel.dead-letter.timestamp";
 /// let is_ours = letter.header(DEAD_LETTER_GROUP) == Some(b"billing");
 /// # }
 /// ```
-pub const DEAD_LETTER_GROUP: &str = "semel.dead-letter.group";
+pub const DEAD_LETTER_GROUP: &str = dead_letter::GROUP;
 /// Header of a dead letter: why, in words, with all causes.
 ///
 /// ```no_run
@@ -62,7 +62,7 @@ pub const DEAD_LETTER_GROUP: &str = "semel.dead-letter.group";
 /// let why = letter.header(DEAD_LETTER_ERROR).map(String::from_utf8_lossy);
 /// # }
 /// ```
-pub const DEAD_LETTER_ERROR: &str = "semel.dead-letter.error";
+pub const DEAD_LETTER_ERROR: &str = dead_letter::ERROR;
 /// Header of a dead letter: what began it, for whoever counts: Kafka's name of the error, or the last cause in words.
 ///
 /// ```no_run
@@ -71,7 +71,7 @@ pub const DEAD_LETTER_ERROR: &str = "semel.dead-letter.error";
 /// let is_too_large = letter.header(DEAD_LETTER_CAUSE) == Some(b"MESSAGE_TOO_LARGE");
 /// # }
 /// ```
-pub const DEAD_LETTER_CAUSE: &str = "semel.dead-letter.cause";
+pub const DEAD_LETTER_CAUSE: &str = dead_letter::CAUSE;
 /// Header of a dead letter: how often the record was tried, in decimal digits.
 ///
 /// ```no_run
@@ -80,7 +80,7 @@ pub const DEAD_LETTER_CAUSE: &str = "semel.dead-letter.cause";
 /// let was_tried_once = letter.header(DEAD_LETTER_ATTEMPTS) == Some(b"1");
 /// # }
 /// ```
-pub const DEAD_LETTER_ATTEMPTS: &str = "semel.dead-letter.attempts";
+pub const DEAD_LETTER_ATTEMPTS: &str = dead_letter::ATTEMPTS;
 /// Header of a dead letter of a producer, `true` or `false`: whether the record may be in its topic all the same.
 ///
 /// ```no_run
@@ -89,10 +89,7 @@ pub const DEAD_LETTER_ATTEMPTS: &str = "semel.dead-letter.attempts";
 /// let may_be_there = letter.header(DEAD_LETTER_UNCERTAIN) == Some(b"true");
 /// # }
 /// ```
-pub const DEAD_LETTER_UNCERTAIN: &str = "semel.dead-letter.uncertain";
-
-/// The longest text in a header; the record itself may need the room.
-const TEXT_BYTES_MAX: usize = 4096;
+pub const DEAD_LETTER_UNCERTAIN: &str = dead_letter::UNCERTAIN;
 
 /// A record that a producer could not deliver or a [`Process`](crate::Process) could not handle, and what is known about that.
 ///
@@ -197,25 +194,20 @@ impl DeadLetter {
     /// ```
     #[must_use]
     pub fn write(self) -> NewRecord {
-        let mut record = self.record;
-        escaping::escape(&mut record.headers);
-        let mut add = |key: &'static str, value: Option<String>| {
-            let value = value.map(|text| Some(Bytes::from(cut(text))));
-            record
-                .headers
-                .extend(value.map(|value| RecordHeader { key: Bytes::from_static(key.as_bytes()), value }));
-        };
-        // The first of ours: see `read`.
-        add(DEAD_LETTER_TOPIC, Some(self.topic));
-        add(DEAD_LETTER_PARTITION, self.partition.map(|partition| partition.to_string()));
-        add(DEAD_LETTER_OFFSET, self.offset.map(|offset| offset.to_string()));
-        add(DEAD_LETTER_TIMESTAMP, record.timestamp.take().map(|time| time.get().to_string()));
-        let is_producers = self.group.is_none();
-        add(DEAD_LETTER_GROUP, self.group);
-        add(DEAD_LETTER_ERROR, Some(self.error));
-        add(DEAD_LETTER_CAUSE, Some(self.cause));
-        add(DEAD_LETTER_ATTEMPTS, Some(self.attempts.to_string()));
-        add(DEAD_LETTER_UNCERTAIN, is_producers.then(|| self.is_uncertain.to_string()));
+        let Self { topic, partition, offset, group, error, cause, attempts, is_uncertain, mut record } = self;
+        let timestamp = record.timestamp.take();
+        dead_letter::Headers {
+            topic,
+            partition,
+            offset,
+            timestamp,
+            group,
+            error,
+            cause,
+            attempts,
+            is_uncertain,
+        }
+        .append_to(&mut record.headers);
         record
     }
 
@@ -230,11 +222,6 @@ impl DeadLetter {
         };
         self
     }
-}
-
-fn cut(mut text: String) -> String {
-    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-    text
 }
 
 impl From<&Record> for NewRecord {
@@ -252,6 +239,7 @@ impl From<&Record> for NewRecord {
 #[cfg(test)]
 mod tests {
     use semel_proto::v1::{self, ErrorCode};
+    use semel_record::RecordHeader;
 
     use super::*;
 
@@ -299,7 +287,7 @@ mod tests {
         let found = letter().because(&Outer("x".parse::<i32>().unwrap_err()));
         assert_eq!(found.error, "cannot read the order: invalid digit found in string");
         assert_eq!(found.cause, "invalid digit found in string");
-        assert_eq!(cut("é".repeat(TEXT_BYTES_MAX)).len(), TEXT_BYTES_MAX);
-        assert_eq!(cut(format!("x{}", "é".repeat(TEXT_BYTES_MAX))).len(), TEXT_BYTES_MAX - 1);
+        assert_eq!(dead_letter::truncated(&"é".repeat(4096)).len(), 4096);
+        assert_eq!(dead_letter::truncated(&format!("x{}", "é".repeat(4096))).len(), 4095);
     }
 }
