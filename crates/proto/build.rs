@@ -15,6 +15,7 @@ const PUBLIC: &[&str] = &[
     "semel/v1/messaging.proto",
     "semel/recovery/v1/recovery.proto",
     "semel/keys/v1/keys.proto",
+    "semel/queue/v1/queue.proto",
     "semel/diagnosis/v1/diagnosis.proto",
 ];
 

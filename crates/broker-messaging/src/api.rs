@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    marker::PhantomData,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -16,7 +17,10 @@ use opentelemetry::context::FutureExt as _;
 use semel_broker_grpc::{Gate, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
-use semel_proto::v1::{self, ErrorCode, messaging_service_server::SERVICE_NAME};
+use semel_proto::{
+    queue_v1::queue_service_server,
+    v1::{self, ErrorCode, messaging_service_server},
+};
 use semel_runtime::critical;
 use semel_telemetry::trace_context;
 use semel_transport::grpc::Server;
@@ -39,10 +43,10 @@ use crate::{
     orphans::abort_orphaned_transactions,
     publish::publish,
     shares::principal,
-    subscribe::{Connection, subscribe},
+    subscribe::{Connection, Cumulative, Mode, Process, subscribe},
 };
 
-/// Subscribe streams of one broker.
+/// Subscribe and Process streams of one broker.
 const STREAMS_MAX: usize = 10_000;
 
 /// The messaging service of one broker. Until it is opened, and after it is closed, calls fail with UNAVAILABLE. Cheap to clone;
@@ -65,10 +69,10 @@ impl MessagingApi {
         }
     }
 
-    /// Adds the service to a server.
+    /// Adds MessagingService and QueueService to a server.
     #[must_use]
     pub fn add_to(&self, server: Server) -> Server {
-        server.add_service(Routes(self.clone()))
+        server.add_service(Routes::<false>(self.clone())).add_service(Routes::<true>(self.clone()))
     }
 
     /// Begins to serve. Must be called once, within a runtime.
@@ -89,37 +93,42 @@ impl MessagingApi {
 
 /// Takes the place of the generated server, which would decode a request before it is measured.
 #[derive(Clone)]
-struct Routes(MessagingApi);
+struct Routes<const IS_QUEUE: bool>(MessagingApi);
 
-impl NamedService for Routes {
-    const NAME: &'static str = SERVICE_NAME;
+impl<const IS_QUEUE: bool> NamedService for Routes<IS_QUEUE> {
+    const NAME: &'static str =
+        if IS_QUEUE { queue_service_server::SERVICE_NAME } else { messaging_service_server::SERVICE_NAME };
 }
 
-impl Service<http::Request<Body>> for Routes {
+impl<const IS_QUEUE: bool> Service<http::Request<Body>> for Routes<IS_QUEUE> {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Future = Responding;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let bytes_max = self.0.admission.message_bytes_max;
         match request.uri().path() {
-            "/semel.v1.MessagingService/Publish" => {
-                let (request, handler) = Handler::new(&self.0, request, false);
-                let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(bytes_max);
-                async move { Ok(grpc.unary(handler, request).await) }.boxed()
-            }
-            "/semel.v1.MessagingService/Subscribe" => {
-                let (request, handler) = Handler::new(&self.0, request, true);
-                let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(bytes_max);
-                async move { Ok(grpc.streaming(handler, request).await) }.boxed()
-            }
+            "/semel.v1.MessagingService/Publish" => serve_publish(&self.0, request),
+            "/semel.v1.MessagingService/Subscribe" => serve_stream::<Cumulative>(&self.0, request),
+            "/semel.queue.v1.QueueService/Process" => serve_stream::<Process>(&self.0, request),
             _ => ready(Ok(Status::unimplemented("").into_http())).boxed(),
         }
     }
+}
+
+fn serve_publish(api: &MessagingApi, request: http::Request<Body>) -> Responding {
+    let (request, handler) = Handler::new(api, request, false);
+    let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(api.admission.message_bytes_max);
+    async move { Ok(grpc.unary(handler, request).await) }.boxed()
+}
+
+fn serve_stream<M: Mode>(api: &MessagingApi, request: http::Request<Body>) -> Responding {
+    let (request, handler) = Handler::new(api, request, true);
+    let mut grpc = Grpc::new(Undecoded::default()).max_decoding_message_size(api.admission.message_bytes_max);
+    async move { Ok(grpc.streaming(Streamed::<M>(handler, PhantomData), request).await) }.boxed()
 }
 
 /// One call whose headers have arrived.
@@ -131,7 +140,11 @@ struct Handler {
     admitted: Admitted,
 }
 
-type Responses = BoxStream<'static, Result<v1::SubscribeResponse, Status>>;
+/// The handler of a stream.
+struct Streamed<M>(Handler, PhantomData<M>);
+
+type Responding = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+type Responses<M> = BoxStream<'static, Result<<M as Mode>::Response, Status>>;
 
 impl Handler {
     fn new(
@@ -151,7 +164,7 @@ impl Handler {
         publish(&Call::new(node, self.context), request, self.deadline).await
     }
 
-    fn subscribe(self, request: Request<Streaming<Bytes>>) -> Result<Responses, Status> {
+    fn subscribe<M: Mode>(self, request: Request<Streaming<Bytes>>) -> Result<Responses<M>, Status> {
         let keepalive = request
             .extensions()
             .get()
@@ -170,7 +183,7 @@ impl Handler {
         });
         // One message ahead of HTTP/2's own window.
         let (responses, receiver) = mpsc::channel(1);
-        let connection = Connection {
+        let connection = Connection::<M> {
             requests: requests.boxed(),
             responses,
             keepalive,
@@ -203,12 +216,12 @@ impl UnaryService<Bytes> for Handler {
     }
 }
 
-impl StreamingService<Bytes> for Handler {
-    type Response = v1::SubscribeResponse;
-    type ResponseStream = Responses;
-    type Future = Ready<Result<Response<Responses>, Status>>;
+impl<M: Mode> StreamingService<Bytes> for Streamed<M> {
+    type Response = M::Response;
+    type ResponseStream = Responses<M>;
+    type Future = Ready<Result<Response<Responses<M>>, Status>>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        ready(self.clone().subscribe(request).map(Response::new))
+        ready(self.0.clone().subscribe::<M>(request).map(Response::new))
     }
 }

@@ -7,7 +7,10 @@ use prost::{
     DecodeError, Message,
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
-use semel_proto::v1::{self, Error};
+use semel_proto::{
+    queue_v1,
+    v1::{self, Error},
+};
 use tonic::{
     Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -23,6 +26,7 @@ pub(crate) enum Element {
     Header,
     Position,
     Topic,
+    Answer,
 }
 
 impl Element {
@@ -32,6 +36,7 @@ impl Element {
             Self::Header => (200_000, "headers"),
             Self::Position => (100_000, "positions"),
             Self::Topic => (10_000, "topics"),
+            Self::Answer => (100_000, "acks, nacks and extensions"),
         }
     }
 }
@@ -67,18 +72,27 @@ impl Measured for v1::SubscribeRequest {
     ];
 }
 
+impl Measured for queue_v1::ProcessRequest {
+    const FIELDS: &'static [Field] = &[
+        Field { number: 1, element: None, within: SUBSCRIPTION },
+        repeated(2, Element::Answer, &[repeated(2, Element::Record, RECORD)]),
+        repeated(3, Element::Answer, &[]),
+        repeated(4, Element::Answer, &[]),
+    ];
+}
+
 /// The memory that a request's records and headers take once it is decoded, besides their bytes.
 ///
 /// Errors: INVALID_REQUEST, if it is malformed or has too many of some [`Element`].
 pub(crate) fn measure<M: Measured>(message: &[u8]) -> Result<u32, Error> {
-    let mut counts = [0; 4];
+    let mut counts = [0; 5];
     count(message, M::FIELDS, &mut counts)?;
     let bytes = counts[Element::Record as usize] * size_of::<v1::PublishRecord>()
         + counts[Element::Header as usize] * size_of::<v1::Header>();
     Ok(bytes as u32)
 }
 
-fn count(mut message: &[u8], fields: &[Field], counts: &mut [usize; 4]) -> Result<(), Error> {
+fn count(mut message: &[u8], fields: &[Field], counts: &mut [usize; 5]) -> Result<(), Error> {
     while !message.is_empty() {
         let Some((number, content)) = next_field(&mut message).map_err(malformed)? else { continue };
         let Some(field) = fields.iter().find(|field| field.number == number) else { continue };

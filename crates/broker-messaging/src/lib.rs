@@ -1,4 +1,4 @@
-//! `semel.v1.MessagingService`: Publish and Subscribe for callers that have only generated stubs and one address.
+//! `MessagingService` and `QueueService`: Publish, Subscribe and Process for callers that have only generated stubs and one address.
 //!
 //! The broker that takes a call acts as the caller's client. It routes by its own copy of the metadata, and calls the public services
 //! of leaders and coordinators on the caller's behalf, so they apply the caller's ACLs and quotas.
@@ -9,8 +9,8 @@
 //!
 //! Invariants:
 //! - a call stores each of its records at most once, however often the broker repeats a request;
-//! - a stream delivers no record twice, and ends if an acknowledgement cannot be committed;
-//! - a partition is released to the group only when every record delivered from it is committed.
+//! - Subscribe delivers no record twice in one stream;
+//! - a stream commits nothing after a commit whose outcome is unknown.
 //!
 //! Start with [`MessagingApi`], then `publish.rs` and `subscribe/mod.rs`.
 

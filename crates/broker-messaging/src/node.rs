@@ -20,6 +20,8 @@ use crate::{incarnation::Incarnation, pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 const READ_AHEAD_BYTES: usize = 128 << 20;
+/// Bytes of records and outputs that Process streams hold until their commit.
+const QUEUE_BYTES: usize = 256 << 20;
 /// Calls to leaders beyond the first of each Publish. Each costs both nodes far more than the few bytes that ask for it.
 const APPENDS_MAX: usize = 1024;
 /// Partitions of Subscribe streams whose first offsets are being looked up. Each takes calls to a coordinator and a leader.
@@ -60,6 +62,7 @@ pub(crate) struct Node {
     pub(crate) transactionals: Pool<IdleTransactional>,
     pub(crate) transactional_ids_made: AtomicU64,
     pub(crate) read_ahead: Budget,
+    pub(crate) queues: Budget,
     pub(crate) appends: Budget,
     pub(crate) lookups: Budget,
     /// Changes when a broker is fenced or replaced.
@@ -78,6 +81,7 @@ impl Node {
             transactionals: Pool::new("publish_transactions"),
             transactional_ids_made: AtomicU64::new(0),
             read_ahead: Budget::new("read_ahead_bytes", READ_AHEAD_BYTES),
+            queues: Budget::new("queue_bytes", QUEUE_BYTES),
             appends: Budget::new("publish_appends", APPENDS_MAX),
             lookups: Budget::new("subscription_lookups", LOOKUPS_MAX),
             departures: watch::Sender::new(()),

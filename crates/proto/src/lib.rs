@@ -46,6 +46,11 @@ mod generated {
                 tonic::include_proto!("semel.keys.v1");
             }
         }
+        pub mod queue {
+            pub mod v1 {
+                tonic::include_proto!("semel.queue.v1");
+            }
+        }
         pub mod recovery {
             pub mod v1 {
                 tonic::include_proto!("semel.recovery.v1");
@@ -66,6 +71,9 @@ pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;
+/// The public package `semel.queue.v1`. Its messages may gain fields.
+#[doc(hidden)]
+pub use generated::semel::queue::v1 as queue_v1;
 /// The public package `semel.recovery.v1`. Its messages may gain fields, so the client does not re-export them.
 #[doc(hidden)]
 pub use generated::semel::recovery::v1 as recovery_v1;

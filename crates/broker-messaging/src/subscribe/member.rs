@@ -12,7 +12,7 @@ use semel_model::{Offset, PartitionIndex, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, group_service_client::GroupServiceClient};
 use tokio::time::Instant;
 
-use super::subscription::Subscription;
+use super::{mode::CommitError, subscription::Subscription};
 use crate::{
     append::Effects,
     call::{Call, retry},
@@ -26,7 +26,7 @@ use crate::{
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The group member that stands for one stream. It never joins a second time: when it is fenced, the stream ends.
-pub(super) struct Member {
+pub(crate) struct Member {
     pub(super) call: Call,
     pub(super) subscription: Subscription,
     id: String,
@@ -62,7 +62,7 @@ impl Member {
             group_id: subscription.group_id.clone(),
             member_id: self.id.clone(),
             member_epoch: self.epoch.load(Ordering::Relaxed),
-            rebalance_timeout_ms: subscription.ack_timeout.as_millis() as i32,
+            rebalance_timeout_ms: subscription.rebalance_timeout.as_millis() as i32,
             topics: subscription.topics(),
             owned: Some(owned),
             ..Default::default()
@@ -89,8 +89,11 @@ impl Member {
         retry(deadline, || remove_member(&self.call, &self.subscription.group_id, &self.id)).await
     }
 
-    /// The group's offset, once no open transaction can change it.
-    pub(super) async fn committed_offset(&self, of: TopicPartition) -> Result<Option<Offset>, Error> {
+    /// The group's offset and its metadata, once no open transaction can change it.
+    pub(super) async fn committed_offset(
+        &self,
+        of: TopicPartition,
+    ) -> Result<Option<(Offset, String)>, Error> {
         self.fetch_offset(of, true).await
     }
 
@@ -101,7 +104,11 @@ impl Member {
         Ok(self.subscription.is_added(of))
     }
 
-    async fn fetch_offset(&self, of: TopicPartition, require_stable: bool) -> Result<Option<Offset>, Error> {
+    async fn fetch_offset(
+        &self,
+        of: TopicPartition,
+        require_stable: bool,
+    ) -> Result<Option<(Offset, String)>, Error> {
         let (call, group_id) = (&self.call, &self.subscription.group_id);
         let request = &v1::FetchOffsetsRequest {
             group_id: group_id.clone(),
@@ -117,7 +124,7 @@ impl Member {
                 Some(committed) if committed.offset < 0 => Ok(None),
                 Some(committed) => {
                     self.subscription.read_metadata(of.topic, &committed.metadata, &call.node.image());
-                    Ok(Some(Offset(committed.offset)))
+                    Ok(Some((Offset(committed.offset), committed.metadata)))
                 }
                 None => Err(Error::new(
                     ErrorCode::UnknownServerError,
@@ -130,16 +137,26 @@ impl Member {
 
     /// Commits where the group begins in a partition, so that the next stream does not begin somewhere else.
     pub(super) async fn commit_start(&self, of: TopicPartition, offset: Offset) -> Result<(), Error> {
-        self.commit_alone(&self.offsets([(of, offset)])).await
+        self.commit_alone(&self.offsets([(of, offset, String::new())])).await
     }
 
-    /// Commits offsets; with outputs, in one transaction.
+    /// Commits offsets and their metadata; with outputs, in one transaction.
     pub(super) async fn commit(
         &self,
-        offsets: Vec<(TopicPartition, Offset)>,
+        offsets: Vec<(TopicPartition, Offset, String)>,
         outputs: Vec<NewRecord>,
+    ) -> Result<(), CommitError> {
+        let effects = Effects::default();
+        let result = self.send_commit(self.offsets(offsets), outputs, &effects).await;
+        result.map_err(|error| CommitError { error, is_uncertain: effects.are_possible() })
+    }
+
+    async fn send_commit(
+        &self,
+        request: v1::CommitOffsetsRequest,
+        outputs: Vec<NewRecord>,
+        effects: &Effects,
     ) -> Result<(), Error> {
-        let request = self.offsets(offsets);
         if outputs.is_empty() {
             return self.commit_alone(&v1::CommitOffsetsRequest { forward_only: true, ..request }).await;
         }
@@ -150,7 +167,7 @@ impl Member {
         }
         let deadline = Instant::now() + REQUEST_TIMEOUT;
         let partitions = place(&self.call, outputs, deadline).await?;
-        transact(&self.call, &partitions, Some(&request), deadline, &Effects::default()).await.map(drop)
+        transact(&self.call, &partitions, Some(&request), deadline, effects).await.map(drop)
     }
 
     async fn commit_alone(&self, request: &v1::CommitOffsetsRequest) -> Result<(), Error> {
@@ -167,14 +184,14 @@ impl Member {
     /// The epoch may rise while this is on its way; the offsets of partitions that stay the member's are taken (KIP-1251).
     fn offsets(
         &self,
-        offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
+        offsets: impl IntoIterator<Item = (TopicPartition, Offset, String)>,
     ) -> v1::CommitOffsetsRequest {
-        let offsets = offsets.into_iter().map(|(of, offset)| v1::GroupOffset {
+        let offsets = offsets.into_iter().map(|(of, offset, metadata)| v1::GroupOffset {
             topic: self.subscription.topic_of(of),
             partition: of.partition.get(),
             offset: offset.get(),
             leader_epoch: -1,
-            metadata: self.subscription.metadata(of.topic),
+            metadata: self.subscription.metadata(of.topic, metadata),
             ..Default::default()
         });
         v1::CommitOffsetsRequest {

@@ -53,12 +53,14 @@ pub(super) struct Reader {
     pub(super) partition: TopicPartition,
     /// The next to fetch; `None` until the group's offset is known.
     offset: Option<Offset>,
+    /// Of the group's offset, until the first page is used.
+    pub(super) metadata: String,
     is_behind: bool,
     has_fetched: bool,
 }
 
 /// Fetched records that wait for credit. It has none if only holes, markers and aborted records were left in the partition.
-pub(super) struct Page {
+pub(crate) struct Page {
     pub(super) records: VecDeque<v1::Record>,
     pub(super) fetched_at: Instant,
     /// Goes on at `end`.
@@ -107,20 +109,24 @@ impl Page {
     /// Frees the memory; what was not delivered is fetched again.
     pub(super) fn into_reader(self) -> Reader {
         let (offset, is_behind) = (Some(self.position()), self.reader.is_behind || !self.records.is_empty());
-        Reader { offset, is_behind, ..self.reader }
+        Reader { offset, is_behind, metadata: String::new(), ..self.reader }
     }
 }
 
 impl Reader {
     pub(super) const fn new(source: Arc<Source>, partition: TopicPartition) -> Self {
-        Self { source, partition, offset: None, is_behind: true, has_fetched: false }
+        Self { source, partition, offset: None, metadata: String::new(), is_behind: true, has_fetched: false }
     }
 
     /// Waits for committed records.
     pub(super) async fn next_page(mut self) -> Result<Page, Error> {
         let mut offset = match self.offset {
             Some(offset) => offset,
-            None => self.in_turn(self.first_offset()).await?,
+            None => {
+                let (offset, metadata) = self.in_turn(self.first_offset()).await?;
+                self.metadata = metadata;
+                offset
+            }
         };
         loop {
             let (response, reserved) = match self.fetch_reserved(offset).await {
@@ -196,17 +202,18 @@ impl Reader {
         }
     }
 
-    async fn first_offset(&self) -> Result<Offset, Error> {
+    async fn first_offset(&self) -> Result<(Offset, String), Error> {
         let member = &self.source.member;
-        match member.committed_offset(self.partition).await? {
-            Some(offset) => Ok(offset),
+        let offset = match member.committed_offset(self.partition).await? {
+            Some(committed) => return Ok(committed),
             None if member.subscription.start == Position::Earliest
                 || member.is_added(self.partition).await? =>
             {
                 self.list_offset(Position::Earliest).await
             }
             None => self.start().await,
-        }
+        };
+        Ok((offset?, String::new()))
     }
 
     /// Where to go on from an offset that the partition does not have.

@@ -11,28 +11,25 @@ use futures::{
     future::{AbortHandle, Abortable, BoxFuture},
     stream::FuturesUnordered,
 };
-use prost::Message as _;
-use semel_model::{Offset, TopicPartition};
-use semel_proto::v1::{self, Error};
+use semel_model::TopicPartition;
+use semel_proto::v1::Error;
 
 use super::{
-    ledger::Ledger,
     member::Member,
     reader::{Page, Reader, Source},
 };
 
-/// Bytes of records in one response, unless a single one has more: well within the 4 MiB that gRPC clients take by default.
-const RESPONSE_BYTES: usize = 1 << 20;
 /// How long a page may wait for its caller while the broker is short of memory.
 const PAGE_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Each partition that is read either fetches or has a page.
-pub(super) struct Readers {
+/// Each partition that is read fetches, has a page, or is parked.
+pub(crate) struct Readers {
     member: Arc<Member>,
     source: Arc<Source>,
     fetches: FuturesUnordered<Abortable<BoxFuture<'static, Result<Page, Error>>>>,
     aborts: BTreeMap<TopicPartition, AbortHandle>,
     pages: VecDeque<Page>,
+    parked: Vec<Reader>,
 }
 
 impl Readers {
@@ -43,6 +40,7 @@ impl Readers {
             fetches: FuturesUnordered::new(),
             aborts: BTreeMap::new(),
             pages: VecDeque::new(),
+            parked: Vec::new(),
         }
     }
 
@@ -55,6 +53,7 @@ impl Readers {
             fetch.abort();
         }
         self.pages.retain(|page| page.reader.partition != partition);
+        self.parked.retain(|reader| reader.partition != partition);
     }
 
     fn resume(&mut self, reader: Reader) {
@@ -63,58 +62,51 @@ impl Readers {
         self.fetches.push(Abortable::new(reader.next_page().boxed(), registration));
     }
 
-    /// Waits for one more page. Safe to cancel.
-    pub(super) async fn fetch(&mut self, ledger: &mut Ledger) -> Result<(), Error> {
+    /// Waits for one more page, which must then be [kept](Self::keep). Safe to cancel.
+    pub(super) async fn fetch(&mut self) -> Result<Page, Error> {
         while let Some(fetched) = self.fetches.next().await {
             if let Ok(page) = fetched {
-                let page = page?;
-                if page.records.is_empty() {
-                    ledger.pass(page.reader.partition, page.position());
-                    self.resume(page.into_reader());
-                } else {
-                    self.pages.push_back(page);
-                }
-                return Ok(());
+                return page;
             }
         }
         std::future::pending().await
+    }
+
+    /// Queues a page, or fetches the next one if it is empty.
+    pub(super) fn keep(&mut self, page: Page) {
+        if page.records.is_empty() { self.resume(page.into_reader()) } else { self.pages.push_back(page) }
     }
 
     pub(super) fn has_records(&self) -> bool {
         !self.pages.is_empty()
     }
 
-    /// The records of one response, as far as there is credit. Partitions take turns.
-    pub(super) fn deliver(&mut self, ledger: &mut Ledger) -> Vec<v1::ReceivedRecord> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
-        while ledger.credit() > 0
-            && let Some(mut page) = self.pages.pop_front()
-        {
-            let partition = page.reader.partition;
-            while ledger.credit() > 0
-                && let Some(record) = page
-                    .records
-                    .pop_front_if(|next| records.is_empty() || bytes + next.encoded_len() <= RESPONSE_BYTES)
-            {
-                let offset = Offset(record.offset);
-                ledger.deliver(partition, offset, page.position());
-                let record = v1::ReceivedRecord {
-                    position: Some(self.member.subscription.position(partition, offset)),
-                    key: record.key,
-                    value: record.value,
-                    headers: record.headers,
-                    timestamp_ms: record.timestamp_ms.unwrap_or(-1),
-                };
-                bytes += record.encoded_len();
-                records.push(record);
-            }
-            if !page.records.is_empty() {
-                self.pages.push_back(page);
+    /// Offers each page once, until `take` returns false. The next call goes on from there.
+    pub(super) fn take_turns(&mut self, mut take: impl FnMut(&mut Page) -> bool) {
+        for _ in 0..self.pages.len() {
+            let Some(mut page) = self.pages.pop_front() else { break };
+            let wants_more = take(&mut page);
+            self.keep(page);
+            if !wants_more {
                 break;
             }
-            self.resume(page.into_reader());
         }
-        records
+    }
+
+    /// Frees the old pages of blocked partitions, which would use up the stream's read-ahead.
+    pub(super) fn park(&mut self, is_blocked: impl Fn(TopicPartition) -> bool) {
+        for page in std::mem::take(&mut self.pages) {
+            if is_blocked(page.reader.partition) && page.fetched_at.elapsed() >= PAGE_AGE_MAX {
+                self.parked.push(page.into_reader());
+            } else {
+                self.pages.push_back(page);
+            }
+        }
+    }
+
+    pub(super) fn unpark(&mut self, has_room: impl Fn(TopicPartition) -> bool) {
+        let readers: Vec<_> = self.parked.extract_if(.., |reader| has_room(reader.partition)).collect();
+        readers.into_iter().for_each(|reader| self.resume(reader));
     }
 
     /// Gives old pages up if the user is short of memory, so that its slow callers do not starve its others.

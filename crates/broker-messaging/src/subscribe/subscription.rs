@@ -22,7 +22,7 @@ use crate::{
 const FIRST_PARTITIONS: &str = "semel.partitions=";
 const GROUP_ID_BYTES_MAX: usize = 1024;
 const IN_FLIGHT: i32 = 1000;
-const IN_FLIGHT_RANGE: RangeInclusive<i32> = 1..=100_000;
+pub(super) const IN_FLIGHT_RANGE: RangeInclusive<i32> = 1..=100_000;
 const ACK_TIMEOUT_MS: i32 = 60_000;
 const ACK_TIMEOUT_MS_RANGE: RangeInclusive<i32> = 1000..=3_600_000;
 
@@ -32,6 +32,7 @@ pub(super) struct Subscription {
     pub(super) start: Position,
     pub(super) max_in_flight: usize,
     pub(super) ack_timeout: Duration,
+    pub(super) rebalance_timeout: Duration,
     ids: BTreeMap<String, TopicId>,
     names: BTreeMap<TopicId, String>,
     /// How many partitions each topic had when the group began to read it, as far as that is known.
@@ -70,6 +71,7 @@ impl Subscription {
             start,
             max_in_flight: max_in_flight as usize,
             ack_timeout: Duration::from_millis(ack_timeout.into()),
+            rebalance_timeout: Duration::from_millis(ack_timeout.into()),
             names: ids.iter().map(|(name, id)| (*id, name.clone())).collect(),
             ids,
             first_partitions,
@@ -91,13 +93,15 @@ impl Subscription {
     }
 
     /// What is committed with each offset in a topic, for the group's later streams.
-    pub(super) fn metadata(&self, topic: TopicId) -> String {
+    pub(super) fn metadata(&self, topic: TopicId, more: String) -> String {
         let count = self.first_partitions.get(&topic).filter(|_| self.start == Position::Latest);
-        count.map(|count| format!("{FIRST_PARTITIONS}{}", count.load(Ordering::Relaxed))).unwrap_or_default()
+        let Some(count) = count else { return more };
+        format!("{FIRST_PARTITIONS}{} {more}", count.load(Ordering::Relaxed)).trim_end().to_owned()
     }
 
     pub(super) fn read_metadata(&self, topic: TopicId, metadata: &str, image: &ClusterImage) {
-        let told = metadata.strip_prefix(FIRST_PARTITIONS).and_then(|count| count.parse().ok());
+        let told =
+            metadata.strip_prefix(FIRST_PARTITIONS).and_then(|rest| rest.split(' ').next()?.parse().ok());
         // Somebody else has committed it, and the group may be older than any partition that was added.
         let told = told.or_else(|| Some(image.former_partition_counts(topic).next()?.0));
         if let Some((count, told)) = self.first_partitions.get(&topic).zip(told) {
@@ -122,6 +126,16 @@ impl Subscription {
         v1::RecordPosition { topic: self.topic_of(of), partition: of.partition.get(), offset: offset.get() }
     }
 
+    pub(super) fn received(&self, of: TopicPartition, record: v1::Record) -> v1::ReceivedRecord {
+        v1::ReceivedRecord {
+            position: Some(self.position(of, Offset(record.offset))),
+            key: record.key,
+            value: record.value,
+            headers: record.headers,
+            timestamp_ms: record.timestamp_ms.unwrap_or(-1),
+        }
+    }
+
     pub(super) fn assignment(&self, partitions: impl Iterator<Item = TopicPartition>) -> v1::GroupAssignment {
         let mut topics = BTreeMap::<_, Vec<_>>::new();
         partitions.for_each(|of| topics.entry(self.topic_of(of)).or_default().push(of.partition.get()));
@@ -142,7 +156,12 @@ fn authorize<'a>(
     Ok(topics.try_for_each(|topic| rights.require(Operation::Read, Resource::topic(topic)))?)
 }
 
-fn bounded(field: &str, given: i32, default: i32, range: &RangeInclusive<i32>) -> Result<u32, Error> {
+pub(super) fn bounded(
+    field: &str,
+    given: i32,
+    default: i32,
+    range: &RangeInclusive<i32>,
+) -> Result<u32, Error> {
     let value = if given == 0 { default } else { given };
     if !range.contains(&value) {
         return Err(invalid(format!(

@@ -55,7 +55,7 @@ const SMALL_ENTRIES: usize = 128;
 const LARGE_ENTRIES: usize = 8192;
 /// These admit their messages by budgets of their own. Publish waits for other calls, so it must hold nothing that they need.
 const PRODUCE: &str = "/semel.v1.LogService/Produce";
-const MESSAGING: &str = "/semel.v1.MessagingService/";
+const MESSAGING: [&str; 2] = ["/semel.v1.MessagingService/", "/semel.queue.v1.QueueService/"];
 
 /// Where a call's responses count. A service takes from it before it makes a large one. Nodes' calls have no such extension.
 #[derive(Clone, Debug)]
@@ -120,11 +120,10 @@ where
             return Either::Right(Box::pin(async { Ok(refusal.into_http()) }));
         };
         let held = Arc::<Mutex<Held>>::default();
+        let is_messaging = MESSAGING.iter().any(|service| path.starts_with(service));
         let check = Limits {
-            counter: (!path.starts_with(MESSAGING)).then(Counter::default),
-            takes_bytes: !method.streams_requests
-                && !path.starts_with(MESSAGING)
-                && !path.starts_with(PRODUCE),
+            counter: (!is_messaging).then(Counter::default),
+            takes_bytes: !method.streams_requests && !is_messaging && !path.starts_with(PRODUCE),
             buffer: (is_tenant && method.streams_requests)
                 .then(|| STREAM_BYTES.of(principal.clone()).charge(0)),
             has_begun: false,
@@ -133,7 +132,7 @@ where
             held: held.clone(),
         };
         // A buffer grows by doubling. Subscribe also keeps that of its call to the leader, and a queued response.
-        let copies = if path.starts_with(MESSAGING) { 6 } else { 2 };
+        let copies = if is_messaging { 6 } else { 2 };
         // Acknowledgements are small, and must not be cut off.
         let buffer = (method.streams_responses && !path.starts_with(PRODUCE)).then(|| StreamBuffers {
             permit: Arc::new(STREAM_BYTES.of(principal.clone()).charge(0).into()),

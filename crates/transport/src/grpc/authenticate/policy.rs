@@ -22,9 +22,15 @@ impl Audience {
         if path == "/semel.v1.AuthenticationService/Challenge" || OPEN.iter().any(|one| path.starts_with(one))
         {
             Self::Everybody
-        } else if ["/semel.v1.", "/semel.recovery.v1.", "/semel.keys.v1.", "/semel.diagnosis.v1."]
-            .iter()
-            .any(|package| path.starts_with(package))
+        } else if [
+            "/semel.v1.",
+            "/semel.recovery.v1.",
+            "/semel.keys.v1.",
+            "/semel.queue.v1.",
+            "/semel.diagnosis.v1.",
+        ]
+        .iter()
+        .any(|package| path.starts_with(package))
         {
             Self::Clients
         } else {

@@ -1,15 +1,16 @@
-//! The bookkeeping of one stream, without I/O: its partitions, its credit, and how far each record has come.
+//! The records of a Subscribe stream, whose acknowledgements are cumulative.
 //!
 //! ```text
-//!  a record:     delivered ──ack──▶ acknowledged ──commit──▶ committed, and its credit is free
-//!  a partition:  reading ──not assigned any more──▶ revoking ──all its records committed──▶ released
+//!  delivered ──ack──▶ acknowledged ──commit──▶ committed, and its credit is free
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use semel_model::{Offset, TopicPartition};
 
-pub(super) struct Ledger {
+/// A stream's credit, and how far each record has come.
+#[derive(Debug)]
+pub struct Ledger {
     partitions: BTreeMap<TopicPartition, Progress>,
     /// Records that may still be delivered.
     credit: usize,
@@ -18,9 +19,8 @@ pub(super) struct Ledger {
     due: BTreeMap<TopicPartition, Acknowledged>,
 }
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Progress {
-    state: State,
     /// The offsets of delivered records, rising.
     unacknowledged: VecDeque<Offset>,
     last_acknowledged: Option<Offset>,
@@ -32,37 +32,23 @@ struct Progress {
     passed: Option<Offset>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum State {
-    Reading,
-    Revoking,
-    #[default]
-    Released,
-}
-
 /// A partition's part of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Acknowledged {
+pub struct Acknowledged {
     /// `None` if it only passes over offsets without records.
-    pub(super) last_record: Option<Offset>,
+    pub last_record: Option<Offset>,
     /// The offset for the group: beyond the last record, and beyond the markers that follow it.
-    pub(super) next_offset: Offset,
+    pub next_offset: Offset,
     records: usize,
 }
 
 /// The acknowledgements that one commit covers.
-pub(super) type Commit = BTreeMap<TopicPartition, Acknowledged>;
-
-/// What a new assignment changes.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Change {
-    pub(super) added: Vec<TopicPartition>,
-    pub(super) revoked: Vec<TopicPartition>,
-}
+pub type Commit = BTreeMap<TopicPartition, Acknowledged>;
 
 /// Why an acknowledgement is refused; with the place of the position in it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AckError {
+#[allow(missing_docs)]
+pub enum AckError {
     #[error("an acknowledgement needs a position")]
     Empty,
     #[error("position {0} of the acknowledgement is not a record that this stream has delivered")]
@@ -74,63 +60,29 @@ pub(super) enum AckError {
 }
 
 impl Ledger {
-    pub(super) const fn new(credit: usize) -> Self {
+    /// With a limit for uncommitted records.
+    pub const fn new(credit: usize) -> Self {
         Self { partitions: BTreeMap::new(), credit, unacknowledged: 0, due: BTreeMap::new() }
     }
 
-    pub(super) const fn credit(&self) -> usize {
+    /// How many more records may be delivered.
+    pub const fn credit(&self) -> usize {
         self.credit
     }
 
-    pub(super) const fn awaits_acknowledgement(&self) -> bool {
+    /// Whether any delivered record is unacknowledged.
+    pub const fn awaits_acknowledgement(&self) -> bool {
         self.unacknowledged > 0
     }
 
-    /// The partitions whose records are delivered.
-    pub(super) fn reading(&self) -> impl Iterator<Item = TopicPartition> {
-        self.partitions.iter().filter(|(_, progress)| progress.state == State::Reading).map(|(of, _)| *of)
-    }
-
-    /// The partitions that the group must not give to another member.
-    pub(super) fn owned(&self) -> impl Iterator<Item = TopicPartition> {
-        self.partitions.iter().filter(|(_, progress)| progress.state != State::Released).map(|(of, _)| *of)
-    }
-
-    /// Follows the coordinator. A partition that is being revoked is released first, and added by a later assignment.
-    pub(super) fn assign(&mut self, assignment: &BTreeSet<TopicPartition>) -> Change {
-        let mut change = Change::default();
-        for (of, progress) in &mut self.partitions {
-            if progress.state == State::Reading && !assignment.contains(of) {
-                progress.state = State::Revoking;
-                change.revoked.push(*of);
-            }
-        }
-        for of in assignment {
-            let progress = self.partitions.entry(*of).or_default();
-            if progress.state == State::Released {
-                progress.state = State::Reading;
-                change.added.push(*of);
-            }
-        }
-        change
-    }
-
-    /// Releases the revoked partitions that have nothing in flight; whether there were any.
-    pub(super) fn release(&mut self) -> bool {
-        let mut has_released = false;
-        for progress in self.partitions.values_mut() {
-            if progress.state == State::Revoking && progress.in_flight == 0 && progress.passed.is_none() {
-                progress.state = State::Released;
-                has_released = true;
-            }
-        }
-        has_released
+    /// Whether everything that was read from a partition is committed.
+    pub fn is_settled(&self, of: TopicPartition) -> bool {
+        self.partitions.get(&of).is_none_or(|progress| progress.in_flight == 0 && progress.passed.is_none())
     }
 
     /// Notes a record that goes to the caller. `position` is the offset at which the next one could be.
-    pub(super) fn deliver(&mut self, of: TopicPartition, offset: Offset, position: Offset) {
+    pub fn deliver(&mut self, of: TopicPartition, offset: Offset, position: Offset) {
         let progress = self.partitions.entry(of).or_default();
-        assert!(progress.state == State::Reading, "a record of a partition that is not read");
         assert!(self.credit > 0, "a record without credit");
         progress.unacknowledged.push_back(offset);
         progress.in_flight += 1;
@@ -140,7 +92,7 @@ impl Ledger {
     }
 
     /// Notes that no record lies between the last delivered one and `position`, so that those offsets do not count as the group's lag.
-    pub(super) fn pass(&mut self, of: TopicPartition, position: Offset) {
+    pub fn pass(&mut self, of: TopicPartition, position: Offset) {
         let progress = self.partitions.entry(of).or_default();
         progress.position = Some(position);
         if progress.unacknowledged.is_empty() {
@@ -151,7 +103,7 @@ impl Ledger {
     }
 
     /// Takes an acknowledgement whole or not at all. Whether it covers any record for the first time.
-    pub(super) fn acknowledge(
+    pub fn acknowledge(
         &mut self,
         positions: &[(TopicPartition, Offset)],
         has_outputs: bool,
@@ -189,12 +141,12 @@ impl Ledger {
     }
 
     /// All that was acknowledged since the last commit began.
-    pub(super) fn begin_commit(&mut self) -> Option<Commit> {
+    pub fn begin_commit(&mut self) -> Option<Commit> {
         (!self.due.is_empty()).then(|| std::mem::take(&mut self.due))
     }
 
     /// Frees the credit of a commit that has succeeded.
-    pub(super) fn committed(&mut self, commit: &Commit) {
+    pub fn committed(&mut self, commit: &Commit) {
         for (of, acknowledged) in commit {
             let progress = self.partitions.entry(*of).or_default();
             progress.in_flight -= acknowledged.records;
@@ -209,15 +161,15 @@ mod tests {
     use semel_model::{PartitionIndex, TopicId};
 
     use super::*;
+    use crate::assignment::{Assignment, Change};
 
     fn partition(index: i32) -> TopicPartition {
         TopicPartition { topic: TopicId::from_bytes([7; 16]), partition: PartitionIndex(index) }
     }
 
-    /// Reads partitions 0 and 1, and has delivered offsets 10, 11 and 15 of the first, after which comes a marker.
+    /// Has delivered offsets 10, 11 and 15 of partition 0, after which comes a marker.
     fn ledger() -> Ledger {
         let mut ledger = Ledger::new(5);
-        ledger.assign(&[partition(0), partition(1)].into());
         for (offset, position) in [(10, 11), (11, 15), (15, 17)] {
             ledger.deliver(partition(0), Offset(offset), Offset(position));
         }
@@ -263,17 +215,19 @@ mod tests {
     #[test]
     fn a_partition_is_released_when_all_its_records_are_committed() {
         let mut ledger = ledger();
-        assert_eq!(ledger.assign(&BTreeSet::new()).revoked, [partition(0), partition(1)]);
-        assert!(ledger.release());
-        assert_eq!((ledger.reading().count(), ledger.owned().collect()), (0, vec![partition(0)]));
-        assert_eq!(ledger.assign(&[partition(0)].into()), Change::default());
+        let mut assignment = Assignment::default();
+        assignment.assign(&[partition(0), partition(1)].into());
+        assert_eq!(assignment.assign(&[].into()).revoked, [partition(0), partition(1)]);
+        assert!(assignment.release(|of| ledger.is_settled(of)));
+        assert_eq!((assignment.reading().count(), assignment.owned().collect()), (0, vec![partition(0)]));
+        assert_eq!(assignment.assign(&[partition(0)].into()), Change::default());
 
         assert_eq!(ack(&mut ledger, &[15], true), Ok(true));
         let commit = ledger.begin_commit().unwrap();
-        assert!(!ledger.release());
+        assert!(!assignment.release(|of| ledger.is_settled(of)));
         ledger.committed(&commit);
-        assert!(ledger.release());
-        assert_eq!(ledger.owned().count(), 0);
-        assert_eq!(ledger.assign(&[partition(0)].into()).added, [partition(0)]);
+        assert!(assignment.release(|of| ledger.is_settled(of)));
+        assert_eq!(assignment.owned().count(), 0);
+        assert_eq!(assignment.assign(&[partition(0)].into()).added, [partition(0)]);
     }
 }

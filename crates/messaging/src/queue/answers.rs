@@ -1,0 +1,154 @@
+//! How a delivery ends: by an answer, by its deadline, or with its stream.
+
+use std::time::Duration;
+
+use semel_model::Backoff;
+
+use super::{
+    At, Outcome, Payload, Queue, State,
+    failures::{Cause, Failures},
+};
+
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), max: Duration::from_secs(10) };
+/// Expired deliveries of one record that can still be acknowledged.
+const EXPIRED_MAX: usize = 16;
+
+/// When a record is delivered again after a negative acknowledgement.
+#[derive(Clone, Copy, Debug)]
+pub enum Retry {
+    /// After a delay that grows with its failures.
+    Backoff,
+    /// After this delay.
+    After(Duration),
+    /// It is dead-lettered.
+    Never,
+}
+
+/// An answer or extension that has no effect.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the delivery has expired, was already answered, or belongs to another stream")]
+pub struct Stale;
+
+/// The stream must end, or a frozen caller would keep its partitions and use up the attempts of all their records.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the client sent nothing during two acknowledgement timeouts, so the member has left its group")]
+pub struct Unresponsive;
+
+impl<R: Payload, O: Payload> Queue<R, O> {
+    /// Whether a delivery's outputs could be committed at once, so that their memory would soon be free again.
+    pub fn is_next(&self, id: u64) -> bool {
+        self.deliveries.get(&id).is_some_and(|(of, offset)| {
+            let window = &self.windows[of];
+            window.index_of(*offset) == window.done
+        })
+    }
+
+    /// Takes the first acknowledgement of a record, even a late one.
+    pub fn acknowledge(&mut self, id: u64, outputs: O) -> Result<(), Stale> {
+        let at = self.answered(id)?;
+        self.finish(at, id, Outcome::Outputs(outputs));
+        Ok(())
+    }
+
+    /// Drops an acknowledgement whose outputs cannot be held. The record is delivered again when it [is next](Self::is_next).
+    pub fn defer(&mut self, id: u64) -> Result<(), Stale> {
+        let (at, _) = self.current(id)?;
+        self.set_state(at, State::Deferred);
+        self.advance(at.0);
+        Ok(())
+    }
+
+    /// Takes a negative acknowledgement.
+    pub fn reject(&mut self, now: Duration, id: u64, retry: Retry, error: &str) -> Result<(), Stale> {
+        let (at, _) = self.current(id)?;
+        self.fail(now, at, id, retry, error);
+        Ok(())
+    }
+
+    /// Keeps a delivery valid until at least `until`, or as long as a revocation allows.
+    pub fn extend(&mut self, id: u64, until: Duration) -> Result<(), Stale> {
+        let (at, deadline) = self.current(id)?;
+        let limit = self.windows[&at.0].revoked_until.unwrap_or(Duration::MAX);
+        self.set_deadline(at, id, until.max(deadline).min(limit));
+        Ok(())
+    }
+
+    /// Fails the deliveries whose deadlines have passed.
+    pub fn expire(&mut self, now: Duration) -> Result<(), Unresponsive> {
+        while let Some(&(deadline, at)) = self.in_flight.first().filter(|(deadline, _)| *deadline <= now) {
+            let State::Delivered { id, .. } = self.entry(at).state else { unreachable!("it is in flight") };
+            if self.windows[&at.0].revoked_until == Some(deadline) {
+                // The rebalance has cut it short, which is not the record's fault.
+                self.set_state(at, State::Waiting);
+                continue;
+            }
+            self.fail_unanswered(at, Cause::TimedOut);
+            let entry = self.window(at.0).entry(at.1);
+            if !matches!(entry.state, State::Done { .. }) && entry.expired.len() < EXPIRED_MAX {
+                entry.expired.push(id);
+                self.deliveries.insert(id, at);
+            }
+            if id >= *self.silent_from.get_or_insert(self.next_id) {
+                return Err(Unresponsive);
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails all unanswered deliveries, because the caller has ended the stream or crashed.
+    pub fn abandon(&mut self) {
+        while let Some(&(_, at)) = self.in_flight.first() {
+            self.fail_unanswered(at, Cause::Disconnected);
+        }
+    }
+
+    /// A failure that is certainly this record's own.
+    pub(super) fn fail(&mut self, now: Duration, at: At, id: u64, retry: Retry, error: &str) {
+        let count = self.next_count(at);
+        let has_attempts = self.config.max_attempts.is_none_or(|max| count < max);
+        let delay = match retry {
+            Retry::Backoff if has_attempts => BACKOFF.delay(count),
+            Retry::After(delay) if has_attempts => delay,
+            // This failure is not recorded: if the stream ends before the commit, another delivery supplies the error again.
+            _ => {
+                return self.finish(at, id, Outcome::DeadLetter { attempts: count, error: error.to_owned() });
+            }
+        };
+        let retry_at = (!delay.is_zero()).then_some(now + delay);
+        self.record(at, Failures { count, cause: Cause::Rejected, was_alone: false, retry_at });
+    }
+
+    fn fail_unanswered(&mut self, at: At, cause: Cause) {
+        self.record(
+            at,
+            Failures { count: self.next_count(at), cause, was_alone: self.is_isolating, retry_at: None },
+        );
+    }
+
+    fn record(&mut self, at @ (of, offset): At, failures: Failures) {
+        self.window(of).failures.insert(offset, failures);
+        self.mark_due(of);
+        match failures.dead_letter(&self.config) {
+            Some(outcome) => self.finish(at, 0, outcome),
+            None => self.schedule(at),
+        }
+    }
+
+    pub(super) fn next_count(&self, at: At) -> u32 {
+        self.failures(at).map_or(0, |failures| failures.count).saturating_add(1)
+    }
+
+    fn answered(&mut self, id: u64) -> Result<At, Stale> {
+        self.silent_from = None;
+        self.deliveries.get(&id).copied().ok_or(Stale)
+    }
+
+    /// The record and the deadline of a delivery that has not expired.
+    fn current(&mut self, id: u64) -> Result<(At, Duration), Stale> {
+        let at = self.answered(id)?;
+        match self.entry(at).state {
+            State::Delivered { id: current, deadline } if current == id => Ok((at, deadline)),
+            _ => Err(Stale),
+        }
+    }
+}
