@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::FutureExt as _;
-use semel_broker_ops::{Operations, QuotaKind};
+use semel_broker_ops::{Operations, QuotaKind, RequestContext};
 use semel_budget::Budget;
 use semel_proto::v1::log_service_server::LogServiceServer;
 use semel_transport::grpc::{MESSAGE_BYTES_MAX, admit_messages};
@@ -73,19 +73,29 @@ impl Service<http::Request<Body>> for Admission {
             let caller = caller.clone();
             async move {
                 let (gate, room, context) = &*caller;
-                // The append says why there is no broker.
-                let quotas = gate.get().ok().map(|ops| ops.quotas.clone());
-                if let Some(quotas) = &quotas {
-                    quotas.throttle(context, QuotaKind::Produce).await;
-                }
-                let announced = quotas.and_then(|quotas| quotas.announce(context, length as u64));
-                Grant { announced, memory: room.of(context).acquire(length).await }
+                grant(gate, room, context, length).await
             }
             .boxed()
         });
         request.extensions_mut().insert(grants);
         self.inner.clone().max_decoding_message_size(bytes_max).call(request)
     }
+}
+
+/// Waits until a produce request of `length` bytes may be let in.
+pub(crate) async fn grant(
+    gate: &Gate<Operations>,
+    room: &Budget,
+    context: &RequestContext,
+    length: usize,
+) -> Grant {
+    // The append says why there is no broker.
+    let quotas = gate.get().ok().map(|ops| ops.quotas.clone());
+    if let Some(quotas) = &quotas {
+        quotas.throttle(context, QuotaKind::Produce).await;
+    }
+    let announced = quotas.and_then(|quotas| quotas.announce(context, length as u64));
+    Grant { announced, memory: room.of(context).acquire(length).await }
 }
 
 /// Lets each message of a call in when the `room` for its length has a permit for each of its bytes; the call's [`Tickets`] have

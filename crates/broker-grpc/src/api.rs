@@ -23,7 +23,8 @@ use semel_transport::grpc::Server;
 
 use crate::{
     acls::AclApi, admin::AdminApi, admission::Admission, cluster::ClusterApi, gate::Gate, health::HealthApi,
-    inspection::InspectionApi, log::LogApi, once::OnceApi, recovery::RecoveryApi, shard_log::ShardLogApi,
+    inspection::InspectionApi, local::LocalLog, log::LogApi, once::OnceApi, recovery::RecoveryApi,
+    shard_log::ShardLogApi,
 };
 
 /// The largest message of a coordinator, which is a node of this cluster and has one append in flight per shard.
@@ -49,6 +50,13 @@ impl GrpcApi {
             message_bytes_max,
             produce_memory: Budget::new("grpc_produce_bytes", memory),
         }
+    }
+
+    /// The log's service for callers within the broker.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn local_log(&self) -> LocalLog {
+        LocalLog { gate: self.gate.clone(), produce_memory: self.produce_memory.clone() }
     }
 
     /// Adds the services to a server.

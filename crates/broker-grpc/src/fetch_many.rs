@@ -10,18 +10,19 @@ use std::{
 };
 
 use futures::{
-    FutureExt as _, StreamExt as _,
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::{AbortHandle, Abortable, BoxFuture},
-    stream::FuturesUnordered,
+    stream::{BoxStream, FuturesUnordered},
 };
-use semel_broker_ops::{Failure, Operations, RequestContext};
+use semel_broker_ops::{CLIENT_THREADS, Failure, Operations, RequestContext};
 use semel_budget::{Budget, Permit};
 use semel_kafka_wire::ErrorCode;
 use semel_proto::v1::{self, fetch_many_response::Outcome};
 use semel_transport::grpc::ResponseShare;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
+use tonic::Status;
 
 use crate::{
     fetch::{Queued, Reading},
@@ -38,6 +39,8 @@ const HELD_MAX: usize = 4;
 
 /// An answer gives its room back once it is sent.
 type Answer = (u64, Result<(Option<Permit>, v1::FetchResponse, OwnedSemaphorePermit), Failure>);
+
+type Requests = BoxStream<'static, Result<v1::FetchManyRequest, Status>>;
 
 /// The requests of one stream.
 pub(crate) struct Fetches {
@@ -68,15 +71,18 @@ impl Fetches {
         }
     }
 
+    /// Serves the requests in a task of their own.
+    pub(crate) fn spawn(self, requests: Requests) -> ReceiverStream<Queued<v1::FetchManyResponse>> {
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(CLIENT_THREADS.run((&self.context).into(), self.run(requests, sender)));
+        ReceiverStream::new(receiver)
+    }
+
     /// Until the client closes the stream or the broker stops. While the client does not read, nothing is read for it.
-    pub(crate) async fn run(
-        mut self,
-        mut requests: Streaming<v1::FetchManyRequest>,
-        to: mpsc::Sender<Queued<v1::FetchManyResponse>>,
-    ) {
+    async fn run(mut self, mut requests: Requests, to: mpsc::Sender<Queued<v1::FetchManyResponse>>) {
         loop {
             let answer = tokio::select! {
-                request = requests.message() => match request {
+                request = requests.try_next() => match request {
                     Ok(Some(request)) => match self.take(request) {
                         Ok(()) => continue,
                         Err((number, failure)) => (number, Err(failure)),

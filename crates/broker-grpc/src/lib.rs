@@ -15,6 +15,7 @@ mod fetch_many;
 mod gate;
 mod health;
 mod inspection;
+mod local;
 mod log;
 mod once;
 mod produce;
@@ -31,4 +32,6 @@ pub use authentication::AuthenticationApi;
 pub use context::of_head as context_of_head;
 pub use context::{CLIENT_ID, context};
 pub use gate::{Gate, InFlight, stopping};
+#[doc(hidden)]
+pub use local::LocalLog;
 pub use tickets::Tickets;

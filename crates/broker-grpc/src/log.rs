@@ -66,11 +66,9 @@ impl LogService for LogApi {
         &self,
         request: Request<Streaming<v1::FetchManyRequest>>,
     ) -> Result<Response<Self::FetchManyStream>, Status> {
-        let (sender, receiver) = mpsc::channel(1);
         let (memory, (context, requests)) = (request.extensions().get().cloned(), split(request));
-        let (principal, fetches) = ((&context).into(), Fetches::new(self.gate.clone(), memory, context));
-        tokio::spawn(CLIENT_THREADS.run(principal, fetches.run(requests, sender)));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver).map(|(message, _memory)| message))))
+        let responses = Fetches::new(self.gate.clone(), memory, context).spawn(Box::pin(requests));
+        Ok(Response::new(Box::pin(responses.map(|(message, _memory)| message))))
     }
 
     async fn list_offsets(

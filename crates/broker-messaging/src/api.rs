@@ -14,7 +14,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use opentelemetry::context::FutureExt as _;
-use semel_broker_grpc::{Gate, context_of_head};
+use semel_broker_grpc::{Gate, LocalLog, context_of_head};
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
 use semel_proto::{
@@ -77,7 +77,13 @@ impl MessagingApi {
 
     /// Begins to serve. Must be called once, within a runtime.
     pub fn open(&self, operations: Operations) {
-        let node = Arc::new(Node::new(operations));
+        self.open_with(operations, None);
+    }
+
+    /// As [`open`](Self::open). With `log`, the partitions that this broker leads are reached without a connection.
+    #[doc(hidden)]
+    pub fn open_with(&self, operations: Operations, log: Option<LocalLog>) {
+        let node = Arc::new(Node::new(operations, log));
         let (orphans, closed) = (abort_orphaned_transactions(&node), self.gate.closed());
         tokio::spawn(async move {
             closed.run_until_cancelled(critical::task("orphaned transactions", orphans)).await
@@ -170,6 +176,7 @@ impl Handler {
             .get()
             .cloned()
             .ok_or_else(|| Status::internal("the connection is unknown"))?;
+        let response_share = request.extensions().get().cloned();
         let (buffers, messages) = (request.extensions().get().cloned(), request.into_inner());
         let Self { api, context, deadline, admitted } = self;
         let (node, in_flight) = api.gate.enter()?;
@@ -192,7 +199,7 @@ impl Handler {
         };
         // Some clients send their first request only when they have the response's headers, so nothing is read here.
         let session = Box::pin(async move {
-            let last = subscribe(Call { node, context, buffers }, connection).await;
+            let last = subscribe(Call { node, context, buffers, response_share }, connection).await;
             drop((in_flight, permit));
             last
         });

@@ -5,16 +5,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use semel_model::{ProducerEpoch, ProducerId, Sequence};
-use semel_proto::v1::{
-    self, Error, ErrorCode, log_service_client::LogServiceClient, produce_request::Payload,
-};
-use semel_record::{BatchBuilder, BatchError};
+use semel_proto::v1::{self, Error, ErrorCode, produce_request::Payload};
+use semel_record::{BatchBuilder, BatchError, BatchHeader};
 use tokio::time::Instant;
 
 use crate::{
-    call::{Call, response, retry_if},
+    call::{Call, retry_if},
     error::{had_no_effect, is_key_pending, is_transient},
-    node::Traffic,
     placement::{BATCH_BYTES, NewRecord, PartitionRecords},
     shares::principal,
 };
@@ -97,7 +94,11 @@ impl Appender<'_> {
                     sequence = sequence.plus(batch.len() as i32);
                 }
                 // The topic takes less than most do.
-                Err(error) if error.error_code() == ErrorCode::MessageTooLarge && batch.len() > 1 => {
+                Err(error)
+                    if error.error_code() == ErrorCode::MessageTooLarge
+                        && batch.len() > 1
+                        && !to.is_indivisible =>
+                {
                     batch_bytes = size / 2;
                 }
                 Err(error) => return Err(locate(error, to, batch)),
@@ -135,22 +136,19 @@ impl Appender<'_> {
             is_transient(error) && !yields
         };
         let attempt = || {
-            self.call.at_leader(to.partition, |address| async {
-                let mut leader = LogServiceClient::new(self.call.node.channel(
-                    &self.call.context,
-                    address,
-                    Traffic::Appends,
-                )?);
-                let produce = async { response(leader.produce(self.call.request(request.clone())).await) };
-                self.effects.count(produce).await
+            self.call.at_leader(to.partition, |address| {
+                self.effects.count(self.call.produce(address, request.clone()))
             })
         };
         retry_if(self.deadline, is_repeated, attempt).await
     }
 
     fn encode(&self, batch: &[NewRecord], size: usize, sequence: Sequence) -> Result<Bytes, BatchError> {
-        let mut builder =
-            BatchBuilder::with_capacity(size).producer(self.producer_id, self.producer_epoch, sequence);
+        let mut builder = BatchBuilder::with_capacity(BatchHeader::SIZE + size).producer(
+            self.producer_id,
+            self.producer_epoch,
+            sequence,
+        );
         if self.call.context.granted_transactional_id.is_some() {
             builder = builder.transactional();
         }

@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use opentelemetry::context::FutureExt as _;
+use prost::Message as _;
 use semel_access::Rights;
 use semel_broker_grpc::CLIENT_ID;
 use semel_broker_ops::RequestContext;
@@ -9,9 +11,11 @@ use semel_budget::Share;
 use semel_env::{Entropy as _, RealEntropy};
 use semel_metadata::{ClusterImage, CoordinatorKind};
 use semel_model::{Backoff, TopicPartition};
-use semel_proto::v1::{Error, ErrorCode};
-use semel_transport::grpc::{Channel, Delegation, StreamBuffers};
+use semel_proto::v1::{self, Error, ErrorCode, log_service_client::LogServiceClient};
+use semel_telemetry::trace_context;
+use semel_transport::grpc::{Channel, Delegation, ResponseShare, StreamBuffers};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -32,11 +36,13 @@ pub(crate) struct Call {
     pub(crate) context: RequestContext,
     /// Of a subscription.
     pub(crate) buffers: Option<StreamBuffers>,
+    /// Of a subscription: where its reads at this broker count.
+    pub(crate) response_share: Option<ResponseShare>,
 }
 
 impl Call {
     pub(crate) const fn new(node: Arc<Node>, context: RequestContext) -> Self {
-        Self { node, context, buffers: None }
+        Self { node, context, buffers: None, response_share: None }
     }
 
     /// The broker itself, for clearing up after other brokers.
@@ -101,6 +107,28 @@ impl Call {
             () = self.until(has_moved) => {
                 Err(Error::new(ErrorCode::NotLeaderOrFollower, "the partition's leader has changed"))
             }
+        }
+    }
+
+    /// One Produce request to a leader, which may be this broker.
+    pub(crate) async fn produce(
+        &self,
+        address: Arc<str>,
+        request: v1::ProduceRequest,
+    ) -> Result<v1::ProduceResponse, Error> {
+        let Some(log) = self.node.local_log(&address) else {
+            let mut leader =
+                LogServiceClient::new(self.node.channel(&self.context, address, Traffic::Appends)?);
+            return response(leader.produce(self.request(request)).await);
+        };
+        let length = request.encoded_len();
+        let produce =
+            log.produce(self.context.clone(), request, length).with_context(trace_context::current());
+        // In its own task, so that a stalled disk stops neither the caller's deadline nor its heartbeats.
+        match AbortOnDropHandle::new(tokio::spawn(produce)).await {
+            Ok(result) => result.map_err(|failure| failure.to_grpc()),
+            // The records may be stored.
+            Err(error) => Err(Error::new(ErrorCode::UnknownServerError, error.to_string())),
         }
     }
 

@@ -155,7 +155,10 @@ impl<R: Message> Encoder for Undecoded<R> {
     type Error = Status;
 
     fn encode(&mut self, response: R, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        response.encode(into).map_err(|error| Status::internal(error.to_string()))
+        // `encode` would measure it too, and then let the buffer grow by doubling.
+        into.reserve(response.encoded_len());
+        response.encode_raw(into);
+        Ok(())
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use semel_broker_grpc::LocalLog;
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
 use semel_env::RealClock;
@@ -70,10 +71,11 @@ pub(crate) struct Node {
     /// By group: the task that removes the members of such brokers.
     pub(crate) evictions: WeakMap<String, AbortOnDropHandle<()>>,
     channels: Mutex<BTreeMap<Link, Channel>>,
+    log: Option<LocalLog>,
 }
 
 impl Node {
-    pub(crate) fn new(ops: Operations) -> Self {
+    pub(crate) fn new(ops: Operations, log: Option<LocalLog>) -> Self {
         Self {
             ops,
             clock: RealClock::new(),
@@ -87,6 +89,7 @@ impl Node {
             departures: watch::Sender::new(()),
             evictions: WeakMap::default(),
             channels: Mutex::default(),
+            log,
         }
     }
 
@@ -100,6 +103,12 @@ impl Node {
         let own = image.broker(self.ops.cluster.broker_id()).filter(|own| !own.fenced);
         own.map(Incarnation::of)
             .ok_or_else(|| Error::new(ErrorCode::BrokerNotAvailable, "the broker is fenced"))
+    }
+
+    /// This broker's own log service, if `address` is this broker's.
+    pub(crate) fn local_log(&self, address: &str) -> Option<&LocalLog> {
+        let is_own = *self.image().broker(self.ops.cluster.broker_id())?.grpc_address == *address;
+        self.log.as_ref().filter(|_| is_own)
     }
 
     pub(crate) fn channel(

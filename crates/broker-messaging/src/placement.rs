@@ -65,6 +65,15 @@ pub(crate) struct PartitionRecords {
     /// Of its topic, before they were placed.
     pub(crate) partition_count: usize,
     pub(crate) records: Vec<NewRecord>,
+    /// Whether they are refused, not split, if they are too large for one of the topic's batches.
+    pub(crate) is_indivisible: bool,
+}
+
+impl PartitionRecords {
+    /// Whether they are sent as a single batch, which a partition stores whole or not at all.
+    pub(crate) fn fit_one_batch(&self) -> bool {
+        self.records.iter().map(NewRecord::size).sum::<usize>() <= BATCH_BYTES
+    }
 }
 
 /// Checks the form of a request's records. Errors: INVALID_REQUEST, INVALID_RECORD.
@@ -113,9 +122,16 @@ pub(crate) async fn place(
     let earlier = image;
     let later = follow_moved_keys(call, &earlier, &mut records, deadline).await?.then(|| call.node.image());
     let image = later.as_ref().unwrap_or(&earlier);
+    let mut last: Option<&Topic> = None;
     for record in records {
-        let topic =
-            record.topic_in(image).map_err(|error| refuse(call, &record.topic, record.index, error))?;
+        // In the same image every record was checked above.
+        let topic = match last.filter(|last| later.is_none() && last.name.as_str() == record.topic) {
+            Some(topic) => topic,
+            None => {
+                record.topic_in(image).map_err(|error| refuse(call, &record.topic, record.index, error))?
+            }
+        };
+        last = Some(topic);
         let index = record.own_partition(topic.partitions.len()).unwrap_or_else(|| {
             let (sticky, led) =
                 sticky.entry(topic.id).or_insert_with(|| (Sticky::new(RealEntropy.next_u64()), led(topic)));
@@ -127,6 +143,7 @@ pub(crate) async fn place(
             partition,
             partition_count: earlier.topic(topic.id).unwrap_or(topic).partitions.len(),
             records: Vec::new(),
+            is_indivisible: false,
         };
         partitions.entry(partition).or_insert_with(empty).records.push(record);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use semel_proto::v1::{self, Error};
+use semel_proto::v1::{self, Error, ErrorCode};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -49,7 +49,19 @@ async fn store(
         return Err(invalid("there are no records to publish"));
     }
     let needs_transaction = atomic && records.len() > 1;
-    let partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
+    let mut partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
+    if needs_transaction
+        && let [only] = &mut partitions[..]
+        && only.fit_one_batch()
+    {
+        only.is_indivisible = true;
+        match producer::append(call, &partitions, deadline, effects).await {
+            // The topic takes only smaller batches.
+            Err(error) if error.error_code() == ErrorCode::MessageTooLarge && !effects.are_possible() => {}
+            result => return result,
+        }
+        partitions[0].is_indivisible = false;
+    }
     if needs_transaction {
         transact(call, &partitions, None, deadline, effects).await
     } else {

@@ -103,7 +103,7 @@ impl FrontDoor {
     pub(crate) fn open(&self, operations: Operations, leader: Arc<Leader>) {
         self.leader.open(leader);
         self.api.gate.open(Arc::new(operations.clone()));
-        self.messaging.open(operations);
+        self.messaging.open_with(operations, Some(self.api.local_log()));
     }
 
     /// See [`Gate::close`].

@@ -4,13 +4,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream::BoxStream};
 use opentelemetry::context::FutureExt as _;
 use parking_lot::Mutex;
 use semel_proto::v1::{
     self, Error, ErrorCode, fetch_many_response::Outcome, log_service_client::LogServiceClient,
 };
 use semel_telemetry::trace_context;
-use semel_transport::grpc::Channel;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
@@ -79,26 +79,41 @@ impl Fetcher {
         if let Some(link) = links.get(&address) {
             return Ok(link.clone());
         }
-        let link = Arc::new(Link::open(
-            &self.call,
-            self.call.node.channel(&self.call.context, address.clone(), Traffic::Other)?,
-        ));
+        let link = Arc::new(Link::open(&self.call, address.clone())?);
         links.insert(address, link.clone());
         Ok(link)
     }
 }
 
+/// Calls a leader, which may be this broker.
+fn fetch_many(
+    call: &Call,
+    address: Arc<str>,
+    requests: UnboundedReceiverStream<v1::FetchManyRequest>,
+) -> Result<BoxStream<'static, Result<v1::FetchManyResponse, Status>>, Error> {
+    if let Some(log) = call.node.local_log(&address) {
+        return Ok(log.fetch_many(
+            call.context.clone(),
+            call.response_share.clone(),
+            requests.map(Ok).boxed(),
+        ));
+    }
+    let (channel, request) =
+        (call.node.channel(&call.context, address, Traffic::Other)?, call.request(requests));
+    let mut leader = LogServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let responses = async move { leader.fetch_many(request).await.map(tonic::Response::into_inner) };
+    Ok(responses.try_flatten_stream().boxed())
+}
+
 impl Link {
-    fn open(call: &Call, channel: Channel) -> Self {
+    fn open(call: &Call, address: Arc<str>) -> Result<Self, Error> {
         let (requests, outgoing) = mpsc::unbounded_channel();
-        let request = call.request(UnboundedReceiverStream::new(outgoing));
+        let mut responses = fetch_many(call, address, UnboundedReceiverStream::new(outgoing))?;
         let waiting = Arc::<Mutex<Waiting>>::default();
         let shared = waiting.clone();
         let receiving = async move {
             let receive = async {
-                let mut leader = LogServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
-                let mut responses = leader.fetch_many(request).await?.into_inner();
-                while let Some(v1::FetchManyResponse { number, outcome }) = responses.message().await? {
+                while let Some(v1::FetchManyResponse { number, outcome }) = responses.try_next().await? {
                     if let Some(fetch) = shared.lock().fetches.remove(&number) {
                         // A fetch that was dropped just now needs no response.
                         let _ = fetch.send(outcome);
@@ -113,7 +128,7 @@ impl Link {
             waiting.fetches.clear();
         };
         let task = tokio::spawn(receiving.with_context(trace_context::current()));
-        Self { requests, waiting, _receiving: AbortOnDropHandle::new(task) }
+        Ok(Self { requests, waiting, _receiving: AbortOnDropHandle::new(task) })
     }
 
     fn send(
