@@ -1,6 +1,7 @@
 //! The gRPC examples of other languages, with stubs that their own tools make from `proto/`.
 
 mod orders;
+mod workers;
 
 use std::process::Command;
 use std::time::Duration;
@@ -8,6 +9,20 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use semel_tests::node::Dev;
 use semel_tests::tools;
+
+const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
+
+fn example(language: &str, name: &str) -> Command {
+    let (root, examples) = (tools::root(), tools::root().join("tests/clients/grpc"));
+    let (program, script) = match language {
+        "python" => (root.join(".tools/grpc/bin/python"), Some(examples.join(format!("python/{name}.py")))),
+        "go" => (root.join(format!(".tools/bin/semel-{name}-go")), None),
+        _ => ("node".into(), Some(examples.join(format!("typescript/dist/{name}.js")))),
+    };
+    let mut command = Command::new(program);
+    command.args(script).env("PYTHONPATH", root.join(".tools/grpc/stubs"));
+    command
+}
 
 fn check(mut example: Command) -> Result<()> {
     let mut node = Dev::start()?;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -13,21 +13,11 @@ use semel_tests::node::{Dev, Process};
 use semel_tests::programs::Programs;
 use semel_tests::{balancer, tools, wait};
 
+use super::{LANGUAGES, example};
+
 const LIMIT: Duration = Duration::from_secs(120);
 /// Orders that are on their way at each kill.
 const BURST: usize = 30;
-
-fn example(language: &str) -> Command {
-    let (root, examples) = (tools::root(), tools::root().join("tests/clients/grpc"));
-    let (program, script) = match language {
-        "python" => (root.join(".tools/grpc/bin/python"), Some(examples.join("python/orders.py"))),
-        "go" => (root.join(".tools/bin/semel-orders-go"), None),
-        _ => ("node".into(), Some(examples.join("typescript/dist/orders.js"))),
-    };
-    let mut command = Command::new(program);
-    command.args(script).env("PYTHONPATH", root.join(".tools/grpc/stubs"));
-    command
-}
 
 /// One language's two programs: one takes orders from its input, and the other bills them.
 struct Shop {
@@ -43,10 +33,10 @@ impl Shop {
     fn open(cluster: &Cluster, language: &'static str, address: SocketAddr) -> Result<Self> {
         let answers = cluster.path(&format!("{language}.out"));
         let (orders, invoices) = (format!("{language}-orders"), format!("{language}-invoices"));
-        let mut take = example(language);
+        let mut take = example(language, "orders");
         take.args(["take", &address.to_string(), &orders]).stdin(Stdio::piped());
         take.stdout(File::create(&answers)?).stderr(File::create(answers.with_extension("err"))?);
-        let mut bill = example(language);
+        let mut bill = example(language, "orders");
         bill.args(["bill", &address.to_string(), &orders, &invoices]);
         let biller = Process::spawn(language, bill, &answers.with_extension("log"))?;
         Ok(Self { language, address, answers, taker: take.spawn()?, biller, orders: 0 })
@@ -173,8 +163,6 @@ fn count_once_under_kills(languages: &[&'static str], is_killed: fn(Node) -> boo
     cluster.stop()
 }
 
-const LANGUAGES: [&str; 3] = ["python", "go", "typescript"];
-
 #[test]
 fn stubs_of_three_languages_count_once_when_a_broker_and_a_coordinator_die() -> Result<()> {
     count_once_under_kills(&LANGUAGES, |node| matches!(node, Node::Broker(0) | Node::Coordinator(0)))
@@ -199,7 +187,7 @@ fn bill_a_large_order(node: &Dev) -> Result<Vec<Process>> {
     for language in LANGUAGES {
         semel(&format!("topic create {language}"))?;
         semel(&format!("produce {language} --codec=zstd"))?;
-        let mut bill = example(language);
+        let mut bill = example(language, "orders");
         bill.args(["bill", &address, language, "invoices"]);
         billers.push(Process::spawn(language, bill, &node.scratch().join(language))?);
     }

@@ -1,4 +1,4 @@
-# Go code for proto/semel/v1, as a package of this module.
+# Go code for proto/semel, as a package of this module.
 version: v2
 managed:
   enabled: true

@@ -1,4 +1,4 @@
-# TypeScript for proto/semel/v1, beside the example.
+# TypeScript for proto/semel, beside the example.
 version: v2
 plugins:
   - local: protoc-gen-ts_proto

@@ -10,53 +10,14 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"log"
 	"os"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/status"
-
+	"semel/tests/clients/grpc/go/connection"
 	pb "semel/tests/clients/grpc/go/semel/v1"
 )
 
-const attempts, maxInFlight = 120, 1000
-
-// A status without details comes from gRPC or a proxy. There, ResourceExhausted means the receive limit, which is permanent.
-func isTransient(err error) bool {
-	hasDetails := len(status.Convert(err).Details()) > 0
-	switch status.Code(err) {
-	case codes.Unavailable, codes.DeadlineExceeded:
-		return true
-	case codes.Aborted, codes.ResourceExhausted:
-		return hasDetails
-	case codes.Internal, codes.Canceled, codes.Unknown:
-		return !hasDetails
-	}
-	return false
-}
-
-func retry(call func() error) {
-	for failures := 1; ; failures++ {
-		started := time.Now()
-		err := call()
-		if err == nil {
-			return
-		}
-		// A stream that lasted for minutes was working, so the count starts again.
-		if time.Since(started) > 2*time.Minute {
-			failures = 1
-		}
-		if !isTransient(err) || failures == attempts {
-			log.Fatal(err)
-		}
-		log.Println("again, after", err)
-		time.Sleep(min(time.Duration(failures)*100*time.Millisecond, time.Second))
-	}
-}
+const maxInFlight = 1000
 
 // take is safe to call again, also after a restart, because of the idempotency key.
 func take(semel pb.MessagingServiceClient, topic, order string) error {
@@ -107,20 +68,12 @@ func bill(semel pb.MessagingServiceClient, orders, invoices string) error {
 }
 
 func main() {
-	connection, err := grpc.NewClient(os.Args[2], grpc.WithTransportCredentials(insecure.NewCredentials()),
-		// Without keepalive, a stream waits forever for a broker that has stopped responding.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
-		// Records arrive decompressed, and can exceed the default of 4 MiB.
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(128<<20)))
-	if err != nil {
-		log.Fatal(err)
-	}
-	semel := pb.NewMessagingServiceClient(connection)
+	semel := pb.NewMessagingServiceClient(connection.Open(os.Args[2]))
 	if os.Args[1] == "take" {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			retry(func() error { return take(semel, os.Args[3], lines.Text()) })
+			connection.Retry(func() error { return take(semel, os.Args[3], lines.Text()) })
 		}
 	} else {
-		retry(func() error { return bill(semel, os.Args[3], os.Args[4]) })
+		connection.Retry(func() error { return bill(semel, os.Args[3], os.Args[4]) })
 	}
 }
