@@ -20,8 +20,10 @@ ALL = [
                partial(keys.client_throughput, partitions=10), THROUGHPUT),
     Comparison("once-many-keys", f"{keys.MANY_KEYS:,} keys in one partition, against a partition without; kill -9 of the leader",
                keys.many, (Bound("keys", "peak_rss_mib", 256, is_upper=True, is_ratio=False),), quick=False),
-    Comparison("once-publish", "a Go client: Produce to the leader, and Publish at the leader and at another broker", messaging.publish),
-    Comparison("once-subscribe", "a Go client: Fetch from the leader, and Subscribe there and at another broker", messaging.subscribe),
+    Comparison("once-publish", "a Go client: Produce to the leader, and Publish at the leader and at another broker", messaging.publish,
+               messaging.PUBLISH_AIMS),
+    Comparison("once-subscribe", "a Go client: Fetch from the leader, and Subscribe there and at another broker", messaging.subscribe,
+               messaging.SUBSCRIBE_AIMS),
     Comparison("schema-registry", f"semel-registry with {registry.SCHEMAS:,} schemas (quick: {registry.QUICK_SCHEMAS:,}): start, memory, "
                f"lookups and registrations on {registry.CONNECTIONS} connections; one broker, fsync", registry.many, quick=False),
     Comparison("schema-validation-1k", "1 KiB records without validation, validated by id, and by payload in each format; "

@@ -3,16 +3,28 @@ import contextlib
 import functools
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from ..cluster import SemelCluster
 from ..servers import ROOT, Semel, binary, free_port
 from ..workload import programs
-from .compare import Figures, Rounds, alternate
+from .compare import Bound, Figures, Rounds, alternate
 
 LOAD = ROOT / ".tools/bin/semel-load-grpc"
 RECORDS = 100_000
 RECORD_BYTES = 1024
+PUBLISH_AIMS = tuple(Bound(variant, "mb_per_s", ratio, is_upper=False, kind="aim")
+                     for variant, ratio in (("publish", 0.9), ("publish-atomic", 0.6)))
+SUBSCRIBE_AIMS = (Bound("subscribe", "mb_per_s", 0.8, is_upper=False, kind="aim"),)
+
+
+class Load(NamedTuple):
+    call: str
+    broker: int = 1
+    topics: str = "load"
+
+    def run(self, cluster: Any, records: int) -> Any:
+        return programs.result_of(LOAD, self.call, f"127.0.0.1:{cluster.brokers[self.broker].ports['grpc']}", self.topics, records)
 
 
 class Coordinator(Semel):
@@ -38,33 +50,49 @@ def started(run: Any) -> Iterator[Any]:
     cluster.others[:0] = [Coordinator(run.work, kind, controllers) for kind in ("transaction", "group")]
     cluster.start(fresh=True)
     try:
-        programs.run(binary("cluster-load"), "create", cluster.bootstrap, "load", "--on", "1")
+        for topic in ("load", "other"):
+            programs.run(binary("cluster-load"), "create", cluster.bootstrap, topic, "--on", "1")
         yield cluster
     finally:
         cluster.stop()
 
 
-def one_round(cluster: Any, call: str, broker: int, _number: int) -> Figures:
+def one_round(cluster: Any, load: Load, _number: int) -> Figures:
     before = cluster.cpu_s()
-    got = programs.result_of(LOAD, call, f"127.0.0.1:{cluster.brokers[broker].ports['grpc']}", "load", RECORDS)
+    got = load.run(cluster, RECORDS)
     size = got["records"] * RECORD_BYTES
     figures = {"mb_per_s": size / got["seconds"] / 1e6, "cpu_s_per_gb": (cluster.cpu_s() - before) / (size / 1e9)}
-    if call in ("produce", "publish", "atomic"):
-        figures |= programs.result_of(LOAD, f"{call}-one", f"127.0.0.1:{cluster.brokers[broker].ports['grpc']}", "load", 300)
+    if load.call in ("produce", "publish", "atomic"):
+        figures |= load._replace(call=f"{load.call}-one").run(cluster, 300)
     return figures
 
 
-def compare(run: Any, cluster: Any, variants: dict[str, tuple[str, int]], bytes_written: int) -> Rounds:
-    return alternate(run, {name: functools.partial(one_round, cluster, *how) for name, how in variants.items()}, bytes_written)
+def compare(run: Any, cluster: Any, variants: dict[str, Load], bytes_written: int) -> Rounds:
+    return alternate(run, {name: functools.partial(one_round, cluster, load) for name, load in variants.items()}, bytes_written)
 
 
 def publish(run: Any) -> Rounds:
-    variants = {"produce": ("produce", 1), "publish": ("publish", 1), "publish-routed": ("publish", 2), "publish-atomic": ("atomic", 1)}
+    variants = {"produce": Load("produce"), "publish": Load("publish"), "publish-routed": Load("publish", broker=2),
+                # One batch is atomic without a transaction. Records for two topics need one.
+                "publish-atomic": Load("atomic"), "publish-transaction": Load("atomic", topics="load,other")}
     with started(run) as cluster:
         return compare(run, cluster, variants, RECORDS * RECORD_BYTES)
 
 
+def has_work_queue(cluster: Any) -> bool:
+    try:
+        Load("process").run(cluster, 1)
+    except RuntimeError as error:
+        if "Unimplemented" not in str(error):
+            raise
+        return False
+    return True
+
+
 def subscribe(run: Any) -> Rounds:
+    variants = {"fetch": Load("fetch"), "subscribe": Load("subscribe"), "subscribe-routed": Load("subscribe", broker=2)}
     with started(run) as cluster:
-        one_round(cluster, "produce", 1, 0)
-        return compare(run, cluster, {"fetch": ("fetch", 1), "subscribe": ("subscribe", 1), "subscribe-routed": ("subscribe", 2)}, 0)
+        Load("produce").run(cluster, RECORDS)
+        if has_work_queue(cluster):
+            variants["process"] = Load("process")
+        return compare(run, cluster, variants, 0)
