@@ -4,7 +4,7 @@
 //	semel-load-grpc produce-one|publish-one|atomic-one ADDRESS TOPIC RECORDS   one record to a call, one call after the other
 //	semel-load-grpc fetch|subscribe|process ADDRESS TOPIC RECORDS              from the beginning; timed from the first answer
 //
-// For publish and atomic, TOPIC may be a comma-separated list. Records go to these topics in turn.
+// For publish and atomic, TOPIC may be a comma-separated list. Records go to these topics in turn, and -one writes one record to each.
 package main
 
 import (
@@ -108,7 +108,7 @@ func main() {
 		}
 		fmt.Printf("{\"records\": %d, \"seconds\": %f}\n", records-first, time.Since(begin).Seconds())
 	case isOneByOne:
-		write, took := writer(ctx, connection, call, topic, 1), make([]time.Duration, records)
+		write, took := writer(ctx, connection, call, topic, 1+strings.Count(topic, ",")), make([]time.Duration, records)
 		for i := range took {
 			begin := time.Now()
 			write()
