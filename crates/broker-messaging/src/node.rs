@@ -10,19 +10,21 @@ use semel_broker_grpc::LocalLog;
 use semel_broker_ops::{Operations, RequestContext};
 use semel_budget::Budget;
 use semel_env::RealClock;
+use semel_messaging::{
+    incarnation::Incarnation, producer::IdempotentProducer, transaction::TransactionalProducer,
+};
 use semel_metadata::{ClusterImage, config::quota::Entity};
-use semel_model::{ProducerEpoch, ProducerId, Sequence, TopicPartition};
-use semel_proto::v1::{self, Error, ErrorCode};
+use semel_proto::v1::{Error, ErrorCode};
 use semel_transport::grpc::{Channel, ChannelConfig, channel};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{incarnation::Incarnation, pool::Pool, weak_map::WeakMap};
+use crate::{pool::Pool, weak_map::WeakMap};
 
 /// Bytes of records that all streams hold for their callers.
 const READ_AHEAD_BYTES: usize = 128 << 20;
 /// Bytes of records and outputs that Process streams hold until their commit.
-const QUEUE_BYTES: usize = 256 << 20;
+pub(crate) const QUEUE_BYTES: usize = 256 << 20;
 /// Calls to leaders beyond the first of each Publish. Each costs both nodes far more than the few bytes that ask for it.
 const APPENDS_MAX: usize = 1024;
 /// Partitions of Subscribe streams whose first offsets are being looked up. Each takes calls to a coordinator and a leader.
@@ -40,27 +42,12 @@ pub(crate) enum Traffic {
 /// A node's address, and who shares the connection: requests that wait for a user's share or for a quota stall it.
 type Link = (Arc<str>, Traffic, Arc<str>, Option<Entity>);
 
-/// An idempotent producer between two calls.
-pub(crate) struct IdleProducer {
-    pub(crate) id: ProducerId,
-    pub(crate) epoch: ProducerEpoch,
-    /// The next one of each partition that it has written in this epoch.
-    pub(crate) sequences: BTreeMap<TopicPartition, Sequence>,
-}
-
-/// A transactional id between two transactions.
-pub(crate) struct IdleTransactional {
-    pub(crate) id: Arc<str>,
-    /// `None`: it must be initialised first.
-    pub(crate) producer: Option<v1::Producer>,
-}
-
 /// One broker's share in the service.
 pub(crate) struct Node {
     pub(crate) ops: Operations,
     pub(crate) clock: RealClock,
-    pub(crate) producers: Pool<IdleProducer>,
-    pub(crate) transactionals: Pool<IdleTransactional>,
+    pub(crate) producers: Pool<IdempotentProducer>,
+    pub(crate) transactionals: Pool<TransactionalProducer>,
     pub(crate) transactional_ids_made: AtomicU64,
     pub(crate) read_ahead: Budget,
     pub(crate) queues: Budget,
@@ -99,9 +86,7 @@ impl Node {
 
     /// This broker's. Errors: BROKER_NOT_AVAILABLE while it is fenced, as the others then undo what it begins.
     pub(crate) fn incarnation(&self) -> Result<Incarnation, Error> {
-        let image = self.image();
-        let own = image.broker(self.ops.cluster.broker_id()).filter(|own| !own.fenced);
-        own.map(Incarnation::of)
+        Incarnation::current(self.ops.cluster.broker_id(), &self.image())
             .ok_or_else(|| Error::new(ErrorCode::BrokerNotAvailable, "the broker is fenced"))
     }
 

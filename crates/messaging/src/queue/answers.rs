@@ -26,7 +26,7 @@ pub enum Retry {
 
 /// An answer or extension that has no effect.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the delivery has expired, was already answered, or belongs to another stream")]
+#[error("the delivery is expired, answered or unknown")]
 pub struct Stale;
 
 /// The stream must end, or a frozen caller would keep its partitions and use up the attempts of all their records.
@@ -45,21 +45,36 @@ impl<R: Payload, O: Payload> Queue<R, O> {
 
     /// Takes the first acknowledgement of a record, even a late one.
     pub fn acknowledge(&mut self, id: u64, outputs: O) -> Result<(), Stale> {
-        let at = self.answered(id)?;
+        self.note_answer(id);
+        let at = self.record_of(id)?;
+        if let State::Delivered { id: newer, deadline } = self.entry(at).state
+            && newer != id
+        {
+            self.overdue.insert(newer, deadline);
+        }
         self.finish(at, id, Outcome::Outputs(outputs));
         Ok(())
     }
 
     /// Drops an acknowledgement whose outputs cannot be held. The record is delivered again when it [is next](Self::is_next).
     pub fn defer(&mut self, id: u64) -> Result<(), Stale> {
+        self.note_answer(id);
         let (at, _) = self.current(id)?;
         self.set_state(at, State::Deferred);
         self.advance(at.0);
         Ok(())
     }
 
+    /// Delivers all deferred records again, because memory has become free.
+    pub fn resume_deferred(&mut self) {
+        while let Some(&at) = self.deferred.first() {
+            self.schedule(at);
+        }
+    }
+
     /// Takes a negative acknowledgement.
     pub fn reject(&mut self, now: Duration, id: u64, retry: Retry, error: &str) -> Result<(), Stale> {
+        self.note_answer(id);
         let (at, _) = self.current(id)?;
         self.fail(now, at, id, retry, error);
         Ok(())
@@ -69,14 +84,21 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     pub fn extend(&mut self, id: u64, until: Duration) -> Result<(), Stale> {
         let (at, deadline) = self.current(id)?;
         let limit = self.windows[&at.0].revoked_until.unwrap_or(Duration::MAX);
-        self.set_deadline(at, id, until.max(deadline).min(limit));
+        self.set_deadline(at, until.max(deadline).min(limit));
+        self.extended.insert(id);
         Ok(())
     }
 
     /// Fails the deliveries whose deadlines have passed.
     pub fn expire(&mut self, now: Duration) -> Result<(), Unresponsive> {
+        // Late answers show a caller that is working through a backlog. Without them, the deliveries were probably dropped.
+        if std::mem::take(&mut self.has_late_answer) {
+            self.overdue.values_mut().for_each(|since| *since = now.max(*since));
+        }
+        self.overdue.retain(|_, since| now < *since + self.config.ack_timeout);
         while let Some(&(deadline, at)) = self.in_flight.first().filter(|(deadline, _)| *deadline <= now) {
             let State::Delivered { id, .. } = self.entry(at).state else { unreachable!("it is in flight") };
+            self.overdue.insert(id, now);
             if self.windows[&at.0].revoked_until == Some(deadline) {
                 // The rebalance has cut it short, which is not the record's fault.
                 self.set_state(at, State::Waiting);
@@ -115,14 +137,16 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             }
         };
         let retry_at = (!delay.is_zero()).then_some(now + delay);
-        self.record(at, Failures { count, cause: Cause::Rejected, was_alone: false, retry_at });
+        self.record(at, Failures { count, cause: Cause::Rejected, is_culprit: false, retry_at });
     }
 
     fn fail_unanswered(&mut self, at: At, cause: Cause) {
-        self.record(
-            at,
-            Failures { count: self.next_count(at), cause, was_alone: self.is_isolating, retry_at: None },
-        );
+        // Where extended deliveries prevent isolation, an answer to a later delivery shows that this record was not just queued.
+        let is_overtaken = cause == Cause::TimedOut
+            && !self.extended.is_empty()
+            && self.entry(at).expired.first().is_some_and(|first| *first < self.highest_answered);
+        let is_culprit = self.is_isolating || is_overtaken;
+        self.record(at, Failures { count: self.next_count(at), cause, is_culprit, retry_at: None });
     }
 
     fn record(&mut self, at @ (of, offset): At, failures: Failures) {
@@ -138,14 +162,22 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.failures(at).map_or(0, |failures| failures.count).saturating_add(1)
     }
 
-    fn answered(&mut self, id: u64) -> Result<At, Stale> {
+    fn note_answer(&mut self, id: u64) {
+        let is_late = self.overdue.remove(&id).is_some();
+        self.has_late_answer |= is_late;
+        if is_late || self.deliveries.contains_key(&id) {
+            self.highest_answered = self.highest_answered.max(id);
+        }
+    }
+
+    fn record_of(&mut self, id: u64) -> Result<At, Stale> {
         self.silent_from = None;
         self.deliveries.get(&id).copied().ok_or(Stale)
     }
 
     /// The record and the deadline of a delivery that has not expired.
     fn current(&mut self, id: u64) -> Result<(At, Duration), Stale> {
-        let at = self.answered(id)?;
+        let at = self.record_of(id)?;
         match self.entry(at).state {
             State::Delivered { id: current, deadline } if current == id => Ok((at, deadline)),
             _ => Err(Stale),

@@ -52,7 +52,7 @@ pub enum Blame {
     Unknown,
     /// The outputs of this delivery, which has now failed.
     Delivery(u64),
-    /// A dead-letter record. The stream must end.
+    /// A dead-letter record. The stream must end, and can still commit the rest.
     DeadLetter(TopicPartition, Offset),
 }
 
@@ -104,6 +104,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
                 self.commits.backlog_bytes -= entry.commit_bytes();
             }
             window.done -= records;
+            window.has_refusal = false;
             window.failures = window.failures.split_off(&offset.next());
             last.push((of, offset));
         }
@@ -149,6 +150,10 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             && let Some(of) = self.commits.due.pop_front()
         {
             let (window, mut records) = (self.window(of), 0);
+            if window.has_refusal && window.done > 0 {
+                self.commits.due.push_front(of);
+                return if plan.is_empty() { vec![(of, 1)] } else { plan };
+            }
             while records < window.done && bytes < COMMIT_BYTES {
                 bytes += window.entries[records].commit_bytes();
                 records += 1;
@@ -172,10 +177,14 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     fn fail_first(&mut self, now: Duration, of: TopicPartition, error: &str) -> Blame {
         let window = self.windows.get_mut(&of).expect("an open partition");
         let first @ &Entry { offset, key, .. } = &window.entries[0];
-        let (id, Outcome::Outputs(_)) = first.done() else { return Blame::DeadLetter(of, offset) };
+        let (id, is_dead_letter) = (first.done().0, matches!(first.done().1, Outcome::DeadLetter { .. }));
         self.commits.backlog_bytes -=
             window.entries.range(..window.done).map(Entry::commit_bytes).sum::<usize>();
-        window.done = 0;
+        (window.done, window.has_refusal) = (0, true);
+        if is_dead_letter {
+            self.set_state((of, offset), State::Waiting);
+            return Blame::DeadLetter(of, offset);
+        }
         if let Some(key) = key {
             // Later records with its key were processed as if it had succeeded.
             let same = window.entries.iter().filter(|entry| entry.key == Some(key));
@@ -185,7 +194,10 @@ impl<R: Payload, O: Payload> Queue<R, O> {
                 self.forget_expired((of, offset));
             }
         }
-        self.fail(now, (of, offset), id, Retry::Backoff, error);
+        // A partition's refusals show one after the other, so their delays would add up.
+        let retry =
+            if self.config.max_attempts.is_some() { Retry::After(Duration::ZERO) } else { Retry::Backoff };
+        self.fail(now, (of, offset), id, retry, error);
         Blame::Delivery(id)
     }
 }

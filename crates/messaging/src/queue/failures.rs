@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Each item is a run of consecutive offsets with equal failures. It begins `GAP` offsets after the previous run, or after 0. `CAUSE` is
-//! `r`ejected, `t`imed out or `d`isconnected, in upper case if the record was delivered alone.
+//! `r`ejected, `t`imed out or `d`isconnected, in upper case if no other record can have caused it.
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
@@ -23,7 +23,7 @@ pub(super) struct Failures {
     pub(super) count: u32,
     /// Of the last one.
     pub(super) cause: Cause,
-    pub(super) was_alone: bool,
+    pub(super) is_culprit: bool,
     pub(super) retry_at: Option<Duration>,
 }
 
@@ -53,7 +53,7 @@ impl Failures {
             Cause::TimedOut => "the handler did not answer in time",
             Cause::Disconnected => "the stream ended while the handler had this record",
         };
-        (self.was_alone && self.count >= config.max_attempts?)
+        (self.is_culprit && self.count >= config.max_attempts?)
             .then(|| Outcome::DeadLetter { attempts: self.count, error: error.to_owned() })
     }
 }
@@ -69,7 +69,7 @@ pub(super) fn encode(all: &BTreeMap<Offset, Failures>, from: Offset, bytes_max: 
             end += 1;
         }
         let cause = char::from(failures.cause as u8);
-        let cause = if failures.was_alone { cause.to_ascii_uppercase() } else { cause };
+        let cause = if failures.is_culprit { cause.to_ascii_uppercase() } else { cause };
         let lead = if before == 0 { PREFIX } else { "," };
         let _ = write!(text, "{lead}{gap}:{}:{}:{cause}", end - start, failures.count);
         if let Some(due) = failures.retry_at {
@@ -96,7 +96,7 @@ pub(super) fn decode(metadata: &str) -> BTreeMap<Offset, Failures> {
         let causes = [Cause::Rejected, Cause::TimedOut, Cause::Disconnected];
         let cause = causes.into_iter().find(|cause| *cause as u8 == letter.to_ascii_lowercase())?;
         let retry_at = fields.next().map(str::parse).transpose().ok()?.map(Duration::from_millis);
-        let failures = Failures { count, cause, was_alone: letter.is_ascii_uppercase(), retry_at };
+        let failures = Failures { count, cause, is_culprit: letter.is_ascii_uppercase(), retry_at };
         Some((start..end).map(move |offset| (Offset(offset), failures)))
     });
     runs.flatten().take(RECORDS_MAX).collect()

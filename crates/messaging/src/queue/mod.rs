@@ -16,6 +16,7 @@ mod commit;
 mod failures;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -28,7 +29,11 @@ pub use self::{
     answers::{Retry, Stale, Unresponsive},
     commit::{Blame, Position},
 };
-use self::{commit::Commits, failures::Failures};
+use self::{
+    commit::Commits,
+    failures::{Cause, Failures},
+    window::{Entry, State, Window},
+};
 
 /// The longest delay or extension.
 pub const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -102,6 +107,14 @@ pub struct Queue<R, O> {
     delayed: BTreeSet<(Duration, At)>,
     /// The deadlines of unanswered deliveries.
     in_flight: BTreeSet<(Duration, At)>,
+    /// Those of them that were extended.
+    extended: BTreeSet<u64>,
+    /// The deadlines of deliveries that have expired or were superseded. They keep their slots, because the caller may still have them.
+    overdue: BTreeMap<u64, Duration>,
+    /// Whether one of those was answered since deadlines were last checked.
+    has_late_answer: bool,
+    highest_answered: u64,
+    deferred: BTreeSet<At>,
     /// Whether the only delivery in flight is a suspect.
     is_isolating: bool,
     /// The deliveries that can be acknowledged, including expired ones.
@@ -111,52 +124,6 @@ pub struct Queue<R, O> {
     /// `next_id` when the first delivery expired since the caller was last heard.
     silent_from: Option<u64>,
     commits: Commits,
-}
-
-/// The uncommitted records of one partition.
-struct Window<R, O> {
-    entries: VecDeque<Entry<R, O>>,
-    /// So many entries at the front are done.
-    done: usize,
-    bytes: usize,
-    in_flight: usize,
-    /// The next offset after the entries that may have a record.
-    position: Offset,
-    /// The key hashes of the entries that are not done.
-    keys: BTreeSet<(u32, Offset)>,
-    /// Also for records that an earlier stream has failed on, and this one has not read yet.
-    failures: BTreeMap<Offset, Failures>,
-    /// Whether it is listed for the next commit.
-    is_due: bool,
-    /// If it is revoked: when its last delivery expires.
-    revoked_until: Option<Duration>,
-}
-
-struct Entry<R, O> {
-    offset: Offset,
-    arrival: u64,
-    key: Option<u32>,
-    record: R,
-    state: State<O>,
-    /// Deliveries that timed out. Their handlers may still succeed.
-    expired: Vec<u64>,
-}
-
-enum State<O> {
-    /// Behind an earlier record with its key.
-    Waiting,
-    /// Its outputs found no memory, so it waits until all earlier records are done.
-    Deferred,
-    Delayed(Duration),
-    Ready,
-    Delivered {
-        id: u64,
-        deadline: Duration,
-    },
-    Done {
-        id: u64,
-        outcome: Outcome<O>,
-    },
 }
 
 impl<R: Payload, O: Payload> Queue<R, O> {
@@ -169,6 +136,11 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             suspects: BTreeMap::new(),
             delayed: BTreeSet::new(),
             in_flight: BTreeSet::new(),
+            extended: BTreeSet::new(),
+            overdue: BTreeMap::new(),
+            has_late_answer: false,
+            highest_answered: 0,
+            deferred: BTreeSet::new(),
             is_isolating: false,
             deliveries: BTreeMap::new(),
             next_id: (random >> 12) + 1,
@@ -189,13 +161,14 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             keys: BTreeSet::new(),
             failures: failures::decode(metadata),
             is_due: false,
+            has_refusal: false,
             revoked_until: None,
         });
     }
 
     /// Whether another record could be delivered at once.
     pub fn wants_records(&self) -> bool {
-        self.suspects.is_empty() && self.in_flight.len() + self.ready.len() < self.config.max_in_flight
+        self.suspects.is_empty() && self.ready.len() < self.free_slots()
     }
 
     /// Whether a partition is below its limits.
@@ -203,6 +176,11 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.windows.get(&of).is_some_and(|window| {
             window.entries.len() < self.config.max_uncommitted && window.bytes < WINDOW_BYTES_MAX
         })
+    }
+
+    /// The bytes of a partition's records and outputs.
+    pub fn held_bytes(&self, of: TopicPartition) -> usize {
+        self.windows.get(&of).map_or(0, |window| window.bytes)
     }
 
     /// Takes a partition's next record. It waits for earlier ones with the same `key` hash.
@@ -254,7 +232,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     pub fn deliver(&mut self, now: Duration) -> Option<Delivery<'_, R>> {
         let (at, id) = (self.next_ready()?, self.next_id);
         self.next_id += 1;
-        self.is_isolating = !self.suspects.is_empty();
+        self.is_isolating = !self.suspects.is_empty() && self.would_be_alone(at);
         self.set_state(at, State::Delivered { id, deadline: now + self.config.ack_timeout });
         let count = self.next_count(at);
         Some(Delivery { id, partition: at.0, record: &self.entry(at).record, count })
@@ -262,7 +240,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
 
     /// Whether any delivery is unanswered.
     pub fn awaits_answers(&self) -> bool {
-        !self.in_flight.is_empty()
+        !self.in_flight.is_empty() || !self.overdue.is_empty()
     }
 
     /// When the next delay ends.
@@ -286,7 +264,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         for index in 0..window.entries.len() {
             let Entry { offset, ref state, .. } = self.windows[&of].entries[index];
             match *state {
-                State::Delivered { id, deadline } => self.set_deadline((of, offset), id, deadline.min(until)),
+                State::Delivered { deadline, .. } => self.set_deadline((of, offset), deadline.min(until)),
                 State::Done { .. } => {}
                 _ => self.set_state((of, offset), State::Waiting),
             }
@@ -300,21 +278,31 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         if self.windows.get(&of).is_some_and(is_busy) {
             return false;
         }
+        self.deferred.retain(|at| at.0 != of);
         let entries = self.windows.remove(&of).into_iter().flat_map(|window| window.entries);
         entries.flat_map(|entry| entry.expired).for_each(|id| _ = self.deliveries.remove(&id));
         true
     }
 
+    fn free_slots(&self) -> usize {
+        self.config.max_in_flight.saturating_sub(self.in_flight.len() + self.overdue.len())
+    }
+
     fn next_ready(&self) -> Option<At> {
-        if self.is_isolating {
+        if self.is_isolating || self.free_slots() == 0 {
             return None;
         }
-        let (ready, limit) = if self.suspects.is_empty() {
-            (&self.ready, self.config.max_in_flight)
-        } else {
-            (&self.suspects, 1)
+        let Some(&suspect) = self.suspects.values().next() else {
+            return self.ready.values().next().copied();
         };
-        ready.values().next().copied().filter(|_| self.in_flight.len() < limit)
+        // An extended delivery can take hours, and the whole stream would wait with the suspect.
+        let cannot_wait = !self.extended.is_empty()
+            && self.failures(suspect).is_some_and(|last| last.cause == Cause::TimedOut);
+        (cannot_wait || self.would_be_alone(suspect)).then_some(suspect)
+    }
+
+    fn would_be_alone(&self, at: At) -> bool {
+        self.in_flight.is_empty() && self.overdue.keys().all(|id| self.deliveries.get(id) == Some(&at))
     }
 
     /// Lets a record be delivered, after its delay if it has one.
@@ -364,10 +352,12 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         expired.iter().for_each(|id| _ = self.deliveries.remove(id));
     }
 
-    fn set_deadline(&mut self, at: At, id: u64, deadline: Duration) {
-        let is_isolating = self.is_isolating;
-        self.set_state(at, State::Delivered { id, deadline });
-        self.is_isolating = is_isolating;
+    fn set_deadline(&mut self, at: At, new: Duration) {
+        if let State::Delivered { deadline, .. } = &mut self.window(at.0).entry(at.1).state {
+            let old = std::mem::replace(deadline, new);
+            self.in_flight.remove(&(old, at));
+            self.in_flight.insert((new, at));
+        }
     }
 
     /// The only place where a state changes, so that the indexes follow it.
@@ -376,7 +366,8 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         let index = window.index_of(offset);
         let entry = &mut window.entries[index];
         match std::mem::replace(&mut entry.state, state) {
-            State::Waiting | State::Deferred => {}
+            State::Waiting => {}
+            State::Deferred => _ = self.deferred.remove(&at),
             State::Delayed(due) => _ = self.delayed.remove(&(due, at)),
             State::Ready => {
                 _ = self.ready.remove(&entry.arrival).or_else(|| self.suspects.remove(&entry.arrival))
@@ -384,13 +375,15 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             State::Delivered { id, deadline } => {
                 self.in_flight.remove(&(deadline, at));
                 self.deliveries.remove(&id);
+                self.extended.remove(&id);
                 window.in_flight -= 1;
                 self.is_isolating = false;
             }
             State::Done { outcome, .. } => window.bytes -= outcome.bytes(),
         }
         match &entry.state {
-            State::Waiting | State::Deferred => {}
+            State::Waiting => {}
+            State::Deferred => _ = self.deferred.insert(at),
             State::Delayed(due) => _ = self.delayed.insert((*due, at)),
             State::Ready => {
                 let is_suspect =
@@ -418,22 +411,6 @@ impl<R: Payload, O: Payload> Queue<R, O> {
 
     fn failures(&self, (of, offset): At) -> Option<Failures> {
         self.windows[&of].failures.get(&offset).copied()
-    }
-}
-
-impl<R, O> Window<R, O> {
-    fn index_of(&self, offset: Offset) -> usize {
-        self.entries.binary_search_by_key(&offset, |entry| entry.offset).expect("an admitted record")
-    }
-
-    fn entry(&mut self, offset: Offset) -> &mut Entry<R, O> {
-        let index = self.index_of(offset);
-        &mut self.entries[index]
-    }
-
-    /// The oldest record with this key that is not done.
-    fn first_with(&self, key: u32) -> Option<Offset> {
-        self.keys.range((key, Offset(0))..=(key, Offset(i64::MAX))).next().map(|(_, offset)| *offset)
     }
 }
 

@@ -94,6 +94,7 @@ fn a_record_that_crashes_its_handler_takes_no_other_with_it() {
 #[test]
 fn deliveries_expire_unless_extended_and_a_silent_caller_is_dropped() {
     let mut queue = with_records(0..3, "");
+    queue.config.max_in_flight = 10;
     deliver(&mut queue, NOW);
     queue.extend(1, NOW + 60 * SECOND).unwrap();
     queue.expire(NOW + SECOND).unwrap();
@@ -104,6 +105,35 @@ fn deliveries_expire_unless_extended_and_a_silent_caller_is_dropped() {
     assert_eq!(deliver(&mut queue, NOW + 2 * SECOND), [(6, 2, 3)]);
     assert_eq!(queue.expire(NOW + 3 * SECOND), Err(Unresponsive));
     assert_eq!(commit(&mut queue).unwrap().2, [Some(0), Some(0), None]);
+}
+
+#[test]
+fn records_that_only_wait_in_a_slow_pool_are_not_dead_lettered() {
+    for max_attempts in 1..4 {
+        let (mut queue, mut pool) = (with_records(0..60, ""), VecDeque::new());
+        queue.config = Config { max_in_flight: 20, max_attempts: Some(max_attempts), ..CONFIG };
+        for now in (0..400).map(|step| NOW + step * Duration::from_millis(300)) {
+            pool.pop_front().map(|(id, offset, _)| queue.acknowledge(id, offset));
+            queue.expire(now).unwrap();
+            pool.extend(deliver(&mut queue, now));
+            assert!(pool.len() <= 20);
+        }
+        let outputs: Vec<_> = std::iter::from_fn(|| commit(&mut queue)).flat_map(|commit| commit.2).collect();
+        assert_eq!(outputs, Vec::from_iter((0..60).map(Some)));
+    }
+}
+
+#[test]
+fn a_hanging_record_does_not_wait_for_a_long_job() {
+    let mut queue = with_records(0..3, "");
+    deliver(&mut queue, NOW);
+    queue.acknowledge(3, 2).unwrap();
+    for (second, again) in [(1, 1), (2, 1), (3, 0)] {
+        queue.extend(2, NOW + WAIT_MAX).unwrap();
+        queue.expire(NOW + second * SECOND).unwrap();
+        assert_eq!(deliver(&mut queue, NOW + second * SECOND).len(), again);
+    }
+    assert_eq!(commit(&mut queue).unwrap().2, [None]);
 }
 
 #[test]
@@ -145,10 +175,11 @@ fn each_record_has_one_outcome_whatever_happens() {
                     queue.revoke(now, of);
                     revoked[index] = true;
                 }
-                3..30 if revoked[index] && queue.release(of) => {
+                3 => queue.resume_deferred(),
+                4..30 if revoked[index] && queue.release(of) => {
                     (read[index], revoked[index]) = (group[index].0, false)
                 }
-                3..30 if !revoked[index] => {
+                4..30 if !revoked[index] => {
                     queue.open(of, Offset(read[index]), &group[index].1);
                     if queue.wants_records() && queue.has_room(of) && read[index] < RECORDS {
                         queue.admit(now, (of, Offset(read[index])), key(read[index]), read[index]);

@@ -33,10 +33,12 @@ use crate::{
     admission::Memory,
     call::Call,
     error::invalid,
+    node::QUEUE_BYTES,
     placement::{self, Purpose},
     shares::principal,
 };
 
+const SMALL_WINDOW_BYTES: usize = 256 << 10;
 /// Rejections that wait for a caller which is not reading. Further ones are not reported.
 const REJECTIONS_MAX: usize = 1000;
 /// After the broker has stopped reading answers, the time to read them before their deliveries expire.
@@ -81,11 +83,17 @@ impl Process {
         }
     }
 
+    /// Partitions that hold much leave half of the user's memory to the others, and to outputs.
+    fn admits(&self, of: TopicPartition) -> bool {
+        self.queue.has_room(of)
+            && (self.queue.held_bytes(of) < SMALL_WINDOW_BYTES || self.memory.held() < QUEUE_BYTES / 2)
+    }
+
     /// Moves a page's records into the queue, as far as it wants them.
     fn admit(&mut self, now: Duration, page: &mut Page) {
         let of = page.reader.partition;
         while self.queue.wants_records()
-            && self.queue.has_room(of)
+            && self.admits(of)
             && let Some(record) = page.records.front()
             && let Some(held) = HeldRecord::new(record, &self.memory)
         {
@@ -206,7 +214,7 @@ impl Mode for Process {
         let now = self.now();
         self.queue.end_delays(now);
         if self.queue.wants_records() {
-            readers.unpark(|of| self.queue.has_room(of));
+            readers.unpark(|of| self.admits(of));
             readers.take_turns(|page| {
                 self.admit(now, page);
                 self.queue.wants_records()
@@ -238,8 +246,11 @@ impl Mode for Process {
     }
 
     fn tick(&mut self, readers: &mut Readers) -> Result<(), Error> {
-        readers.park(|of| !self.queue.has_room(of));
+        readers.park(|of| !self.admits(of));
         let now = self.now();
+        if self.member.call.node.queues.used() < QUEUE_BYTES / 2 {
+            self.queue.resume_deferred();
+        }
         if !self.has_room() {
             self.expires_from = now + BACKLOG_GRACE;
         }
@@ -310,7 +321,7 @@ impl Mode for Process {
                 let (topic, partition) = (self.member.subscription.topic_of(of), of.partition);
                 let message =
                     format!("cannot dead-letter offset {offset} of {topic}-{partition}: {}", error.message);
-                Err(End::Failed(Error { message, ..error }.into_status_with(Code::FailedPrecondition)))
+                Err(End::Interrupted(Error { message, ..error }.into_status_with(Code::FailedPrecondition)))
             }
         }
     }

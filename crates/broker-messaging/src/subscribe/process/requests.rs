@@ -59,7 +59,12 @@ pub(super) async fn check_subscription(
 async fn check_dead_letter_topic(call: &Call, name: &str) -> Result<(), Error> {
     call.rights().require(Operation::Write, Resource::topic(name))?;
     let image = call.image_with(|image| image.topic_by_name(name).is_some()).await;
-    image.topic_by_name(name).map(drop).ok_or_else(|| unknown_topic(name))
+    let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
+    if topic.name.is_internal() {
+        Err(invalid("dead_letter_topic must not be an internal topic"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks a later request as a whole, before any of it takes effect.
