@@ -39,6 +39,7 @@ use crate::{
     call::Call,
     codec::Undecoded,
     deadline,
+    direct::DirectCall,
     node::Node,
     orphans::abort_orphaned_transactions,
     publish::publish,
@@ -89,6 +90,20 @@ impl MessagingApi {
             closed.run_until_cancelled(critical::task("orphaned transactions", orphans)).await
         });
         self.gate.open(node);
+    }
+
+    /// A call of a client that another listener has authenticated. Errors: BROKER_NOT_AVAILABLE.
+    #[doc(hidden)]
+    pub fn direct(&self, context: RequestContext) -> Result<DirectCall, v1::Error> {
+        let node = self.gate.get().map_err(|failure| failure.to_grpc())?;
+        Ok(DirectCall { gate: self.gate.clone(), call: Call::new(node, context) })
+    }
+
+    /// The largest request, in bytes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn message_bytes_max(&self) -> usize {
+        self.admission.message_bytes_max
     }
 
     /// Refuses new calls, and gives the others a few seconds: streams commit what is acknowledged and leave their groups.

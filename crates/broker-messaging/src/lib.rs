@@ -20,17 +20,23 @@ mod append;
 mod call;
 mod codec;
 mod deadline;
+mod direct;
 mod error;
-mod incarnation;
 mod node;
 mod orphans;
 mod placement;
 mod pool;
 mod producer;
 mod publish;
+mod request_key;
 mod shares;
 mod subscribe;
 mod transaction;
 mod weak_map;
 
 pub use api::MessagingApi;
+#[doc(hidden)]
+pub use {
+    direct::{DirectCall, PartitionReader},
+    publish::{Conditions, PublishError},
+};

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use semel_proto::v1::{self, Error, ErrorCode};
+use semel_record::idempotency::EXPECTED_OFFSET;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -11,14 +12,32 @@ use crate::{
     call::Call,
     error::{Failed, invalid},
     placement::{Purpose, check, place},
-    producer,
-    transaction::transact,
+    producer, request_key,
+    transaction::{transact, transact_if},
 };
 
 /// How long a call without a deadline is tried.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one with a later deadline is tried: it holds memory meanwhile.
 const TIMEOUT_MAX: Duration = Duration::from_secs(120);
+
+/// What an atomic request for one topic depends on as a whole.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Conditions<'a> {
+    /// One idempotency key for all records, which have none of their own.
+    pub request_key: Option<&'a str>,
+    /// The offset that the first record must get. All records must name the same partition.
+    pub expected_offset: Option<i64>,
+}
+
+/// Why records were not published.
+#[derive(Debug)]
+pub struct PublishError {
+    /// The last error.
+    pub error: Error,
+    /// Whether the same request would store nothing twice.
+    pub is_repeatable: bool,
+}
 
 pub(crate) async fn publish(
     call: &Call,
@@ -27,21 +46,38 @@ pub(crate) async fn publish(
 ) -> Result<v1::PublishResponse, Status> {
     let now = Instant::now();
     let deadline = callers_deadline.map_or(now + TIMEOUT, |deadline| deadline.min(now + TIMEOUT_MAX));
+    let stored = publish_if(call, request, Conditions::default(), deadline).await;
+    stored.map(|results| v1::PublishResponse { results }).map_err(|PublishError { error, is_repeatable }| {
+        let is_late = callers_deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        Failed { error, is_repeatable, is_late }.into()
+    })
+}
+
+pub(crate) async fn publish_if(
+    call: &Call,
+    mut request: v1::PublishRequest,
+    conditions: Conditions<'_>,
+    deadline: Instant,
+) -> Result<Vec<v1::PublishResult>, PublishError> {
+    for (index, record) in request.records.iter_mut().enumerate() {
+        if let Some(key) = conditions.request_key {
+            record.idempotency_key = request_key::of_record(key, index);
+        }
+        if let Some(first) = conditions.expected_offset {
+            let value = Some(first.saturating_add(index as i64).to_string().into());
+            record.headers.push(v1::Header { key: EXPECTED_OFFSET.to_owned(), value });
+        }
+    }
     let is_idempotent = request.records.iter().all(|record| !record.idempotency_key.is_empty());
     let effects = Effects::default();
-    match store(call, request, deadline, &effects).await {
-        Ok(results) => Ok(v1::PublishResponse { results }),
-        Err(error) => Err(Status::from(Failed {
-            error,
-            is_repeatable: is_idempotent || !effects.are_possible(),
-            is_late: callers_deadline.is_some_and(|deadline| Instant::now() >= deadline),
-        })),
-    }
+    let stored = store(call, request, conditions, deadline, &effects).await;
+    stored.map_err(|error| PublishError { error, is_repeatable: is_idempotent || !effects.are_possible() })
 }
 
 async fn store(
     call: &Call,
     v1::PublishRequest { records, atomic }: v1::PublishRequest,
+    conditions: Conditions<'_>,
     deadline: Instant,
     effects: &Effects,
 ) -> Result<Vec<v1::PublishResult>, Error> {
@@ -50,6 +86,13 @@ async fn store(
     }
     let needs_transaction = atomic && records.len() > 1;
     let mut partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
+    if let Some(key) = conditions.request_key {
+        let is_known = Box::pin(request_key::look_up(call, key, &partitions, deadline)).await?;
+        // An expected offset excludes a concurrent request already, and a marker would move the end of the log.
+        if needs_transaction && (is_known || conditions.expected_offset.is_none()) {
+            return transact_if(call, &partitions, None, request_key::check_results, deadline, effects).await;
+        }
+    }
     if needs_transaction
         && let [only] = &mut partitions[..]
         && only.fit_one_batch()

@@ -1,11 +1,12 @@
 //! Records and a group's offsets in one transaction, under one of the broker's transactional ids.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use semel_budget::Permit;
+use semel_messaging::{
+    producer::ProducerIdAndEpoch,
+    transaction::{TRANSACTION_TIMEOUT, TransactionStep, TransactionalProducer, runs_again},
+};
 use semel_metadata::CoordinatorKind;
 use semel_model::{ProducerEpoch, ProducerId, Sequence};
 use semel_proto::v1::{
@@ -17,15 +18,12 @@ use tokio::time::Instant;
 use crate::{
     append::{Appender, Effects},
     call::{Call, retry, retry_if},
-    error::{is_key_pending, is_producer_lost, of_member},
-    incarnation::Incarnation,
-    node::IdleTransactional,
+    error::{classify, counted, of_member},
     placement::PartitionRecords,
 };
 
-/// After this the coordinator aborts a transaction. It is longer than a quota holds a request up; the transactions of a broker that
-/// has died are aborted much sooner by the others.
-pub(crate) const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Sees the results before the commit. An error aborts the transaction.
+type ResultCheck = fn(&[v1::PublishResult]) -> Result<(), Error>;
 
 /// Commits the records and the offsets together. A transaction that is certainly aborted is run again.
 ///
@@ -37,15 +35,21 @@ pub(crate) async fn transact(
     deadline: Instant,
     effects: &Effects,
 ) -> Result<Vec<v1::PublishResult>, Error> {
-    let is_repeated =
-        |error: &Error, _| (is_producer_lost(error) || is_key_pending(error)) && !effects.are_possible();
-    let attempt = || async {
-        let mut transaction = Transaction::begin(call, deadline).await?;
-        let (results, ()) =
-            tokio::try_join!(transaction.append(partitions), transaction.add_offsets(offsets))?;
-        transaction.commit(effects).await?;
-        Ok(results)
-    };
+    transact_if(call, partitions, offsets, |_| Ok(()), deadline, effects).await
+}
+
+/// The same, if `check` accepts the results.
+pub(crate) async fn transact_if(
+    call: &Call,
+    partitions: &[PartitionRecords],
+    offsets: Option<&v1::CommitOffsetsRequest>,
+    check: ResultCheck,
+    deadline: Instant,
+    effects: &Effects,
+) -> Result<Vec<v1::PublishResult>, Error> {
+    let is_repeated = |error: &Error, _| runs_again(classify(error), effects);
+    let attempt =
+        || async { Transaction::begin(call, deadline).await?.run(partitions, offsets, check, effects).await };
     // The requests end at the deadline by themselves, with errors that say more than a timeout here would.
     let grace = Duration::from_millis(10);
     retry_if(deadline + grace, is_repeated, attempt).await
@@ -64,10 +68,7 @@ pub(crate) async fn commit_offsets(call: &Call, request: &v1::CommitOffsetsReque
 /// An open transaction. Dropping it aborts it, and puts its id back.
 struct Transaction {
     call: Call,
-    id: Arc<str>,
-    /// `None` until the id is initialised.
-    producer: Option<v1::Producer>,
-    is_open: bool,
+    core: TransactionalProducer,
     deadline: Instant,
     permit: Option<Permit>,
 }
@@ -76,97 +77,135 @@ impl Transaction {
     async fn begin(call: &Call, deadline: Instant) -> Result<Self, Error> {
         let (node, incarnation) = (&call.node, call.node.incarnation()?);
         let (idle, permit) = node.transactionals.take(&call.context).await;
-        let idle = idle.filter(|idle| Incarnation::named_in(&idle.id) == Some(incarnation));
-        let IdleTransactional { id, producer } = idle.unwrap_or_else(|| IdleTransactional {
-            id: incarnation.name(node.transactional_ids_made.fetch_add(1, Ordering::Relaxed)).into(),
-            producer: None,
-        });
-        let call = call.with_transactional_id(id.clone());
-        let mut transaction = Self { call, id, producer, is_open: false, deadline, permit: Some(permit) };
-        if producer.is_none() {
-            transaction.producer = Some(init(&transaction.call, &transaction.id, deadline).await?);
-        }
-        transaction.is_open = true;
-        Ok(transaction)
+        let new_number = || node.transactional_ids_made.fetch_add(1, Ordering::Relaxed);
+        let core = TransactionalProducer::begin(idle, incarnation, new_number);
+        Ok(Self { call: call.with_transactional_id(core.id().clone()), core, deadline, permit: Some(permit) })
     }
 
-    async fn append(&self, partitions: &[PartitionRecords]) -> Result<Vec<v1::PublishResult>, Error> {
-        let producer = self.producer.unwrap_or_default();
-        let epoch = i16::try_from(producer.producer_epoch).map_err(|_| {
-            Error::new(ErrorCode::UnknownServerError, "the producer epoch does not fit in 16 bits")
-        })?;
+    async fn run(
+        &mut self,
+        partitions: &[PartitionRecords],
+        offsets: Option<&v1::CommitOffsetsRequest>,
+        check: ResultCheck,
+        effects: &Effects,
+    ) -> Result<Vec<v1::PublishResult>, Error> {
+        let mut results = Vec::new();
+        loop {
+            match self.core.step() {
+                TransactionStep::Init => init(&self.call, &mut self.core, self.deadline).await?,
+                TransactionStep::Write(producer, sequence) => {
+                    (results, ()) = tokio::try_join!(
+                        self.append(producer, sequence, partitions),
+                        self.add_offsets(producer, offsets)
+                    )?;
+                    check(&results)?;
+                    self.core.written();
+                }
+                TransactionStep::Commit(producer) => {
+                    let next = self.commit(producer, effects).await?;
+                    self.core.committed(next);
+                }
+                TransactionStep::Done => return Ok(results),
+            }
+        }
+    }
+
+    async fn append(
+        &self,
+        producer: ProducerIdAndEpoch,
+        sequence: Sequence,
+        partitions: &[PartitionRecords],
+    ) -> Result<Vec<v1::PublishResult>, Error> {
         let appender = Appender {
             call: &self.call,
-            producer_id: ProducerId(producer.producer_id),
-            producer_epoch: ProducerEpoch(epoch),
+            producer_id: producer.id,
+            producer_epoch: producer.epoch,
             deadline: self.deadline,
             // An append counts only by the commit.
             effects: &Effects::default(),
         };
-        // Each transaction has a producer epoch of its own (KIP-890).
-        appender.append(partitions, vec![Sequence::FIRST; partitions.len()]).await
+        appender.append(partitions, vec![sequence; partitions.len()]).await
     }
 
     /// The group's coordinator joins the transaction by itself, and refuses a member that was replaced.
-    async fn add_offsets(&self, offsets: Option<&v1::CommitOffsetsRequest>) -> Result<(), Error> {
+    async fn add_offsets(
+        &self,
+        producer: ProducerIdAndEpoch,
+        offsets: Option<&v1::CommitOffsetsRequest>,
+    ) -> Result<(), Error> {
         let Some(offsets) = offsets else { return Ok(()) };
-        let transaction =
-            v1::TransactionalProducer { transactional_id: self.id.to_string(), producer: self.producer };
+        let transaction = v1::TransactionalProducer {
+            transactional_id: self.core.id().to_string(),
+            producer: Some(to_proto(producer)),
+        };
         let request = v1::CommitOffsetsRequest { transaction: Some(transaction), ..offsets.clone() };
         retry(self.deadline, || commit_offsets(&self.call, &request)).await
     }
 
-    async fn commit(&mut self, effects: &Effects) -> Result<(), Error> {
-        let (call, id) = (&self.call, &*self.id);
-        let request =
-            &v1::EndRequest { transactional_id: id.to_owned(), producer: self.producer, commit: true };
+    async fn commit(
+        &self,
+        producer: ProducerIdAndEpoch,
+        effects: &Effects,
+    ) -> Result<Option<ProducerIdAndEpoch>, Error> {
+        let (call, id) = (&self.call, &**self.core.id());
+        let request = &v1::EndRequest {
+            transactional_id: id.to_owned(),
+            producer: Some(to_proto(producer)),
+            commit: true,
+        };
         let end = |channel| async {
             TransactionServiceClient::new(channel).end(call.request(request.clone())).await
         };
-        let attempt = || effects.count(call.at_coordinator(CoordinatorKind::Transaction, id, end));
-        self.producer = retry(self.deadline, attempt).await?.producer;
-        self.is_open = false;
-        Ok(())
+        let attempt = || counted(effects, call.at_coordinator(CoordinatorKind::Transaction, id, end));
+        Ok(retry(self.deadline, attempt).await?.producer.and_then(from_proto))
     }
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        let (id, permit) = (self.id.clone(), self.permit.take());
-        if !self.is_open {
-            let idle = IdleTransactional { id, producer: self.producer };
-            return self.call.node.transactionals.put(&self.call.context, idle);
+        let (mut core, permit) = (self.core.clone(), self.permit.take());
+        if !core.release() {
+            return self.call.node.transactionals.put(&self.call.context, core);
         }
         // Without a runtime the process is ending, and the other brokers abort it.
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         let call = self.call.clone();
         runtime.spawn(async move {
-            let producer = init(&call, &id, Instant::now() + TRANSACTION_TIMEOUT).await.ok();
-            call.node.transactionals.put(&call.context, IdleTransactional { id, producer });
+            // After an error the id's next transaction initialises it.
+            let _ = init(&call, &mut core, Instant::now() + TRANSACTION_TIMEOUT).await;
+            call.node.transactionals.put(&call.context, core);
             drop(permit);
         });
     }
 }
 
-/// Gets a new producer epoch, which aborts what the id has open and fences requests that are still on their way.
-async fn init(call: &Call, id: &str, deadline: Instant) -> Result<v1::Producer, Error> {
-    let mut timeout_ms = TRANSACTION_TIMEOUT.as_millis() as i32;
-    loop {
-        let request = &v1::InitRequest { transactional_id: id.to_owned(), timeout_ms, producer: None };
+async fn init(call: &Call, core: &mut TransactionalProducer, deadline: Instant) -> Result<(), Error> {
+    let response = loop {
+        let request = &v1::InitRequest {
+            transactional_id: core.id().to_string(),
+            timeout_ms: core.timeout_ms(),
+            producer: None,
+        };
         let init = |channel| async {
             TransactionServiceClient::new(channel).init(call.request(request.clone())).await
         };
-        match retry(deadline, || call.at_coordinator(CoordinatorKind::Transaction, id, init)).await {
-            // The cluster's `transaction.max.timeout.ms` is lower.
-            Err(error) if error.error_code() == ErrorCode::InvalidTransactionTimeout && timeout_ms > 1 => {
-                timeout_ms /= 2;
-            }
-            result => {
-                let none = || {
-                    Error::new(ErrorCode::UnknownServerError, "the coordinator did not return a producer id")
-                };
-                return result?.producer.ok_or_else(none);
-            }
+        let attempt = || call.at_coordinator(CoordinatorKind::Transaction, &request.transactional_id, init);
+        match retry(deadline, attempt).await {
+            Err(error) if core.init_failed(classify(&error)) => {}
+            result => break result?,
         }
-    }
+    };
+    let invalid =
+        || Error::new(ErrorCode::UnknownServerError, "the coordinator did not return a valid producer");
+    core.initialized(response.producer.and_then(from_proto).ok_or_else(invalid)?);
+    Ok(())
+}
+
+fn to_proto(producer: ProducerIdAndEpoch) -> v1::Producer {
+    v1::Producer { producer_id: producer.id.get(), producer_epoch: producer.epoch.get().into() }
+}
+
+fn from_proto(producer: v1::Producer) -> Option<ProducerIdAndEpoch> {
+    let epoch = ProducerEpoch(producer.producer_epoch.try_into().ok()?);
+    Some(ProducerIdAndEpoch { id: ProducerId(producer.producer_id), epoch })
 }

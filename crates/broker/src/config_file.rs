@@ -11,6 +11,7 @@ use crate::{
     error::StartError,
     kafka_listener,
     listeners::ListenerPlans,
+    rest::{self, RestConfig},
     startup,
 };
 
@@ -21,7 +22,25 @@ impl File {
         path: &Path,
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<(Self, Report), semel_config::ConfigError> {
-        let keys = vec![
+        WholeFile::load(path, variables, None).map(|(whole, report)| (whole.file, report))
+    }
+}
+
+/// [`File`], with the tables that it cannot gain without breaking code that constructs it.
+#[derive(serde::Deserialize)]
+pub(crate) struct WholeFile {
+    pub(crate) rest: RestConfig,
+    #[serde(flatten)]
+    pub(crate) file: File,
+}
+
+impl WholeFile {
+    pub(crate) fn load(
+        path: &Path,
+        variables: impl IntoIterator<Item = (String, String)>,
+        rest_flag: Option<&str>,
+    ) -> Result<(Self, Report), semel_config::ConfigError> {
+        let mut keys = vec![
             Key::new("node-id", Kind::Integer).required("node.id"),
             Key::new("log-dirs", Kind::Paths).required("log.dirs"),
             Key::new("controllers", Kind::Addresses(9191)).required("controller.quorum.bootstrap.servers"),
@@ -35,6 +54,7 @@ impl File {
             // It has always been taken, and nobody is told it.
             Key::new("http.advertised", Kind::Text),
         ];
+        keys.extend(rest::keys());
         let mut sources = Sources::read(keys, Some(path), variables)?;
         sources.set_default("telemetry.service-name", "semel-broker", Origin::Default);
         sources.ignore("http.advertised", "the HTTP address is never advertised");
@@ -50,7 +70,11 @@ impl File {
         topology.listeners.offer_kafka(&mut sources, has_run);
         topology.listeners.secure_grpc(&mut sources, has_run);
         topology.listeners.derive_grpc_hosts(&mut sources);
-        sources.finish()
+        rest::settle_address(&mut sources, rest_flag, "0.0.0.0");
+        if rest::is_configured(&mut sources) {
+            return sources.finish();
+        }
+        sources.finish().map(|(file, report)| (Self { rest: RestConfig::default(), file }, report))
     }
 }
 

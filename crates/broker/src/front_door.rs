@@ -57,7 +57,7 @@ impl Limits {
 #[derive(Clone)]
 pub struct FrontDoor {
     api: Arc<GrpcApi>,
-    messaging: MessagingApi,
+    pub(crate) messaging: MessagingApi,
     leader: Arc<Gate<Leader>>,
     authentication: AuthenticationApi,
 }

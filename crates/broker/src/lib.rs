@@ -20,6 +20,8 @@ mod metadata_checkpoint;
 mod metadata_follower;
 pub mod process;
 mod readiness;
+#[doc(hidden)]
+pub mod rest;
 mod rollout;
 mod startup;
 
@@ -58,8 +60,10 @@ pub struct Broker {
     kafka: Vec<(String, SocketAddr)>,
     /// `None`: `controlled.shutdown.enable` is off.
     stop_patience: Option<Duration>,
-    stop_kafka: CancellationToken,
+    stop_listeners: CancellationToken,
     kafka_task: JoinHandle<()>,
+    rest: semel_broker_rest::Backend,
+    rest_task: Option<JoinHandle<()>>,
 }
 
 /// What surrounds a broker in its process.
@@ -141,9 +145,9 @@ impl Broker {
             clock,
             &registry,
         );
-        let stop_kafka = CancellationToken::new();
+        let stop_listeners = CancellationToken::new();
         let serving =
-            listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_kafka.clone())?;
+            listener.serve(operations.clone(), &own, clock.clone(), &registry, stop_listeners.clone())?;
         let maintenance = Maintenance::start(&layers).map_err(StartError::Thread)?;
         tasks.spawn_critical("health", &layers.stop, monitor(check, &registry, &health, &layers.stop));
         let resuming = operations.shares.clone().resume_dead_letters();
@@ -152,9 +156,10 @@ impl Broker {
             &layers.stop,
             layers.stop.clone().run_until_cancelled_owned(resuming),
         );
-        door.open_logins(logins, membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS));
+        let failure_delay = membership.settings.duration(CONNECTION_FAILED_AUTHENTICATION_DELAY_MS);
+        door.open_logins(logins.clone(), failure_delay);
         door.open(operations, layers.leader.clone());
-        let kafka_task = tokio::spawn(critical::until("kafka listeners", &stop_kafka, serving));
+        let kafka_task = tokio::spawn(critical::until("kafka listeners", &stop_listeners, serving));
         let is_heard = registry.gauge(
             "broker_controllers_answer",
             "1 while a controller answers this broker's heartbeats, else 0",
@@ -165,7 +170,31 @@ impl Broker {
             readiness::report(membership.clone(), partitions.clone(), ready, is_heard, layers.stop.clone()),
         );
         let stop_patience = own.value(CONTROLLED_SHUTDOWN_ENABLE).then_some(config.stop_patience);
-        Ok(Self { layers, maintenance, door: door.clone(), kafka, stop_patience, stop_kafka, kafka_task })
+        let rest = semel_broker_rest::Backend {
+            messaging: door.messaging.clone(),
+            authenticator: logins,
+            failure_delay,
+            registry,
+        };
+        Ok(Self {
+            layers,
+            maintenance,
+            door: door.clone(),
+            kafka,
+            stop_patience,
+            stop_listeners,
+            kafka_task,
+            rest,
+            rest_task: None,
+        })
+    }
+
+    /// Serves the HTTP API until the broker stops, and returns its URL. For one listener only.
+    #[doc(hidden)]
+    pub fn serve_rest(&mut self, listener: rest::RestListener) -> String {
+        let (url, serving) = (listener.url(), listener.serve(self.rest.clone(), self.stop_listeners.clone()));
+        self.rest_task = Some(tokio::spawn(critical::until("HTTP API", &self.stop_listeners, serving)));
+        url
     }
 
     /// Where Kafka clients are served: the first listener.
@@ -191,7 +220,11 @@ impl Broker {
             rollout::until_spared(&self.layers.membership, &self.layers.partitions, patience).await;
             self.layers.membership.controlled_shutdown().await;
         }
-        self.stop_kafka.cancel();
+        self.stop_listeners.cancel();
+        // Its requests end by way of the gRPC services.
+        if let Some(rest) = self.rest_task {
+            drop(rest.await);
+        }
         drop(tokio::join!(self.kafka_task, self.door.close()));
         self.layers.close(Some(self.maintenance)).await;
         tracing::info!("broker stopped");

@@ -11,7 +11,11 @@ use semel_runtime::{critical, health::Health, shutdown};
 use semel_transport::{grpc, http, net};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Broker, File, FrontDoor, Limits, StartError, Surroundings};
+use crate::{
+    Broker, File, FrontDoor, Limits, StartError, Surroundings,
+    config_file::WholeFile,
+    rest::{RestConfig, RestListener},
+};
 
 /// A Semel broker: stores partitions and serves Kafka and gRPC clients.
 #[derive(Parser)]
@@ -23,6 +27,9 @@ struct Arguments {
     /// Check the configuration and certificates, print each value with its source, and exit.
     #[arg(long)]
     check_config: bool,
+    /// Serve the HTTP API for publishing and reading records at this address. Overrides rest.listen.
+    #[arg(long, value_name = "HOST:PORT")]
+    rest: Option<String>,
 }
 
 /// The command line of `semel-broker`.
@@ -46,7 +53,8 @@ pub fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
     shutdown::handle_signals()?;
-    let (file, mut report) = File::load(&arguments.config, semel_config::variables())?;
+    let (WholeFile { file, rest }, mut report) =
+        WholeFile::load(&arguments.config, semel_config::variables(), arguments.rest.as_deref())?;
     let broker = file.broker();
     let advertised = broker.grpc_advertised.as_deref();
     let usage = tls::Usage { advertised, is_client: true, is_strict: arguments.check_config };
@@ -66,12 +74,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let _entered = runtime.enter();
     let telemetry = semel_telemetry::init_as(&file.telemetry, &program)?;
     report.log_warnings();
-    let served = runtime.block_on(serve(&file, &telemetry));
+    let served = runtime.block_on(serve(&file, &rest, &telemetry));
     telemetry.shutdown();
     served
 }
 
-async fn serve(file: &File, telemetry: &semel_telemetry::Guard) -> anyhow::Result<()> {
+async fn serve(file: &File, rest: &RestConfig, telemetry: &semel_telemetry::Guard) -> anyhow::Result<()> {
     let stop = shutdown::on_signal()?;
     let (registry, health) = (Registry::new(), Health::new());
     telemetry.export_metrics(&registry);
@@ -81,6 +89,14 @@ async fn serve(file: &File, telemetry: &semel_telemetry::Guard) -> anyhow::Resul
     let http = bind("HTTP", file.http.listen.clone()).await?;
     let grpc = bind("gRPC", file.grpc.listen.clone()).await?;
     let (http_address, grpc_address) = (http.local_addr()?, grpc.local_addr()?);
+    let rest = match &rest.listen {
+        Some(listen) => Some(
+            RestListener::bind(listen, &rest.allowed_hosts)
+                .await
+                .context("cannot listen for the HTTP API")?,
+        ),
+        None => None,
+    };
     let stop_servers = CancellationToken::new();
     let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
     let http = tokio::spawn(critical::server("HTTP server", &stop_servers, serving));
@@ -97,13 +113,16 @@ async fn serve(file: &File, telemetry: &semel_telemetry::Guard) -> anyhow::Resul
     let surroundings =
         Surroundings { registry, health: health.clone(), grpc: grpc_address, stop: stop.clone() };
     match Broker::start(config, surroundings, &door).await {
-        Ok(broker) => {
+        Ok(mut broker) => {
             // A closed terminal or pipe must not stop the node.
             let _ = writeln!(
                 std::io::stdout(),
                 "semel-broker ready {}",
                 broker.ready_fields(grpc_address, http_address)
             );
+            if let Some(url) = rest.map(|rest| broker.serve_rest(rest)) {
+                let _ = writeln!(std::io::stdout(), "semel-broker rest {url}");
+            }
             stop.cancelled().await;
             health.set_stopping();
             broker.stop().await;

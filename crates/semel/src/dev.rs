@@ -4,6 +4,7 @@
 mod config;
 mod console;
 mod registry;
+mod rest;
 mod secret;
 
 use std::{
@@ -100,6 +101,7 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::
         Some(listen) => Some(console::at(listen, node, grpc_address).await?),
         None => None,
     };
+    let rest = rest::configured(node).await?;
     let schemas = registry::bind(arguments, node, grpc_address).await?;
     let stop_servers = CancellationToken::new();
     let serving = http::serve(http, http::router(registry.clone(), health.clone()), stop_servers.clone());
@@ -144,12 +146,17 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::
         Err(StartError::Stopped) => None,
         Err(error) => return Err(error.into()),
     };
-    if let Some(broker) = broker {
+    if let Some(mut broker) = broker {
         // Only now, so that it takes no port that one of the broker's listeners was told to.
         let console = match console {
             None if !arguments.no_console => console::by_default(node, grpc_address).await,
             console => console,
         };
+        let rest = match rest {
+            None if !arguments.no_rest => rest::by_default(node).await,
+            rest => rest,
+        };
+        let rest_url = rest.map(|rest| broker.serve_rest(rest));
         // A closed terminal or pipe must not stop the node.
         let _ =
             writeln!(std::io::stdout(), "semel ready {}", broker.ready_fields(grpc_address, http_address));
@@ -164,6 +171,9 @@ async fn serve(node: &Node, arguments: &Arguments, telemetry: &semel_telemetry::
             let _ = writeln!(std::io::stdout(), "semel registry {}", schemas.url());
             tokio::spawn(critical::task("schema registry", schemas.serve(&registry, None, stop.clone())))
         });
+        if let Some(url) = rest_url {
+            let _ = writeln!(std::io::stdout(), "semel rest {url}");
+        }
         while_running(&controller, stop.cancelled()).await;
         health.set_stopping();
         if let Some(schemas) = schemas {

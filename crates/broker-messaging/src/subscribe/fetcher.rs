@@ -21,7 +21,7 @@ use crate::{call::Call, error::of_status, node::Traffic};
 /// The largest response. A leader sends more than 2 MiB only for a single record.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
-pub(super) struct Fetcher {
+pub(crate) struct Fetcher {
     call: Call,
     /// By the leader's address.
     links: Mutex<BTreeMap<Arc<str>, Arc<Link>>>,
@@ -50,12 +50,12 @@ struct Pending<'a> {
 }
 
 impl Fetcher {
-    pub(super) fn new(call: Call) -> Self {
+    pub(crate) fn new(call: Call) -> Self {
         Self { call, links: Mutex::default() }
     }
 
     /// One attempt. Without records the leader responds after `wait_ms`.
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &self,
         address: Arc<str>,
         request: v1::FetchRequest,

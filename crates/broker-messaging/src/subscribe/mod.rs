@@ -10,7 +10,7 @@
 //! after any failure.
 
 mod cumulative;
-mod fetcher;
+pub(crate) mod fetcher;
 mod member;
 mod mode;
 mod process;
@@ -52,6 +52,8 @@ use crate::{
 
 /// Bytes of records in one response, unless a single one has more: well within the 4 MiB that gRPC clients take by default.
 const RESPONSE_BYTES: usize = 1 << 20;
+/// How long after the start of one commit the next may be put off. A commit costs about as much CPU as fetching 1 MiB.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(25);
 /// How often a stream looks at its timeouts and its memory.
 const TICK: Duration = Duration::from_millis(250);
 /// How long an ending stream tries to leave its group; after that its session runs out.
@@ -218,9 +220,17 @@ impl<M: Mode> Session<M> {
         let mut stopped = std::pin::pin!(stopped.cancelled());
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut next_commit = Instant::now();
         loop {
             let has_news = self.has_news();
-            self.commit = self.commit.take().or_else(|| self.mode.begin_commit());
+            let is_deferred =
+                self.commit.is_none() && Instant::now() < next_commit && self.mode.can_commit_later();
+            if self.commit.is_none()
+                && !is_deferred
+                && let Some(commit) = self.mode.begin_commit()
+            {
+                (self.commit, next_commit) = (Some(commit), Instant::now() + COMMIT_INTERVAL);
+            }
             self.release();
             let (is_heartbeat_idle, next_retry) = (self.heartbeat.is_none(), self.mode.next_retry());
             tokio::select! {
@@ -236,6 +246,7 @@ impl<M: Mode> Session<M> {
                 }
                 Some(result) = OptionFuture::from(self.commit.as_mut()) => self.end_commit(result)?,
                 Some(()) = OptionFuture::from(next_retry.map(sleep_until)) => {}
+                () = sleep_until(next_commit), if is_deferred => {}
                 () = sleep_until(self.next_heartbeat), if is_heartbeat_idle => self.begin_heartbeat(),
                 Some(result) = OptionFuture::from(self.heartbeat.as_mut()) => {
                     self.heartbeat = None;

@@ -8,7 +8,11 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use semel_broker::{Listener, stored_broker_id};
+use semel_broker::{
+    Listener,
+    rest::{self, RestConfig},
+    stored_broker_id,
+};
 use semel_config::{Key, Kind, Origin, Report, Setting, Sources, Topology, host_of};
 use semel_identity::{node, tls};
 use semel_metadata::config::{Role, broker::SEMEL_NODE_SECRET_FILE};
@@ -50,6 +54,15 @@ pub(crate) struct Arguments {
     /// Do not start the schema registry
     #[arg(long, conflicts_with = "registry")]
     pub(crate) no_registry: bool,
+    /// The listen address of the HTTP API for publishing and reading records [default: 127.0.0.1:9490, or a free port if that is in use]
+    #[arg(long, value_name = "HOST:PORT")]
+    rest: Option<String>,
+    /// Public DNS names under which the HTTP API is reached, separated by commas
+    #[arg(long, value_name = "NAMES")]
+    rest_allowed_hosts: Option<String>,
+    /// Do not start the HTTP API
+    #[arg(long, conflicts_with_all = ["rest", "rest_allowed_hosts"])]
+    pub(crate) no_rest: bool,
     /// The address advertised to Kafka clients, such as a container's mapped port; listeners then default to all interfaces
     #[arg(long, value_name = "HOST:PORT")]
     advertised: Option<String>,
@@ -89,6 +102,8 @@ pub(crate) struct Node {
     pub(crate) kafka: Listener,
     pub(crate) grpc: Listener,
     pub(crate) http: Listener,
+    #[serde(default)]
+    pub(crate) rest: RestConfig,
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) tls: Option<tls::Settings>,
     pub(crate) telemetry: TelemetryConfig,
@@ -146,7 +161,8 @@ impl Arguments {
             self.config.is_some() || !name.starts_with("SEMEL_") || name.starts_with("SEMEL_SETTINGS__")
         };
         let variables = variables.filter(|(name, _)| counts(name));
-        let mut sources = Sources::read(keys(), self.config.as_deref(), variables)?;
+        let keys = keys().into_iter().chain(rest::keys()).collect();
+        let mut sources = Sources::read(keys, self.config.as_deref(), variables)?;
         self.add_flags(&mut sources, certificates);
         for key in ["controllers", "stop-patience-seconds", "http.advertised"] {
             sources.ignore(key, "`semel dev` is a standalone cluster");
@@ -199,6 +215,11 @@ impl Arguments {
         sources.set_flag("grpc.listen", "--grpc", self.grpc.as_ref());
         sources.set_flag("grpc.advertised", "--grpc-advertised", self.grpc_advertised.as_ref());
         sources.set_flag("http.listen", "--http", self.http.as_ref());
+        sources.set_flag("rest.allowed-hosts", "--rest-allowed-hosts", self.rest_allowed_hosts.as_ref());
+        rest::settle_address(sources, self.rest.as_deref(), "127.0.0.1");
+        if self.no_rest {
+            sources.ignore("rest.listen", "--no-rest is given");
+        }
         sources.set_flag("telemetry.otlp-endpoint", "--otlp", self.otlp.as_ref());
         if sources.origin("telemetry.log-filter") != Some(&Origin::Variable("RUST_LOG".to_owned())) {
             sources.set_flag("telemetry.log-filter", "--log", self.log.as_ref());

@@ -1,0 +1,169 @@
+//! Publish, and reads by offset, for the broker's HTTP listener.
+
+use std::{sync::Arc, time::Duration};
+
+use semel_acl::{Operation, Resource};
+use semel_broker_grpc::Gate;
+use semel_broker_ops::{Quotas, RequestContext};
+use semel_budget::{Principal, Share};
+use semel_metadata::version;
+use semel_model::{PartitionIndex, TopicId, TopicPartition};
+use semel_proto::v1::{
+    self, Error, ErrorCode,
+    list_offsets_request::{Position, Query, query::At},
+    log_service_client::LogServiceClient,
+};
+use semel_transport::grpc::ResponseShare;
+use tokio::time::Instant;
+
+use crate::{
+    call::{Call, response, retry},
+    error::{classify, not_found},
+    node::{Node, Traffic},
+    placement::unknown_topic,
+    publish::{Conditions, PublishError, publish_if},
+    shares::principal,
+    subscribe::fetcher::Fetcher,
+};
+
+/// How long a read is tried, besides the time that it waits for records.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An authenticated caller that has not come through gRPC.
+pub struct DirectCall {
+    pub(crate) gate: Arc<Gate<Node>>,
+    pub(crate) call: Call,
+}
+
+/// Reads one partition at its leader, with the caller's rights and quotas.
+pub struct PartitionReader {
+    call: Call,
+    fetcher: Fetcher,
+    topic: String,
+    partition: TopicPartition,
+    isolation: v1::Isolation,
+}
+
+impl DirectCall {
+    /// Who calls.
+    #[must_use]
+    pub const fn context(&self) -> &RequestContext {
+        &self.call.context
+    }
+
+    /// Whose share of a budget the call takes.
+    #[must_use]
+    pub fn principal(&self) -> Principal {
+        principal(self.context())
+    }
+
+    /// The broker's quotas.
+    #[must_use]
+    pub fn quotas(&self) -> &Arc<Quotas> {
+        &self.call.node.ops.quotas
+    }
+
+    /// The number of a topic's partitions.
+    pub async fn partition_count(&self, topic: &str) -> Result<i32, Error> {
+        Ok(self.find(topic, Operation::Describe).await?.1)
+    }
+
+    /// Stores all of the records, which are for one topic, or none.
+    pub async fn publish(
+        &self,
+        records: Vec<v1::PublishRecord>,
+        conditions: Conditions<'_>,
+        deadline: Instant,
+    ) -> Result<Vec<v1::PublishResult>, PublishError> {
+        let refused = |error| PublishError { error, is_repeatable: true };
+        let (node, _in_flight) = self.gate.enter().map_err(|failure| refused(failure.to_grpc()))?;
+        // A leader of an earlier release would ignore the offset.
+        if conditions.expected_offset.is_some() && node.image().metadata_version() < version::IDEMPOTENCY_KEYS
+        {
+            let why = format!("an expected offset needs metadata.version {}", version::IDEMPOTENCY_KEYS);
+            return Err(refused(Error::new(ErrorCode::UnsupportedVersion, why)));
+        }
+        Box::pin(publish_if(&self.call, v1::PublishRequest { records, atomic: true }, conditions, deadline))
+            .await
+            .map_err(|mut failed| {
+                // The next attempt gets another producer, if this one was fenced.
+                failed.error.retriable = classify(&failed.error).retry_cause().is_some();
+                failed
+            })
+    }
+
+    /// A reader whose reads of this broker's own logs count in `memory`.
+    pub async fn reader(
+        &self,
+        topic: &str,
+        index: i32,
+        isolation: v1::Isolation,
+        memory: Share,
+    ) -> Result<PartitionReader, Error> {
+        let (id, count) = self.find(topic, Operation::Read).await?;
+        if !(0..count).contains(&index) {
+            return Err(not_found(format!("topic {topic} has no partition {index}")));
+        }
+        let call = Call { response_share: Some(ResponseShare(memory)), ..self.call.clone() };
+        let partition = TopicPartition { topic: id, partition: PartitionIndex(index) };
+        Ok(PartitionReader {
+            fetcher: Fetcher::new(call.clone()),
+            call,
+            topic: topic.to_owned(),
+            partition,
+            isolation,
+        })
+    }
+
+    async fn find(&self, name: &str, operation: Operation) -> Result<(TopicId, i32), Error> {
+        self.call.rights().require(operation, Resource::topic(name))?;
+        let image = self.call.image_with(|image| image.topic_by_name(name).is_some()).await;
+        let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
+        Ok((topic.id, topic.partition_count()))
+    }
+}
+
+impl PartitionReader {
+    /// The offset of a named position.
+    pub async fn offset_of(&self, position: Position) -> Result<i64, Error> {
+        let (call, at) = (&self.call, Some(At::Position(position.into())));
+        let query = Query { topic: self.topic.clone(), partition: self.partition.partition.get(), at };
+        let request = &v1::ListOffsetsRequest { queries: vec![query], isolation: self.isolation.into() };
+        let list = |address| async {
+            let mut leader =
+                LogServiceClient::new(call.node.channel(&call.context, address, Traffic::Other)?);
+            let found = response(leader.list_offsets(call.request(request.clone())).await)?.answers.pop();
+            let found = found
+                .ok_or_else(|| Error::new(ErrorCode::UnknownServerError, "the leader returned no offset"))?;
+            found.error.map_or(Ok(found.offset), Err)
+        };
+        retry(Instant::now() + READ_TIMEOUT, || call.at_leader(self.partition, list)).await
+    }
+
+    /// The records from `offset` on. At the end of the partition it waits `until` then.
+    pub async fn fetch(
+        &self,
+        offset: i64,
+        max_bytes: i32,
+        until: Instant,
+    ) -> Result<v1::FetchResponse, Error> {
+        let fetch = |address| {
+            let wait = until.saturating_duration_since(Instant::now());
+            let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
+            let request = v1::FetchRequest {
+                topic: self.topic.clone(),
+                partition: self.partition.partition.get(),
+                offset,
+                isolation: self.isolation.into(),
+                stop_at_end: wait_ms == 0,
+                max_bytes,
+                ..Default::default()
+            };
+            self.fetcher.fetch(address, request, wait_ms)
+        };
+        let fetched = retry(until + READ_TIMEOUT, || self.call.at_leader(self.partition, fetch)).await;
+        // The right may have been revoked during the wait.
+        self.call.rights().require(Operation::Read, Resource::topic(&self.topic))?;
+        fetched
+    }
+}

@@ -1,0 +1,77 @@
+//! A partition as server-sent events. An event's id is its record's offset.
+
+use std::{convert::Infallible, future::ready, io::Write as _, time::Duration};
+
+use axum::{body::Body, response::Response};
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use hyper::{
+    HeaderMap,
+    header::{ACCEPT, HeaderValue},
+};
+
+use crate::{
+    handler::response,
+    parameters::single_header,
+    problem::Problem,
+    read::{Cursor, Page},
+};
+
+const CONTENT_TYPE: &str = "text/event-stream";
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) fn are_accepted(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(ACCEPT).into_iter().filter_map(|value| value.to_str().ok());
+    lists.flat_map(|list| list.split(',')).any(|range| {
+        let mut parts = range.split(';').map(str::trim);
+        parts.next().is_some_and(|name| name.eq_ignore_ascii_case(CONTENT_TYPE))
+            && !parts.any(|part| part.trim_end_matches(['0', '.']) == "q=")
+    })
+}
+
+/// The offset after `Last-Event-ID`.
+pub(crate) fn resumed_offset(headers: &HeaderMap) -> Result<Option<i64>, Problem> {
+    let Some(id) = single_header(headers, "Last-Event-ID")?.filter(|id| !id.is_empty()) else {
+        return Ok(None);
+    };
+    let next = id.parse::<i64>().ok().and_then(|id| id.checked_add(1)).filter(|next| *next >= 0);
+    next.map(Some).ok_or_else(|| Problem::invalid("Last-Event-ID must be the id of an event"))
+}
+
+pub(crate) async fn serve(mut cursor: Cursor) -> Result<Response, Problem> {
+    // Before the response begins, so that an error has its status.
+    let first = cursor.next_page(Duration::ZERO, as_events).await?;
+    let chunks = stream::once(ready(first)).chain(stream::unfold(Some(cursor), next_chunk));
+    let mut response = response(CONTENT_TYPE, Body::from_stream(chunks.map(Ok::<_, Infallible>)));
+    // Otherwise nginx holds events back until its buffer is full.
+    response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+async fn next_chunk(cursor: Option<Cursor>) -> Option<(Bytes, Option<Cursor>)> {
+    let mut cursor = cursor.filter(|cursor| cursor.remaining > 0 && !cursor.request.stop.is_cancelled())?;
+    Some(match cursor.next_page(KEEP_ALIVE_INTERVAL, as_events).await {
+        Ok(events) => (events, Some(cursor)),
+        // A browser that reconnects and gets 503 gives up for good.
+        Err(problem) if problem.is_retriable() => {
+            tokio::time::sleep(RETRY_DELAY).await;
+            (format!(": retrying after {}\n\n", problem.to_json()).into(), Some(cursor))
+        }
+        Err(problem) => (format!("event: problem\ndata: {}\n\n", problem.to_json()).into(), None),
+    })
+}
+
+fn as_events(page: &Page<'_>) -> serde_json::Result<Vec<u8>> {
+    if page.records.is_empty() {
+        // With the id, a client that began at `latest` misses nothing if it reconnects before its first record.
+        return Ok(format!(": keep-alive\nid: {}\n\n", page.next_offset - 1).into());
+    }
+    let mut events = Vec::new();
+    for record in &page.records {
+        write!(events, "id: {}\ndata: ", record.0.offset).map_err(serde_json::Error::io)?;
+        serde_json::to_writer(&mut events, record)?;
+        events.extend_from_slice(b"\n\n");
+    }
+    Ok(events)
+}

@@ -1,0 +1,184 @@
+//! Publishing one record, or a batch.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use bytes::Bytes;
+use hyper::{HeaderMap, StatusCode, header};
+use semel_broker_messaging::Conditions;
+use semel_broker_ops::QuotaKind;
+use semel_budget::Share;
+use semel_proto::{error::reason, v1};
+use semel_record::idempotency::KEY_BYTES_MAX;
+use serde::Serialize;
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    batch::{self, record_header},
+    body::RequestBody,
+    handler::{TopicRequest, json_response},
+    parameters::{Parameters, single_header},
+    problem::Problem,
+    route::Operation,
+};
+
+const TIMEOUT_MS: u64 = 10_000;
+const TIMEOUT_MS_MAX: u64 = 120_000;
+const TOPIC_BYTES_MAX: usize = 249;
+/// About the JSON of one [`Stored`].
+const RESULT_BYTES: usize = 128;
+
+#[derive(Serialize)]
+struct Stored {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    duplicate: bool,
+}
+
+#[derive(Serialize)]
+struct StoredBatch {
+    results: Vec<Stored>,
+}
+
+pub(crate) async fn serve(
+    request: &TopicRequest,
+    operation: Operation,
+    headers: &HeaderMap,
+    body: &mut RequestBody,
+    memory: &Share,
+) -> Result<Response, Problem> {
+    let TopicRequest { topic, parameters, call, .. } = request;
+    // Each record gets a copy of it.
+    if topic.len() > TOPIC_BYTES_MAX {
+        return Err(Problem::invalid(format!("a topic's name has at most {TOPIC_BYTES_MAX} characters")));
+    }
+    refuse_unsupported(headers)?;
+    let key = single_header(headers, "Idempotency-Key")?.map(idempotency_key).transpose()?;
+    let time_limit =
+        Duration::from_millis(parameters.number("timeout_ms", 1..=TIMEOUT_MS_MAX)?.unwrap_or(TIMEOUT_MS));
+    let expected_offset = parameters.number("expected_offset", 0..=i64::MAX)?;
+    let partition = match expected_offset {
+        Some(_) => Some(request.required_partition().await?),
+        None => parameters.partition()?,
+    };
+    let template = v1::PublishRecord { topic: topic.clone(), partition, ..Default::default() };
+    // Before anything is sent, so that the refusal can invite a retry.
+    timeout(time_limit, call.quotas().throttle(call.context(), QuotaKind::Produce)).await.map_err(|_| {
+        Problem::new(
+            StatusCode::TOO_MANY_REQUESTS,
+            "THROTTLING_QUOTA_EXCEEDED",
+            "the client is over its quota",
+        )
+    })?;
+
+    let mut held = memory.charge(0);
+    let body = body.read(&mut held).await?;
+    let (records, request_key) = if operation == Operation::PublishBatch {
+        // A client that reads no results must not be given more of them.
+        drop(
+            timeout(time_limit, request.response_memory.acquire(1))
+                .await
+                .map_err(|_| Problem::out_of_memory())?,
+        );
+        if !held.try_grow(batch::decoded_bytes_max(body.len())) {
+            return Err(Problem::out_of_memory());
+        }
+        let has_key = key.is_some();
+        (request.compute(body.len(), move || batch::parse(&body, &template, has_key)).await??, key)
+    } else {
+        let record =
+            v1::PublishRecord { value: Some(body), idempotency_key: key.unwrap_or_default(), ..template };
+        (vec![with_parameters(record, parameters)?], None)
+    };
+    let conditions = Conditions { request_key: request_key.as_deref(), expected_offset };
+    let results = call.publish(records, conditions, Instant::now() + time_limit).await?;
+    let json = request.compute(results.len() * RESULT_BYTES, move || encode(operation, results)).await??;
+    Ok(json_response(request.charged(json)))
+}
+
+fn encode(operation: Operation, results: Vec<v1::PublishResult>) -> serde_json::Result<Vec<u8>> {
+    let stored = |v1::PublishResult { topic, partition, offset, duplicate }| Stored {
+        topic,
+        partition,
+        offset,
+        duplicate,
+    };
+    let mut results = results.into_iter().map(stored);
+    let mut json = match operation {
+        Operation::PublishBatch => serde_json::to_vec(&StoredBatch { results: results.collect() })?,
+        _ => serde_json::to_vec(&results.next())?,
+    };
+    json.push(b'\n');
+    Ok(json)
+}
+
+/// Headers that would change the meaning of the request.
+fn refuse_unsupported(headers: &HeaderMap) -> Result<(), Problem> {
+    if single_header(headers, "Content-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("identity"))
+    {
+        let detail = "Content-Encoding is not supported: send the body uncompressed";
+        let problem =
+            Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_COMPRESSION_TYPE", detail);
+        return Err(problem.with_header(header::ACCEPT_ENCODING, "identity"));
+    }
+    if ["If-Match", "If-None-Match", "Semel-Expected-Offset"]
+        .into_iter()
+        .any(|name| headers.contains_key(name))
+    {
+        return Err(Problem::invalid(
+            "conditional headers are not supported: use the parameter expected_offset",
+        ));
+    }
+    Ok(())
+}
+
+fn with_parameters(record: v1::PublishRecord, parameters: &Parameters) -> Result<v1::PublishRecord, Problem> {
+    let header = |pair: &Bytes| {
+        let name = pair.iter().position(|byte| *byte == b':').and_then(|at| str::from_utf8(&pair[..at]).ok());
+        let name = name.ok_or_else(|| Problem::invalid("header must be NAME:VALUE, with a name in UTF-8"))?;
+        record_header(name.to_owned(), Some(pair.slice(name.len() + 1..))).map_err(Problem::invalid)
+    };
+    Ok(v1::PublishRecord {
+        key: parameters.get("key").cloned(),
+        headers: parameters.all("header").map(header).collect::<Result<_, _>>()?,
+        timestamp_ms: parameters.number("timestamp_ms", 0..=i64::MAX)?,
+        ..record
+    })
+}
+
+/// The IETF draft has a quoted string (RFC 9651), and most senders write a bare one. Both name the same key.
+fn idempotency_key(header: &str) -> Result<String, Problem> {
+    let key = header.strip_prefix('"').map_or_else(|| Some(header.to_owned()), unquote);
+    key.filter(|key| (1..=KEY_BYTES_MAX).contains(&key.len())).ok_or_else(|| {
+        let detail =
+            format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} bytes, bare or as one quoted string");
+        Problem::new(StatusCode::BAD_REQUEST, reason::IDEMPOTENCY_KEY_INVALID, detail)
+    })
+}
+
+fn unquote(after_quote: &str) -> Option<String> {
+    let (mut text, mut rest) = (String::new(), after_quote.chars());
+    loop {
+        match rest.next()? {
+            '"' => return rest.next().is_none().then_some(text),
+            '\\' => text.push(rest.next().filter(|escaped| matches!(escaped, '"' | '\\'))?),
+            other => text.push(other),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_bare_or_quoted() {
+        for (header, key) in [("a b", "a b"), (r#""a b""#, "a b"), (r#""a\"\\""#, r#"a"\"#)] {
+            assert_eq!(idempotency_key(header).unwrap(), key);
+        }
+        for header in ["", r#""""#, r#""a"#, r#""a", "b""#, r#""\n""#, &"k".repeat(257)] {
+            assert!(idempotency_key(header).is_err(), "{header}");
+        }
+    }
+}

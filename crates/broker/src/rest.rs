@@ -1,0 +1,39 @@
+//! The configuration of the HTTP API, which a broker serves only if it is given a listener.
+
+pub use semel_broker_rest::{DEFAULT_PORT, RestConfig, RestListener};
+use semel_config::{Key, Kind, Sources};
+
+const LISTEN: &str = "rest.listen";
+const ALLOWED_HOSTS: &str = "rest.allowed-hosts";
+
+/// The keys of [`RestConfig`].
+#[must_use]
+pub fn keys() -> [Key; 2] {
+    // `Kind::Listen` needs a default, and a default would turn the listener on.
+    [Key::new(LISTEN, Kind::Text), Key::new(ALLOWED_HOSTS, Kind::Addresses(DEFAULT_PORT))]
+}
+
+/// Applies `--rest`, and completes the address. A bare port is on `host`.
+pub fn settle_address(sources: &mut Sources, flag: Option<&str>, host: &str) {
+    sources.set_flag(LISTEN, "--rest", flag);
+    let Some((text, origin)) = sources.value(LISTEN).zip(sources.origin(LISTEN).cloned()) else { return };
+    let text = match text.trim() {
+        "" => return sources.unset(LISTEN),
+        port if port.bytes().all(|byte| byte.is_ascii_digit()) => format!("{host}:{port}"),
+        port if port.rfind(':') == Some(0) => format!("0.0.0.0{port}"),
+        address => address.to_owned(),
+    };
+    match semel_input::address(&text, DEFAULT_PORT) {
+        Ok(address) => sources.set(LISTEN, &address, origin),
+        Err(error) => sources.refuse(&origin, LISTEN, error.to_string()),
+    }
+}
+
+/// Whether the listener is on. If it is not, its other keys are dropped with a warning.
+pub(crate) fn is_configured(sources: &mut Sources) -> bool {
+    let is_on = sources.origin(LISTEN).is_some();
+    if !is_on {
+        sources.ignore(ALLOWED_HOSTS, "rest.listen is not set");
+    }
+    is_on
+}
