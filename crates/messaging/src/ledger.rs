@@ -140,6 +140,15 @@ impl Ledger {
         self.due.insert(of, Acknowledged { last_record: Some(last_record), next_offset, records });
     }
 
+    /// Whether the next commit should wait for more acknowledgements: the caller reads in bulk, has records left to work on, and
+    /// less than half of its credit depends on that commit.
+    pub fn is_worth_batching(&self) -> bool {
+        /// A caller that acknowledges fewer records at a time may be waiting for each confirmation.
+        const BULK_RECORDS: usize = 256;
+        let due = self.due.values().map(|acknowledged| acknowledged.records).sum();
+        self.unacknowledged > 0 && (BULK_RECORDS..self.credit + self.unacknowledged).contains(&due)
+    }
+
     /// All that was acknowledged since the last commit began.
     pub fn begin_commit(&mut self) -> Option<Commit> {
         (!self.due.is_empty()).then(|| std::mem::take(&mut self.due))
@@ -179,6 +188,18 @@ mod tests {
     fn ack(ledger: &mut Ledger, offsets: &[i64], has_outputs: bool) -> Result<bool, AckError> {
         let positions: Vec<_> = offsets.iter().map(|offset| (partition(0), Offset(*offset))).collect();
         ledger.acknowledge(&positions, has_outputs)
+    }
+
+    #[test]
+    fn only_bulk_acknowledgements_with_credit_to_spare_are_batched() {
+        for (delivered, acknowledged, is_batched) in
+            [(900, 255, false), (900, 256, true), (900, 499, true), (900, 500, false), (300, 300, false)]
+        {
+            let mut ledger = Ledger::new(1000);
+            (0..delivered).for_each(|at| ledger.deliver(partition(0), Offset(at), Offset(at + 1)));
+            assert_eq!(ack(&mut ledger, &[acknowledged - 1], false), Ok(true));
+            assert_eq!(ledger.is_worth_batching(), is_batched, "{acknowledged} of {delivered}");
+        }
     }
 
     #[test]

@@ -155,6 +155,10 @@ impl Mode for Cumulative {
         Ok(())
     }
 
+    fn can_commit_later(&self) -> bool {
+        self.waiting.records.is_empty() && self.ledger.is_worth_batching()
+    }
+
     fn begin_commit(&mut self) -> Option<Commit> {
         self.running = self.ledger.begin_commit()?;
         let offsets = self.running.iter().map(|(of, done)| (*of, done.next_offset, String::new())).collect();

@@ -57,6 +57,10 @@ pub(crate) trait Mode: Sized + Send + 'static {
     /// The caller has caused the stream's end.
     fn abandon(&mut self) {}
 
+    /// Whether the next commit may wait briefly, to cover more acknowledgements.
+    fn can_commit_later(&self) -> bool {
+        false
+    }
     /// Called only while no commit runs.
     fn begin_commit(&mut self) -> Option<Commit>;
     /// Returns the last committed record of each partition.
