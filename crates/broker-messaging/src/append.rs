@@ -1,9 +1,8 @@
 //! Sends placed records to their leaders, as batches with a producer id and sequences, so that repeating one is safe.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
+pub(crate) use semel_messaging::error::Effects;
 use semel_model::{ProducerEpoch, ProducerId, Sequence};
 use semel_proto::v1::{self, Error, ErrorCode, produce_request::Payload};
 use semel_record::{BatchBuilder, BatchError, BatchHeader};
@@ -11,35 +10,13 @@ use tokio::time::Instant;
 
 use crate::{
     call::{Call, retry_if},
-    error::{had_no_effect, is_key_pending, is_transient},
+    error::{classify, counted},
     placement::{BATCH_BYTES, NewRecord, PartitionRecords},
     shares::principal,
 };
 
 /// Partitions that one call writes at a time.
 const PARTITIONS_AT_ONCE: usize = 64;
-/// How often a transaction meets a key of another open transaction before it yields: the other may be waiting for one of its keys.
-const KEY_PENDING_ATTEMPTS: u32 = 4;
-
-/// Counts the requests that have had an effect, or may have had one.
-#[derive(Default)]
-pub(crate) struct Effects(AtomicUsize);
-
-impl Effects {
-    /// Runs a request. It counts unless it is certainly refused, so also if this future is dropped.
-    pub(crate) async fn count<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        let result = request.await;
-        if result.as_ref().is_err_and(had_no_effect) {
-            self.0.fetch_sub(1, Ordering::Relaxed);
-        }
-        result
-    }
-
-    pub(crate) fn are_possible(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > 0
-    }
-}
 
 /// One producer's appends for one call.
 pub(crate) struct Appender<'a> {
@@ -130,14 +107,11 @@ impl Appender<'_> {
             require_idempotency_keys: batch.iter().any(|record| record.is_idempotent),
             ..Default::default()
         };
-        let is_repeated = |error: &Error, failures| {
-            let yields =
-                transactional_id.is_some() && is_key_pending(error) && failures >= KEY_PENDING_ATTEMPTS;
-            is_transient(error) && !yields
-        };
+        let is_repeated =
+            |error: &Error, failures| classify(error).repeats_append(transactional_id.is_some(), failures);
         let attempt = || {
             self.call.at_leader(to.partition, |address| {
-                self.effects.count(self.call.produce(address, request.clone()))
+                counted(self.effects, self.call.produce(address, request.clone()))
             })
         };
         retry_if(self.deadline, is_repeated, attempt).await

@@ -1,9 +1,7 @@
-//! The meaning of errors: which the broker retries itself, and which status the caller gets.
+//! Errors between gRPC and the core, which decides what they mean, and the status that the caller gets.
 
-use semel_proto::{
-    error::reason,
-    v1::{Error, ErrorCode},
-};
+use semel_messaging::error::{Effects, RequestError, RetryCause};
+use semel_proto::v1::{Error, ErrorCode};
 use semel_transport::grpc::was_not_sent;
 use tonic::{Code, Status};
 
@@ -42,59 +40,23 @@ pub(crate) fn of_member(error: Error) -> Error {
     }
 }
 
-/// Whether the broker repeats the same request. A limit is left to the caller, so that waiting calls do not pile up here.
+/// An error as the core takes it.
+pub(crate) fn classify(error: &Error) -> RequestError {
+    RequestError::new(error.error_code() as i16, error.retriable, &error.reason)
+}
+
+/// Whether the broker repeats the same request.
 pub(crate) fn is_transient(error: &Error) -> bool {
-    error.retriable && !is_limit(error)
+    classify(error).is_transient()
 }
 
-/// Whether the request certainly had no effect.
-pub(crate) fn had_no_effect(error: &Error) -> bool {
-    use ErrorCode as E;
-    match error.error_code() {
-        E::BrokerNotAvailable
-        | E::LeaderNotAvailable
-        | E::UnknownTopicOrPartition
-        | E::NotEnoughReplicas
-        | E::NotCoordinator
-        | E::CoordinatorLoadInProgress
-        | E::ConcurrentTransactions
-        | E::ThrottlingQuotaExceeded => true,
-        E::UnknownServerError => false,
-        _ => !error.retriable,
-    }
-}
-
-/// Whether one of the broker's producers cannot go on, and another would succeed.
-pub(crate) fn is_producer_lost(error: &Error) -> bool {
-    use ErrorCode as E;
-    matches!(
-        error.error_code(),
-        E::ProducerFenced
-            | E::InvalidProducerEpoch
-            | E::InvalidProducerIdMapping
-            | E::InvalidTxnState
-            | E::TransactionAbortable
-            | E::OutOfOrderSequenceNumber
-            | E::UnknownProducerId
-    )
-}
-
-/// Whether an idempotency key is in another open transaction.
-pub(crate) fn is_key_pending(error: &Error) -> bool {
-    error.reason == reason::IDEMPOTENCY_KEY_PENDING
-}
-
-fn is_member_fenced(error: &Error) -> bool {
-    use ErrorCode as E;
-    matches!(
-        error.error_code(),
-        E::UnknownMemberId | E::FencedMemberEpoch | E::StaleMemberEpoch | E::IllegalGeneration
-    )
-}
-
-fn is_limit(error: &Error) -> bool {
-    error.reason == reason::IDEMPOTENCY_KEYS_FULL
-        || matches!(error.error_code(), ErrorCode::ThrottlingQuotaExceeded | ErrorCode::GroupMaxSizeReached)
+/// Runs a request. It counts as an effect unless it is certainly refused, so also if this future is dropped.
+pub(crate) async fn counted<T>(
+    effects: &Effects,
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    effects.sending();
+    request.await.inspect_err(|error| effects.failed(classify(error)))
 }
 
 /// A call that has failed.
@@ -108,14 +70,11 @@ pub(crate) struct Failed {
 
 impl From<Failed> for Status {
     fn from(Failed { mut error, is_repeatable, is_late }: Failed) -> Self {
-        let code = if is_limit(&error) {
-            Code::ResourceExhausted
-        } else if is_member_fenced(&error) || is_producer_lost(&error) || is_key_pending(&error) {
-            Code::Aborted
-        } else if error.retriable {
-            Code::Unavailable
-        } else {
-            return error.into_status();
+        let code = match classify(&error).retry_cause() {
+            Some(RetryCause::Limit) => Code::ResourceExhausted,
+            Some(RetryCause::Conflict) => Code::Aborted,
+            Some(RetryCause::Outage) => Code::Unavailable,
+            None => return error.into_status(),
         };
         error.retriable = is_repeatable;
         if !is_repeatable {
@@ -133,6 +92,8 @@ impl From<Failed> for Status {
 
 #[cfg(test)]
 mod tests {
+    use semel_proto::error::reason;
+
     use super::*;
 
     fn refusal(code: ErrorCode, reason: &str) -> Error {
@@ -170,7 +131,7 @@ mod tests {
             (not_found("no topic"), Code::NotFound),
         ] {
             assert_eq!(told(&error, true, false), (code, false), "{error}");
-            assert!(had_no_effect(&error));
+            assert!(classify(&error).had_no_effect());
         }
     }
 
@@ -184,7 +145,7 @@ mod tests {
         ] {
             let error = of_status(&status);
             assert!(is_transient(&error), "{error}");
-            assert!(!had_no_effect(&error), "{error}");
+            assert!(!classify(&error).had_no_effect(), "{error}");
         }
     }
 }

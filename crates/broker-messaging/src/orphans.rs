@@ -4,11 +4,15 @@
 //! until their sessions end. Both are safe to end at any time: a broker that still lives is fenced by that.
 
 use std::{
-    collections::BTreeSet,
     sync::{Arc, Weak},
     time::Duration,
 };
 
+use semel_messaging::{
+    incarnation::{LiveBrokers, is_orphan},
+    member::LEAVE_EPOCH,
+    transaction::TRANSACTION_TIMEOUT,
+};
 use semel_metadata::CoordinatorKind;
 use semel_proto::v1::{
     self, Error, group_service_client::GroupServiceClient,
@@ -19,9 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     call::{Call, response, retry, timed_out},
-    incarnation::Incarnation,
     node::{Node, Traffic},
-    transaction::TRANSACTION_TIMEOUT,
 };
 
 /// Between two searches for transactions.
@@ -52,14 +54,12 @@ pub(crate) fn abort_orphaned_transactions(node: &Arc<Node>) -> impl Future<Outpu
 
 async fn announce_departures(node: &Weak<Node>) {
     let Some(mut changes) = node.upgrade().map(|node| node.ops.cluster.changes()) else { return };
-    let mut alive = BTreeSet::new();
+    let mut alive = LiveBrokers::default();
     loop {
         let Some(node) = node.upgrade() else { return };
-        let now = node.image().brokers().filter(|broker| !broker.fenced).map(Incarnation::of).collect();
-        if !alive.is_subset(&now) {
+        if alive.update(&node.image()) {
             node.departures.send_replace(());
         }
-        alive = now;
         drop(node);
         if changes.changed().await.is_err() {
             return;
@@ -110,7 +110,7 @@ async fn abort_at(call: &Call, address: Arc<str>) -> Result<(), Error> {
         v1::ListTransactionsRequest { states: vec![v1::TransactionState::Ongoing.into()], open_for_ms: 0 };
     for transaction in response(coordinator.list_transactions(open).await)?.transactions {
         let transactional_id = transaction.transactional_id;
-        if is_orphan(call, &transactional_id) {
+        if is_orphan(&transactional_id, &call.node.image()) {
             response(coordinator.abort(v1::AbortRequest { transactional_id }).await)?;
         }
     }
@@ -141,7 +141,7 @@ async fn evict_all(call: &Call, group_id: &str) -> Result<(), Error> {
         coordinator.describe_group(v1::DescribeGroupRequest { group_id: group_id.to_owned() }).await
     };
     for member in call.at_coordinator(CoordinatorKind::Group, group_id, describe).await?.members {
-        if is_orphan(call, &member.member_id) {
+        if is_orphan(&member.member_id, &call.node.image()) {
             remove_member(call, group_id, &member.member_id).await?;
             tracing::info!(group_id, member_id = member.member_id, "evicted a member whose broker is gone");
         }
@@ -152,16 +152,16 @@ async fn evict_all(call: &Call, group_id: &str) -> Result<(), Error> {
 /// One attempt to take a member out of its group. That it has gone already is no error.
 pub(crate) async fn remove_member(call: &Call, group_id: &str, member_id: &str) -> Result<(), Error> {
     let (group, member_id) = (group_id.to_owned(), member_id.to_owned());
-    let request =
-        v1::GroupHeartbeatRequest { group_id: group, member_id, member_epoch: -1, ..Default::default() };
+    let request = v1::GroupHeartbeatRequest {
+        group_id: group,
+        member_id,
+        member_epoch: LEAVE_EPOCH,
+        ..Default::default()
+    };
     let leave =
         |channel| async { GroupServiceClient::new(channel).group_heartbeat(call.request(request)).await };
     match call.at_coordinator(CoordinatorKind::Group, group_id, leave).await {
         Err(error) if error.error_code() != v1::ErrorCode::UnknownMemberId => Err(error),
         _ => Ok(()),
     }
-}
-
-fn is_orphan(call: &Call, id: &str) -> bool {
-    Incarnation::named_in(id).is_some_and(|maker| maker.has_ended(&call.node.image()))
 }

@@ -1,14 +1,16 @@
 //! A stream as a member of its group (KIP-848): heartbeats, committed offsets and commits.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::{AtomicBool, AtomicI32, Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
+use parking_lot::Mutex;
 use semel_env::{Entropy as _, RealEntropy};
+use semel_messaging::{
+    member::{CommitRoute, Membership},
+    start::StartAt,
+    transaction::TRANSACTION_TIMEOUT,
+};
 use semel_metadata::CoordinatorKind;
-use semel_model::{Offset, PartitionIndex, TopicPartition};
+use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{self, Error, ErrorCode, group_service_client::GroupServiceClient};
 use tokio::time::Instant;
 
@@ -16,24 +18,21 @@ use super::{mode::CommitError, subscription::Subscription};
 use crate::{
     append::Effects,
     call::{Call, retry},
-    error::{had_no_effect, of_member},
+    error::{classify, of_member},
     orphans::remove_member,
     placement::{NewRecord, place},
-    transaction::{TRANSACTION_TIMEOUT, commit_offsets, transact},
+    transaction::{commit_offsets, transact},
 };
 
 /// How long a stream tries a leader or a coordinator before it ends with UNAVAILABLE.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The group member that stands for one stream. It never joins a second time: when it is fenced, the stream ends.
+/// The group member that stands for one stream.
 pub(crate) struct Member {
     pub(super) call: Call,
     pub(super) subscription: Subscription,
     id: String,
-    /// The last one that the coordinator has told; 0 joins.
-    epoch: AtomicI32,
-    /// Whether a commit without a transaction got no response, so that it may still arrive.
-    has_stray_commit: AtomicBool,
+    core: Mutex<Membership>,
 }
 
 /// The result of a heartbeat.
@@ -45,23 +44,18 @@ pub(super) struct HeartbeatResult {
 impl Member {
     pub(super) fn new(call: Call, subscription: Subscription) -> Result<Self, Error> {
         let id = call.node.incarnation()?.name(format_args!("{:016x}", RealEntropy.next_u64()));
-        Ok(Self {
-            call,
-            subscription,
-            id,
-            epoch: AtomicI32::new(0),
-            has_stray_commit: AtomicBool::new(false),
-        })
+        Ok(Self { call, subscription, id, core: Mutex::default() })
     }
 
     /// Each heartbeat is a full one, so a lost response loses no assignment.
     pub(super) async fn heartbeat(&self, owned: v1::GroupAssignment) -> Result<HeartbeatResult, Error> {
         let (call, subscription) = (&self.call, &self.subscription);
         subscription.check(call)?;
+        let member_epoch = self.core.lock().epoch();
         let request = &v1::GroupHeartbeatRequest {
             group_id: subscription.group_id.clone(),
             member_id: self.id.clone(),
-            member_epoch: self.epoch.load(Ordering::Relaxed),
+            member_epoch,
             rebalance_timeout_ms: subscription.rebalance_timeout.as_millis() as i32,
             topics: subscription.topics(),
             owned: Some(owned),
@@ -72,8 +66,8 @@ impl Member {
         };
         let attempt = || call.at_coordinator(CoordinatorKind::Group, &request.group_id, send);
         let response = retry(Instant::now() + REQUEST_TIMEOUT, attempt).await;
-        let response = if request.member_epoch > 0 { response.map_err(of_member)? } else { response? };
-        self.epoch.store(response.member_epoch, Ordering::Relaxed);
+        let response = if self.core.lock().has_joined() { response.map_err(of_member)? } else { response? };
+        self.core.lock().heartbeat_succeeded(response.member_epoch);
         let assignment = response.assignment.map(|assignment| {
             let named = assignment
                 .partitions
@@ -97,11 +91,13 @@ impl Member {
         self.fetch_offset(of, true).await
     }
 
-    /// Whether a partition was added after the group had begun to read its topic.
-    pub(super) async fn is_added(&self, of: TopicPartition) -> Result<bool, Error> {
-        // The offset of a partition that was always there tells how many there were.
-        self.fetch_offset(TopicPartition { partition: PartitionIndex(0), ..of }, false).await?;
-        Ok(self.subscription.is_added(of))
+    /// Where to begin in a partition without a committed offset.
+    pub(super) async fn start(&self, of: TopicPartition) -> Result<StartAt, Error> {
+        let other = self.subscription.start.lock().depends_on(of);
+        if let Some(other) = other {
+            self.fetch_offset(other, false).await?;
+        }
+        Ok(self.subscription.start.lock().start(of))
     }
 
     async fn fetch_offset(
@@ -123,7 +119,11 @@ impl Member {
                 Some(v1::GroupOffset { error: Some(error), .. }) => Err(error),
                 Some(committed) if committed.offset < 0 => Ok(None),
                 Some(committed) => {
-                    self.subscription.read_metadata(of.topic, &committed.metadata, &call.node.image());
+                    self.subscription.start.lock().read_metadata(
+                        of.topic,
+                        &committed.metadata,
+                        &call.node.image(),
+                    );
                     Ok(Some((Offset(committed.offset), committed.metadata)))
                 }
                 None => Err(Error::new(
@@ -157,31 +157,27 @@ impl Member {
         outputs: Vec<NewRecord>,
         effects: &Effects,
     ) -> Result<(), Error> {
-        if outputs.is_empty() {
-            return self.commit_alone(&v1::CommitOffsetsRequest { forward_only: true, ..request }).await;
+        let route = self.core.lock().route(!outputs.is_empty());
+        match route.map_err(|stray| Error::new(ErrorCode::StaleMemberEpoch, stray.to_string()))? {
+            CommitRoute::ForwardOnly => {
+                self.commit_alone(&v1::CommitOffsetsRequest { forward_only: true, ..request }).await
+            }
+            CommitRoute::Transaction => {
+                let deadline = Instant::now() + REQUEST_TIMEOUT;
+                let partitions = place(&self.call, outputs, deadline).await?;
+                transact(&self.call, &partitions, Some(&request), deadline, effects).await.map(drop)
+            }
         }
-        // Arriving between this transaction's offsets and its marker, it would win over them. It cannot once the member has left.
-        if self.has_stray_commit.load(Ordering::Relaxed) {
-            let why = "an earlier commit of this stream may still be in flight";
-            return Err(Error::new(ErrorCode::StaleMemberEpoch, why));
-        }
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
-        let partitions = place(&self.call, outputs, deadline).await?;
-        transact(&self.call, &partitions, Some(&request), deadline, effects).await.map(drop)
     }
 
     async fn commit_alone(&self, request: &v1::CommitOffsetsRequest) -> Result<(), Error> {
         let attempt = || async {
             let result = commit_offsets(&self.call, request).await;
-            if result.as_ref().is_err_and(|error| !had_no_effect(error)) {
-                self.has_stray_commit.store(true, Ordering::Relaxed);
-            }
-            result
+            result.inspect_err(|error| self.core.lock().plain_commit_failed(classify(error)))
         };
         retry(Instant::now() + REQUEST_TIMEOUT, attempt).await
     }
 
-    /// The epoch may rise while this is on its way; the offsets of partitions that stay the member's are taken (KIP-1251).
     fn offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, Offset, String)>,
@@ -191,13 +187,13 @@ impl Member {
             partition: of.partition.get(),
             offset: offset.get(),
             leader_epoch: -1,
-            metadata: self.subscription.metadata(of.topic, metadata),
+            metadata: self.subscription.start.lock().metadata(of.topic, metadata),
             ..Default::default()
         });
         v1::CommitOffsetsRequest {
             group_id: self.subscription.group_id.clone(),
             member_id: self.id.clone(),
-            member_epoch: self.epoch.load(Ordering::Relaxed),
+            member_epoch: self.core.lock().epoch(),
             offsets: offsets.collect(),
             ..Default::default()
         }

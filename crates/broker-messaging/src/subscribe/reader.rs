@@ -7,6 +7,7 @@ use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
 use prost::Message as _;
 use semel_budget::Permit;
+use semel_messaging::start::{ResetError, StartAt, reset};
 use semel_model::{Offset, TopicPartition};
 use semel_proto::v1::{
     self, Error, ErrorCode,
@@ -204,16 +205,18 @@ impl Reader {
 
     async fn first_offset(&self) -> Result<(Offset, String), Error> {
         let member = &self.source.member;
-        let offset = match member.committed_offset(self.partition).await? {
-            Some(committed) => return Ok(committed),
-            None if member.subscription.start == Position::Earliest
-                || member.is_added(self.partition).await? =>
-            {
-                self.list_offset(Position::Earliest).await
+        if let Some(committed) = member.committed_offset(self.partition).await? {
+            return Ok(committed);
+        }
+        let offset = match member.start(self.partition).await? {
+            StartAt::Earliest => self.list_offset(Position::Earliest).await?,
+            StartAt::Latest => {
+                let offset = self.list_offset(Position::Latest).await?;
+                member.commit_start(self.partition, offset).await?;
+                offset
             }
-            None => self.start().await,
         };
-        Ok((offset?, String::new()))
+        Ok((offset, String::new()))
     }
 
     /// Where to go on from an offset that the partition does not have.
@@ -221,32 +224,22 @@ impl Reader {
         let (subscription, earliest) =
             (&self.source.member.subscription, self.list_offset(Position::Earliest).await?);
         let (topic, partition) = (subscription.topic_of(self.partition), self.partition.partition.get());
-        if offset < earliest {
-            let group_id = &subscription.group_id;
-            tracing::warn!(group_id, topic, partition, %offset, %earliest, "records were deleted before the group read them");
-            Ok(earliest)
-        } else if self.has_fetched {
-            // Going back would deliver offsets twice. The next stream begins at the group's offset.
-            Err(Error::new(
+        let group_id = &subscription.group_id;
+        let next = reset(offset, earliest, self.has_fetched).map_err(|error| match error {
+            ResetError::Truncated => Error::new(
                 ErrorCode::OffsetNotAvailable,
                 format!("{topic}-{partition} was truncated below {offset}"),
-            ))
-        } else {
-            // Any guess would repeat outputs or pass over records.
-            let group_id = &subscription.group_id;
-            let why = format!(
-                "the offset {offset} of group {group_id:?} is beyond the end of {topic}-{partition}: stop its members, then run \
-                 `semel group reset-offsets GROUP --topic {topic} --partition {partition} --to POSITION`"
-            );
-            Err(Error::new(ErrorCode::OffsetOutOfRange, why))
-        }
-    }
-
-    async fn start(&self) -> Result<Offset, Error> {
-        let member = &self.source.member;
-        let offset = self.list_offset(member.subscription.start).await?;
-        member.commit_start(self.partition, offset).await?;
-        Ok(offset)
+            ),
+            ResetError::BeyondEnd => {
+                let why = format!(
+                    "the offset {offset} of group {group_id:?} is beyond the end of {topic}-{partition}: stop its members, then run \
+                     `semel group reset-offsets GROUP --topic {topic} --partition {partition} --to POSITION`"
+                );
+                Error::new(ErrorCode::OffsetOutOfRange, why)
+            }
+        })?;
+        tracing::warn!(group_id, topic, partition, %offset, %earliest, "records were deleted before the group read them");
+        Ok(next)
     }
 
     async fn list_offset(&self, position: Position) -> Result<Offset, Error> {

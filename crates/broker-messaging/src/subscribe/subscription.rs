@@ -1,16 +1,13 @@
 //! A stream's first request, checked.
 
-use std::{
-    collections::BTreeMap,
-    ops::RangeInclusive,
-    sync::atomic::{AtomicI32, Ordering},
-    time::Duration,
-};
+use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
+use parking_lot::Mutex;
 use semel_acl::{Operation, Resource};
+use semel_messaging::start::{StartAt, StartPolicy};
 use semel_metadata::ClusterImage;
 use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
-use semel_proto::v1::{self, Error, list_offsets_request::Position, subscription::Start};
+use semel_proto::v1::{self, Error, subscription::Start};
 
 use crate::{
     call::Call,
@@ -18,8 +15,6 @@ use crate::{
     placement::unknown_topic,
 };
 
-/// Begins the metadata of the offsets of a group that starts at the latest, which goes on with its number of first partitions.
-const FIRST_PARTITIONS: &str = "semel.partitions=";
 const GROUP_ID_BYTES_MAX: usize = 1024;
 const IN_FLIGHT: i32 = 1000;
 pub(super) const IN_FLIGHT_RANGE: RangeInclusive<i32> = 1..=100_000;
@@ -29,14 +24,12 @@ const ACK_TIMEOUT_MS_RANGE: RangeInclusive<i32> = 1000..=3_600_000;
 /// What a stream reads. Its topics are those that had the names when it began.
 pub(super) struct Subscription {
     pub(super) group_id: String,
-    pub(super) start: Position,
+    pub(super) start: Mutex<StartPolicy>,
     pub(super) max_in_flight: usize,
     pub(super) ack_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
     ids: BTreeMap<String, TopicId>,
     names: BTreeMap<TopicId, String>,
-    /// How many partitions each topic had when the group began to read it, as far as that is known.
-    first_partitions: BTreeMap<TopicId, AtomicI32>,
 }
 
 impl Subscription {
@@ -48,8 +41,8 @@ impl Subscription {
             return Err(invalid("a subscription needs a topic"));
         }
         let start = match Start::try_from(request.start) {
-            Ok(Start::Unspecified | Start::Earliest) => Position::Earliest,
-            Ok(Start::Latest) => Position::Latest,
+            Ok(Start::Unspecified | Start::Earliest) => StartAt::Earliest,
+            Ok(Start::Latest) => StartAt::Latest,
             Err(_) => return Err(invalid(format!("unknown start position {}", request.start))),
         };
         let max_in_flight = bounded("max_in_flight", request.max_in_flight, IN_FLIGHT, &IN_FLIGHT_RANGE)?;
@@ -60,21 +53,20 @@ impl Subscription {
         let has_all =
             |image: &ClusterImage| request.topics.iter().all(|name| image.topic_by_name(name).is_some());
         let image = call.image_with(has_all).await;
-        let (mut ids, mut first_partitions) = (BTreeMap::new(), BTreeMap::new());
+        let (mut ids, mut partition_counts) = (BTreeMap::new(), BTreeMap::new());
         for name in request.topics {
             let topic = image.topic_by_name(&name).ok_or_else(|| unknown_topic(&name))?;
-            first_partitions.insert(topic.id, topic.partition_count().into());
+            partition_counts.insert(topic.id, topic.partition_count());
             ids.insert(name, topic.id);
         }
         Ok(Self {
             group_id: request.group_id,
-            start,
+            start: Mutex::new(StartPolicy::new(start, partition_counts)),
             max_in_flight: max_in_flight as usize,
             ack_timeout: Duration::from_millis(ack_timeout.into()),
             rebalance_timeout: Duration::from_millis(ack_timeout.into()),
             names: ids.iter().map(|(name, id)| (*id, name.clone())).collect(),
             ids,
-            first_partitions,
         })
     }
 
@@ -84,29 +76,6 @@ impl Subscription {
         let image = call.node.image();
         let deleted = self.ids.iter().find(|(_, id)| image.topic(**id).is_none());
         deleted.map_or(Ok(()), |(name, _)| Err(not_found(format!("topic {name} was deleted"))))
-    }
-
-    pub(super) fn is_added(&self, of: TopicPartition) -> bool {
-        self.first_partitions
-            .get(&of.topic)
-            .is_some_and(|count| of.partition.get() >= count.load(Ordering::Relaxed))
-    }
-
-    /// What is committed with each offset in a topic, for the group's later streams.
-    pub(super) fn metadata(&self, topic: TopicId, more: String) -> String {
-        let count = self.first_partitions.get(&topic).filter(|_| self.start == Position::Latest);
-        let Some(count) = count else { return more };
-        format!("{FIRST_PARTITIONS}{} {more}", count.load(Ordering::Relaxed)).trim_end().to_owned()
-    }
-
-    pub(super) fn read_metadata(&self, topic: TopicId, metadata: &str, image: &ClusterImage) {
-        let told =
-            metadata.strip_prefix(FIRST_PARTITIONS).and_then(|rest| rest.split(' ').next()?.parse().ok());
-        // Somebody else has committed it, and the group may be older than any partition that was added.
-        let told = told.or_else(|| Some(image.former_partition_counts(topic).next()?.0));
-        if let Some((count, told)) = self.first_partitions.get(&topic).zip(told) {
-            count.fetch_min(told, Ordering::Relaxed);
-        }
     }
 
     pub(super) fn topics(&self) -> Vec<String> {

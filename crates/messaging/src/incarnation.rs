@@ -1,6 +1,6 @@
 //! Member ids and transactional ids that name the broker which made them, so that others can clear up when it is gone.
 
-use std::fmt::Display;
+use std::{collections::BTreeSet, fmt::Display};
 
 use semel_metadata::{Broker, ClusterImage};
 use semel_model::{BrokerEpoch, BrokerId};
@@ -9,18 +9,40 @@ const PREFIX: &str = "semel-messaging.";
 
 /// One registration of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Incarnation {
+pub struct Incarnation {
     broker: BrokerId,
     epoch: BrokerEpoch,
 }
 
+/// The incarnations that were alive in the last metadata.
+#[derive(Debug, Default)]
+pub struct LiveBrokers(BTreeSet<Incarnation>);
+
+/// Whether an ended incarnation made this id. Its member is then removed, or its transaction aborted.
+pub fn is_orphan(id: &str, image: &ClusterImage) -> bool {
+    Incarnation::named_in(id).is_some_and(|maker| maker.has_ended(image))
+}
+
+impl LiveBrokers {
+    /// Takes new metadata. Returns whether an incarnation has ended, so that there may be new orphans.
+    pub fn update(&mut self, image: &ClusterImage) -> bool {
+        let now = image.brokers().filter(|broker| !broker.fenced).map(Incarnation::of).collect();
+        !std::mem::replace(&mut self.0, now).is_subset(&self.0)
+    }
+}
+
 impl Incarnation {
-    pub(crate) const fn of(broker: &Broker) -> Self {
+    /// A broker's own. `None` while it is fenced, as the others then undo what it begins.
+    pub fn current(broker: BrokerId, image: &ClusterImage) -> Option<Self> {
+        image.broker(broker).filter(|own| !own.fenced).map(Self::of)
+    }
+
+    const fn of(broker: &Broker) -> Self {
         Self { broker: broker.id, epoch: broker.epoch }
     }
 
     /// An id of this incarnation.
-    pub(crate) fn name(self, suffix: impl Display) -> String {
+    pub fn name(self, suffix: impl Display) -> String {
         format!("{PREFIX}{}.{}.{suffix}", self.broker.0, self.epoch.0)
     }
 
@@ -32,7 +54,7 @@ impl Incarnation {
     }
 
     /// Whether it is fenced or replaced. One that the image does not know yet is not.
-    pub(crate) fn has_ended(self, image: &ClusterImage) -> bool {
+    fn has_ended(self, image: &ClusterImage) -> bool {
         image
             .broker(self.broker)
             .is_some_and(|now| now.epoch > self.epoch || now.epoch == self.epoch && now.fenced)

@@ -1,0 +1,104 @@
+//! Where a stream begins in a partition for which its group has no usable offset.
+
+use std::collections::BTreeMap;
+
+use semel_metadata::ClusterImage;
+use semel_model::{Offset, PartitionIndex, TopicId, TopicPartition};
+
+/// Begins the metadata of the offsets of a group that starts at the latest, which goes on with its number of first partitions.
+const FIRST_PARTITIONS: &str = "semel.partitions=";
+
+/// An end of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StartAt {
+    /// The log start offset.
+    Earliest,
+    /// The last stable offset. It is committed before anything is read, so that the next stream does not begin somewhere else.
+    Latest,
+}
+
+/// A subscription's start position. Partitions that were added later are always read from their beginning.
+#[derive(Debug)]
+pub struct StartPolicy {
+    start: StartAt,
+    /// How many partitions each topic had when the group began to read it, as far as that is known.
+    first_partitions: BTreeMap<TopicId, i32>,
+}
+
+/// Why a stream cannot continue after OFFSET_OUT_OF_RANGE.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ResetError {
+    /// Going back would deliver offsets twice. The next stream begins at the group's offset.
+    Truncated,
+    /// The group's offset is wrong, and any guess would repeat outputs or skip records.
+    BeyondEnd,
+}
+
+/// Where to continue from an offset that the partition does not have.
+pub fn reset(offset: Offset, earliest: Offset, has_fetched: bool) -> Result<Offset, ResetError> {
+    match (offset < earliest, has_fetched) {
+        (true, _) => Ok(earliest),
+        (false, true) => Err(ResetError::Truncated),
+        (false, false) => Err(ResetError::BeyondEnd),
+    }
+}
+
+impl StartPolicy {
+    /// With the current partition count of each topic.
+    pub const fn new(start: StartAt, partition_counts: BTreeMap<TopicId, i32>) -> Self {
+        Self { start, first_partitions: partition_counts }
+    }
+
+    /// The partition whose offset's metadata must be read before [`start`](Self::start): one that has always existed.
+    pub fn depends_on(&self, of: TopicPartition) -> Option<TopicPartition> {
+        (self.start == StartAt::Latest).then_some(TopicPartition { partition: PartitionIndex(0), ..of })
+    }
+
+    /// Where to begin without a committed offset.
+    pub fn start(&self, of: TopicPartition) -> StartAt {
+        let is_added = self.first_partitions.get(&of.topic).is_some_and(|count| of.partition.get() >= *count);
+        if is_added { StartAt::Earliest } else { self.start }
+    }
+
+    /// What is committed with each offset in a topic, for the group's later streams.
+    pub fn metadata(&self, topic: TopicId, more: String) -> String {
+        let count = self.first_partitions.get(&topic).filter(|_| self.start == StartAt::Latest);
+        let Some(count) = count else { return more };
+        format!("{FIRST_PARTITIONS}{count} {more}").trim_end().to_owned()
+    }
+
+    /// Takes the metadata of a committed offset.
+    pub fn read_metadata(&mut self, topic: TopicId, metadata: &str, image: &ClusterImage) {
+        let stored = metadata
+            .strip_prefix(FIRST_PARTITIONS)
+            .and_then(|rest| rest.split(' ').next()?.parse::<i32>().ok());
+        // Somebody else has committed it, and the group may be older than any partition that was added.
+        let stored = stored.or_else(|| Some(image.former_partition_counts(topic).next()?.0));
+        if let Some((count, stored)) = self.first_partitions.get_mut(&topic).zip(stored) {
+            *count = stored.min(*count);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_stream_reads_added_partitions_from_their_beginning() {
+        let topic = TopicId::ZERO;
+        let policy = |count| StartPolicy::new(StartAt::Latest, [(topic, count)].into());
+        let mut later = policy(3);
+        later.read_metadata(topic, &policy(2).metadata(topic, "more".into()), &ClusterImage::new());
+        let starts =
+            [1, 2].map(|index| later.start(TopicPartition { topic, partition: PartitionIndex(index) }));
+        assert_eq!(starts, [StartAt::Latest, StartAt::Earliest]);
+    }
+
+    #[test]
+    fn a_reset_never_goes_back() {
+        assert_eq!(reset(Offset(4), Offset(5), true), Ok(Offset(5)));
+        assert_eq!(reset(Offset(9), Offset(5), true), Err(ResetError::Truncated));
+        assert_eq!(reset(Offset(9), Offset(5), false), Err(ResetError::BeyondEnd));
+    }
+}
