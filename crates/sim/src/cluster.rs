@@ -10,6 +10,7 @@ use semel_control::{
     },
 };
 use semel_env::sim::SimDisk;
+use semel_messaging::start::StartAt;
 use semel_metadata::{
     ClusterImage, CoordinatorKind,
     recovery::{LogReport, Verdict, assess},
@@ -85,6 +86,27 @@ impl Cluster {
         if aim.is_none() {
             settings.journal_bytes = [0, 32 << 10, 512 << 10][(seed % 3) as usize];
         }
+        Self::with_settings(seed, random, settings, flaw, is_read)
+    }
+
+    /// A cluster whose only clients call Publish, Subscribe and Process.
+    pub(crate) fn for_messaging(seed: u64, flaw: Option<Flaw>, is_read: bool) -> Self {
+        let mut random = Random::new(seed);
+        let mut settings = Settings::draw(&mut random);
+        settings.use_messaging(&mut random);
+        let start = random.pick(&[StartAt::Earliest, StartAt::Latest]);
+        let mut cluster = Self::with_settings(seed, random, settings, flaw, is_read);
+        cluster.world.truth.messaging.subscribe_start = Some(start);
+        cluster
+    }
+
+    fn with_settings(
+        seed: u64,
+        mut random: Random,
+        settings: Settings,
+        flaw: Option<Flaw>,
+        is_read: bool,
+    ) -> Self {
         let mut history = History::new(is_read);
         history.note(Duration::ZERO, None, None, || format!("{settings:?}"));
         let arena = Arena::default();
@@ -138,6 +160,7 @@ impl Cluster {
         self.settle(heals, "the cluster heals when all faults are over");
         self.brokers.iter().for_each(|broker| broker.compare_table(&mut self.world));
         self.brokers.iter_mut().for_each(|broker| broker.compare_keys(&mut self.world));
+        self.world.truth.check_messaging(|model| model.check_end());
         self.world.history.hash(self.world.truth.digest());
     }
 

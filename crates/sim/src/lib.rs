@@ -7,7 +7,7 @@
 //!
 //! Semel's own clients are real ones too: the producer and the consumer of [`semel_client_core`], in groups by both protocols, with
 //! users who are slow, change their minds and die. Beside them workers speak as Kafka's transactional clients do, and others as
-//! Kafka Streams does.
+//! Kafka Streams does. [`run_messaging`] runs the cores of Publish, Subscribe and Process in their place.
 //!
 //! Each seed draws a cluster, a workload and a random few of the faults at random rates. After one to fifty minutes all faults end,
 //! and the cluster must heal. It must never read a clock or draw from anything but its seed: a seed is one run.
@@ -35,7 +35,7 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 
 use cluster::Cluster;
 use semel_model::Regression;
-pub use truth::Violation;
+pub use truth::{Violation, messaging::MessagingCounts};
 
 /// A guard that is off: what the checks must notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,10 +70,29 @@ pub enum Flaw {
     OldLeadersBelieved,
     /// A client takes requests whose answers are lost for such that never left.
     LostTakenForUnsent,
+    /// A Publish counts a request without a response as having had no effect.
+    LostResponseCalledSafe,
+    /// A transactional id is reused while its failed transaction is open.
+    AbortSkipped,
+    /// A stream continues after a failed commit as if it had succeeded.
+    FailedCommitSkipped,
+    /// Process ignores `order_by_key`.
+    KeysUnordered,
+    /// A stream begins a transaction although an earlier plain commit may still arrive.
+    StrayCommitIgnored,
 }
 
 impl Flaw {
-    /// All of them.
+    /// Those for [`run_messaging`].
+    pub const MESSAGING: [Self; 5] = [
+        Self::LostResponseCalledSafe,
+        Self::AbortSkipped,
+        Self::FailedCommitSkipped,
+        Self::KeysUnordered,
+        Self::StrayCommitIgnored,
+    ];
+
+    /// Those for [`run`].
     pub const ALL: [Self; 15] = [
         Self::SyncSkipped,
         Self::CutByLength,
@@ -136,6 +155,8 @@ pub struct Outcome {
     pub duplicates: u64,
     /// Conditional appends that won, and that were told at once that they had lost.
     pub conditional: (u64, u64),
+    /// Of [`run_messaging`].
+    pub messaging: MessagingCounts,
     /// The first promise that was broken.
     pub violation: Option<Violation>,
     /// The name of its partition.
@@ -188,6 +209,12 @@ pub fn run_aimed(seed: u64, aim: Regression, history_lines: usize) -> Outcome {
     finish(Cluster::new(seed, None, Some(aim), history_lines > 0), history_lines)
 }
 
+/// Runs a seed with callers of Publish, Subscribe and Process as the only clients.
+#[must_use]
+pub fn run_messaging(seed: u64, flaw: Option<Flaw>, history_lines: usize) -> Outcome {
+    finish(Cluster::for_messaging(seed, flaw, history_lines > 0), history_lines)
+}
+
 fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
     // An assertion that fails in a core is a finding like any other.
     if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| cluster.run())) {
@@ -214,6 +241,7 @@ fn finish(mut cluster: Cluster, history_lines: usize) -> Outcome {
         streams_commits: world.truth.streams_commit_count(),
         duplicates: world.truth.duplicates(),
         conditional: world.truth.entries(),
+        messaging: world.truth.messaging.counts,
         violation,
         history,
     }

@@ -12,7 +12,7 @@ use std::{
 use clap::Parser;
 use semel_env::{Clock as _, RealClock};
 use semel_model::Regression;
-use semel_sim::{Flaw, Outcome};
+use semel_sim::{Flaw, MessagingCounts, Outcome};
 
 /// Simulates whole clusters under faults. The last line is the verdict.
 #[derive(Parser)]
@@ -35,6 +35,9 @@ struct Arguments {
     /// Runs that workload with the fix in place.
     #[arg(long, requires = "regression")]
     fixed: bool,
+    /// Runs Publish, Subscribe and Process in place of the other clients. They have their own list of flaws.
+    #[arg(long, conflicts_with = "regression")]
+    messaging: bool,
     /// Goes on after a seed that failed.
     #[arg(long)]
     all: bool,
@@ -55,15 +58,18 @@ struct Total {
     events: u64,
     acknowledged: u64,
     committed: u64,
+    messaging: MessagingCounts,
     failed: u64,
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let flaw = arguments.flaw.and_then(|number| Flaw::ALL.get(number).copied());
+    let flaws: &[Flaw] = if arguments.messaging { &Flaw::MESSAGING } else { &Flaw::ALL };
+    let flaw = arguments.flaw.and_then(|number| flaws.get(number).copied());
     let run = |seed, flaw, lines| match arguments.regression {
         Some(regression) if arguments.fixed => semel_sim::run_aimed(seed, regression, lines),
         Some(regression) => regression.planted(|| semel_sim::run_aimed(seed, regression, lines)),
+        None if arguments.messaging => semel_sim::run_messaging(seed, flaw, lines),
         None => semel_sim::run(seed, flaw, lines),
     };
     // What a core says when it stops itself is told with the seed.
@@ -106,6 +112,11 @@ impl Total {
         self.events += outcome.events;
         self.acknowledged += outcome.acknowledged;
         self.committed += outcome.committed;
+        self.messaging.inputs += outcome.messaging.inputs;
+        self.messaging.outputs += outcome.messaging.outputs;
+        self.messaging.dead_letters += outcome.messaging.dead_letters;
+        self.messaging.safe_failures += outcome.messaging.safe_failures;
+        self.messaging.orphans += outcome.messaging.orphans;
         if outcome.violation.is_some() {
             tell(seed, &outcome, arguments);
             self.failed += 1;
@@ -123,15 +134,24 @@ fn tell(seed: u64, outcome: &Outcome, arguments: &Arguments) {
         (_, Some(name)) => format!(" --regression {name:?}{}", if arguments.fixed { " --fixed" } else { "" }),
         _ => String::new(),
     };
-    println!("  again, with its story: scripts/simulate --seed {seed} --replay 200{planted}");
+    let workload = if arguments.messaging { " --messaging" } else { "" };
+    println!("  again, with its story: scripts/simulate --seed {seed} --replay 200{workload}{planted}");
 }
 
 fn verdict(total: &Total, took: Duration) -> ExitCode {
     let hours = total.simulated.as_secs_f64() / 3600.0;
     let Total { runs, events, acknowledged, committed, failed, .. } = total;
+    let MessagingCounts { inputs, outputs, dead_letters, safe_failures, orphans } = total.messaging;
+    let work = if inputs == 0 {
+        format!("{acknowledged} records acknowledged, {committed} transactions committed")
+    } else {
+        format!(
+            "{inputs} inputs, {outputs} outputs, {dead_letters} dead-letter records, {safe_failures} calls safe to retry, \
+             {orphans} orphan removals"
+        )
+    };
     println!(
-        "{}: {hours:.2} simulated hours in {runs} runs, {acknowledged} records acknowledged, {committed} transactions \
-         committed, {events} events, {:.0} s",
+        "{}: {hours:.2} simulated hours in {runs} runs, {work}, {events} events, {:.0} s",
         if *failed == 0 { "PASSED" } else { "FAILED" },
         took.as_secs_f64()
     );

@@ -240,6 +240,23 @@ impl Settings {
         }
     }
 
+    /// Replaces the clients with the messaging services of two or three brokers.
+    pub(crate) fn use_messaging(&mut self, random: &mut Random) {
+        let seconds = Duration::from_secs;
+        self.tasks = (1..=random.pick(&[2, 3])).map(|id| Task::Messaging(BrokerId(id))).collect();
+        (self.coordinators, self.segment_bytes) =
+            (self.coordinators.max(2), self.segment_bytes.max(64 << 10));
+        (self.pace, self.duration) =
+            (seconds(random.pick(&[1, 2])), random.between(seconds(20), seconds(90)));
+        (self.questions_late, self.answers_lost) = (random.pick(&[0, 10, 80]), random.pick(&[0, 10, 80]));
+        for fault in [Fault::KillBroker, Fault::Isolate, Fault::PauseClient] {
+            self.faults.push((fault, random.spread(seconds(10), seconds(80))));
+        }
+        // A commit needs many nodes at once, so under constant faults none would be in flight when the next one comes.
+        let calm = random.pick(&[1, 3, 9]);
+        self.faults.iter_mut().for_each(|(_, every)| *every *= calm);
+    }
+
     /// Makes it likely that this flaw shows: the faults that it takes come often, and much is under way when they do.
     pub(crate) fn provoke(&mut self, flaw: Flaw) {
         let faults: &[Fault] = match flaw {
@@ -249,7 +266,13 @@ impl Settings {
             Flaw::ProducersForgotten | Flaw::AnsweredEarly => &[Fault::KillBroker, Fault::Isolate],
             Flaw::OldLeadersBelieved => &[Fault::Isolate, Fault::OneWay, Fault::Split],
             Flaw::LostTakenForUnsent => &[Fault::KillBroker, Fault::Reset, Fault::Isolate],
-            Flaw::UndecidedShown | Flaw::AbortedShown => &[],
+            Flaw::UndecidedShown
+            | Flaw::AbortedShown
+            | Flaw::LostResponseCalledSafe
+            | Flaw::AbortSkipped
+            | Flaw::FailedCommitSkipped
+            | Flaw::KeysUnordered
+            | Flaw::StrayCommitIgnored => &[],
             Flaw::LeaseUnchecked => &[Fault::IsolateCoordinator, Fault::PauseCoordinator],
             Flaw::MarkersForgotten => &[Fault::KillCoordinator],
             Flaw::LateRequestsTaken => &[Fault::SlowNetwork],
@@ -278,7 +301,8 @@ impl Settings {
                 | Task::Share
                 | Task::Streams(_)
                 | Task::Order(_)
-                | Task::Race(_) => false,
+                | Task::Race(_)
+                | Task::Messaging(_) => false,
             });
             self.tasks.iter_mut().for_each(|task| {
                 if let Task::Consume(habit) = task {

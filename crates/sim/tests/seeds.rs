@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use semel_model::Regression;
-use semel_sim::{Flaw, has_damage, has_deletions, has_streams, is_wide, run, run_aimed};
+use semel_sim::{Flaw, has_damage, has_deletions, has_streams, is_wide, run, run_aimed, run_messaging};
 
 /// How much time these seeds simulate, at least.
 const SIMULATED: Duration = Duration::from_secs(15 * 60);
@@ -63,6 +63,39 @@ fn a_topic_that_is_deleted_and_restored_breaks_no_promise() {
         let outcome = run(seed, None, 0);
         assert_eq!(outcome.violation, None, "scripts/simulate --seed {seed} --replay 200");
         assert!(outcome.duplicates > 0, "seed {seed} has shown nothing");
+    }
+}
+
+#[test]
+fn messaging_breaks_no_promise() {
+    let outcomes = [1, 3, 5].map(|seed| {
+        let outcome = run_messaging(seed, None, 0);
+        assert_eq!(outcome.violation, None, "scripts/simulate --messaging --seed {seed} --replay 200");
+        assert!(outcome.messaging.outputs > 0, "seed {seed} has shown nothing");
+        outcome
+    });
+    assert!(outcomes.iter().any(|one| one.messaging.dead_letters > 0), "no record was dead-lettered");
+    assert!(outcomes.iter().any(|one| one.messaging.safe_failures > 0), "no Publish was safe to retry");
+    assert!(outcomes.iter().any(|one| one.messaging.orphans > 0), "no broker left an orphan");
+    assert_eq!(run_messaging(1, None, 1).trace, outcomes[0].trace);
+}
+
+#[test]
+fn messaging_flaws_are_found() {
+    const SEEDS: u64 = 50;
+    const SAFE_TO_RETRY: &str = "a Publish that is safe to retry has stored nothing";
+    for (flaw, pinned, invariant) in [
+        (Flaw::LostResponseCalledSafe, 7, SAFE_TO_RETRY),
+        (Flaw::AbortSkipped, 3, SAFE_TO_RETRY),
+        (Flaw::FailedCommitSkipped, 1, "each input has exactly one output or dead-letter record"),
+        (Flaw::KeysUnordered, 1, "records with the same key are processed in order"),
+        (Flaw::StrayCommitIgnored, 1, "8: offsets count exactly when their transaction's records do"),
+    ] {
+        let found = (pinned..pinned + SEEDS).find(|seed| {
+            run_messaging(*seed, Some(flaw), 0).violation.is_some_and(|broken| broken.invariant == invariant)
+        });
+        assert!(found.is_some(), "{flaw:?} was not found in {SEEDS} seeds");
+        println!("{flaw:?}: pinned {pinned}, found {found:?}");
     }
 }
 

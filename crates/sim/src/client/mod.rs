@@ -12,6 +12,7 @@ mod finding;
 mod group;
 mod lanes;
 mod member;
+mod messaging;
 mod producer;
 mod racer;
 mod reading;
@@ -25,11 +26,11 @@ mod worker;
 
 use std::{sync::Arc, time::Duration};
 
-use semel_model::{LeaderEpoch, TopicId, TopicPartition};
+use semel_model::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
 use self::{
-    consumer::Consumer, producer::Producer, racer::Racer, service::Service, sharer::Sharer,
-    streams::StreamsInstance, updater::Updater, worker::Worker,
+    consumer::Consumer, messaging::MessagingHost, producer::Producer, racer::Racer, service::Service,
+    sharer::Sharer, streams::StreamsInstance, updater::Updater, worker::Worker,
 };
 pub(crate) use self::{
     consumer::Habit,
@@ -71,6 +72,8 @@ pub(crate) enum Task {
     Order(Delivery),
     /// Appends to the ledger conditionally.
     Race(RetryBy),
+    /// Calls Publish, Subscribe and Process at this broker.
+    Messaging(BrokerId),
 }
 
 /// A client's process, or the place of one.
@@ -94,6 +97,7 @@ enum Running {
     Streams(StreamsInstance),
     Service(Box<Service>),
     Racer(Box<Racer>),
+    Messaging(Box<MessagingHost>),
 }
 
 impl Client {
@@ -119,6 +123,9 @@ impl Client {
                 Running::Consumer(Box::new(Consumer::new(self.me, habit.clone(), &self.names, world)))
             }
             Task::Work(duty, name) => Running::Worker(Box::new(Worker::new(self.me, *duty, name))),
+            Task::Messaging(broker) => {
+                Running::Messaging(Box::new(MessagingHost::new(self.me, *broker, world)))
+            }
             Task::Update => Running::Updater(Box::new(Updater::new(self.me, self.is_closing))),
             Task::Share => Running::Sharer(Box::new(Sharer::new(self.me, &self.partitions, world))),
             Task::Streams(config) => Running::Streams(StreamsInstance::new(self.me, *config, world)),
@@ -145,7 +152,13 @@ impl Client {
             Some(Running::Updater(updater)) => updater.is_closing = true,
             Some(Running::Service(service)) => service.is_closing = true,
             Some(Running::Racer(racer)) => racer.is_closing = true,
-            Some(Running::Consumer(_) | Running::Worker(_) | Running::Sharer(_) | Running::Streams(_))
+            Some(
+                Running::Consumer(_)
+                | Running::Worker(_)
+                | Running::Sharer(_)
+                | Running::Streams(_)
+                | Running::Messaging(_),
+            )
             | None => {}
         }
     }
@@ -160,6 +173,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.turn(self.is_closing, world),
             Some(Running::Service(service)) => service.turn(world),
             Some(Running::Racer(racer)) => racer.turn(world),
+            Some(Running::Messaging(host)) => host.turn(self.is_closing, world),
             None => {}
         }
     }
@@ -177,6 +191,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.receive(message, world),
             Some(Running::Service(service)) => service.receive(message, world),
             Some(Running::Racer(racer)) => racer.receive(&message, world),
+            Some(Running::Messaging(host)) => host.receive(message, world),
             None => {}
         }
     }
@@ -191,6 +206,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.broken(stream, world),
             Some(Running::Service(service)) => service.broken(stream, world),
             Some(Running::Racer(racer)) => racer.broken(stream, world),
+            Some(Running::Messaging(host)) => host.broken(stream),
             None => {}
         }
     }
@@ -205,6 +221,7 @@ impl Client {
             Some(Running::Streams(instance)) => instance.is_done(world),
             Some(Running::Service(service)) => service.is_done(),
             Some(Running::Racer(racer)) => racer.is_done(),
+            Some(Running::Messaging(host)) => host.is_done(world),
             Some(Running::Worker(_) | Running::Updater(_)) => Ok(()),
             None => Err(format!("client {} is down", self.me)),
         }
@@ -217,7 +234,13 @@ impl Client {
             Some(Running::Consumer(consumer)) => Some(consumer.describe()),
             Some(Running::Worker(worker)) => Some(worker.describe()),
             Some(Running::Streams(instance)) => Some(instance.describe()),
-            Some(Running::Updater(_) | Running::Sharer(_) | Running::Service(_) | Running::Racer(_))
+            Some(
+                Running::Updater(_)
+                | Running::Sharer(_)
+                | Running::Service(_)
+                | Running::Racer(_)
+                | Running::Messaging(_),
+            )
             | None => None,
         }
     }

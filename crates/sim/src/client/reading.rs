@@ -5,9 +5,10 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use semel_model::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use semel_partition::{Error, Isolation};
-use semel_record::{Batches, ControlRecord, DecodeLimits};
+use semel_record::{Batch, Batches, ControlRecord, DecodeLimits};
 
 use super::leader;
 use crate::{
@@ -102,26 +103,8 @@ impl Reading {
         if fetched.batches.is_empty() {
             return None;
         }
-        let mut aborted = fetched.aborted;
-        aborted.sort_unstable_by_key(|(_, first_offset)| *first_offset);
-        let mut aborted = aborted.into_iter().peekable();
-        let mut hidden: BTreeSet<ProducerId> = BTreeSet::new();
-        let mut seen = BTreeSet::new();
-        for batch in Batches::new(fetched.batches).flatten() {
-            let header = &batch.header;
-            while let Some((producer, _)) = aborted.next_if(|(_, first)| *first <= header.last_offset()) {
-                hidden.insert(producer);
-            }
-            if header.attributes.is_control() {
-                if let Ok(Some(ControlRecord::EndTransaction(_))) =
-                    ControlRecord::of(&batch, &DecodeLimits::default())
-                {
-                    hidden.remove(&header.producer_id);
-                }
-            } else if !header.attributes.is_transactional() || !hidden.contains(&header.producer_id) {
-                seen.insert(header.base_offset);
-            }
-        }
+        let batches = committed_batches(fetched.batches, fetched.aborted);
+        let seen: BTreeSet<_> = batches.iter().map(|batch| batch.header.base_offset).collect();
         world.truth.read_committed(id, position, fetched.next_offset, &seen);
         Some(Read { id, from: position, to: fetched.next_offset, is_any: !seen.is_empty() })
     }
@@ -130,4 +113,28 @@ impl Reading {
         self.streams.retain(|_, one| *one != stream);
         self.out.take_if(|out| out.stream == stream);
     }
+}
+
+/// The batches of a fetch, without markers and aborted transactions.
+pub(super) fn committed_batches(batches: Bytes, mut aborted: Vec<(ProducerId, Offset)>) -> Vec<Batch> {
+    aborted.sort_unstable_by_key(|(_, first_offset)| *first_offset);
+    let mut aborted = aborted.into_iter().peekable();
+    let mut hidden: BTreeSet<ProducerId> = BTreeSet::new();
+    let mut committed = Vec::new();
+    for batch in Batches::new(batches).flatten() {
+        let header = &batch.header;
+        while let Some((producer, _)) = aborted.next_if(|(_, first)| *first <= header.last_offset()) {
+            hidden.insert(producer);
+        }
+        if header.attributes.is_control() {
+            if let Ok(Some(ControlRecord::EndTransaction(_))) =
+                ControlRecord::of(&batch, &DecodeLimits::default())
+            {
+                hidden.remove(&header.producer_id);
+            }
+        } else if !header.attributes.is_transactional() || !hidden.contains(&header.producer_id) {
+            committed.push(batch);
+        }
+    }
+    committed
 }

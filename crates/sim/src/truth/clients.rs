@@ -174,7 +174,8 @@ impl Truth {
 
     /// Grows whenever a reader gets further than it ever was.
     pub(crate) fn read_in_all(&self) -> i64 {
-        self.clients.read.values().map(|offset| offset.get()).sum()
+        self.clients.read.values().map(|offset| offset.get()).sum::<i64>()
+            + self.messaging.counts.outputs.cast_signed()
     }
 
     /// A group says that it goes on there.

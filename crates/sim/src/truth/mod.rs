@@ -5,6 +5,7 @@ mod clients;
 mod groups;
 mod keys;
 mod ledger;
+pub(crate) mod messaging;
 mod shares;
 mod streams;
 mod table;
@@ -60,6 +61,7 @@ pub(crate) struct Truth {
     table: Table,
     orders: Orders,
     ledger: Ledger,
+    pub(crate) messaging: messaging::MessagingModel,
     shares: BTreeMap<TopicPartition, Shared>,
     violation: Option<Violation>,
     /// Whether a broker's files have been damaged.
@@ -210,7 +212,10 @@ impl Truth {
                 self.fail("9: a superseded owner's appends never enter a shard", Some(id), seen);
             }
         }
-        if id.topic == self.topics.orders {
+        if self.messaging.subscribe_start.is_some() && id.topic != self.topics.transactions {
+            let topics = self.topics;
+            self.check_messaging(|model| model.replicated(id, batch, &topics));
+        } else if id.topic == self.topics.orders {
             self.look_at_transactional_updates(batch);
             self.look_at_orders(batch, now);
         } else if id.topic == self.topics.ledger {
