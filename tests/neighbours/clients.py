@@ -6,7 +6,7 @@ import socket
 import struct
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 import grpc
@@ -129,6 +129,26 @@ class StalledHttp2:
     def close(self) -> None:
         with self.socket, suppress(OSError):
             self.socket.shutdown(socket.SHUT_RDWR)
+
+
+class Rest:
+    """The HTTP API, with a gRPC client's login and a new connection for each request."""
+
+    def __init__(self, client: Grpc) -> None:
+        self.client = client
+
+    def send(self, path: str, body: str | None = None) -> tuple[int, Any]:
+        """The status and the content."""
+        headers = dict(self.client.login()) | {"content-type": "application/json"}
+        with closing(http.client.HTTPConnection(HOST, self.client.cluster.rest, TIMEOUT_S)) as connection:
+            connection.request("GET" if body is None else "POST", f"/v1/topics/{path}", body and body.encode(), headers)
+            response = connection.getresponse()
+            return response.status, json.load(response)
+
+    def call(self, path: str, body: str | None = None) -> Any:
+        status, content = self.send(path, body)
+        assert status == 200, f"{path}: {content}"
+        return content
 
 
 class Console:

@@ -31,12 +31,12 @@ pbkdf2 = cache(hashlib.pbkdf2_hmac)
 
 
 class Cluster:
-    """Runs until `stack` closes. `kafka`, `grpc` and `console` are ports."""
+    """Runs until `stack` closes. `kafka`, `grpc`, `rest` and `console` are ports."""
 
     def __init__(self, stack: ExitStack, programs: Path, work: Path, separate: bool) -> None:
         self.stack, self.programs, self.work = stack, programs, work
         self.nodes: dict[str, subprocess.Popen] = {}
-        self.kafka, self.grpc, self.console = free_port(), free_port(), free_port()
+        self.kafka, self.grpc, self.rest, self.console = (free_port() for _ in range(4))
         self.coordinators = {"Group": free_port(), "Transaction": free_port()} if separate else {}
         self.secret = work / "node.secret"
         self.secret.touch(0o600)
@@ -47,14 +47,15 @@ class Cluster:
             controllers = f'controllers = ["{HOST}:{port}"]\n'
             self.start_role("controller", port, f'node-id = 1\ndata = "controller"\nvoters.1 = "{HOST}:{port}"',
                             identity | {"authorizer.class.name": SETTINGS["authorizer.class.name"]})
-            self.start_role("broker", self.grpc, f'{controllers}node-id = 0\nlog-dirs = ["broker"]\nkafka.listen = "{HOST}:{self.kafka}"',
-                            identity | SETTINGS)
+            listeners = f'kafka.listen = "{HOST}:{self.kafka}"\nrest.listen = "{HOST}:{self.rest}"'
+            self.start_role("broker", self.grpc, f'{controllers}node-id = 0\nlog-dirs = ["broker"]\n{listeners}', identity | SETTINGS)
             for kind, port in self.coordinators.items():
                 self.start_role(f"{kind.lower()}-coordinator", port, f'{controllers}checkpoints = "{kind}"', identity)
             self.start("console", "semel", "console", f"--server={HOST}:{self.grpc}", f"--listen={HOST}:{self.console}")
         else:
             self.start("dev", "semel", "dev", f"--kafka={HOST}:{self.kafka}", f"--grpc={HOST}:{self.grpc}", f"--http={HOST}:0",
-                       f"--console={HOST}:{self.console}", *(f"--set={name}={value}" for name, value in (identity | SETTINGS).items()))
+                       f"--console={HOST}:{self.console}", f"--rest={HOST}:{self.rest}",
+                       *(f"--set={name}={value}" for name, value in (identity | SETTINGS).items()))
         for user in ("quiet", "noisy"):
             self.operator(f"user set {user}")
             self.operator(f"acl add {user} all --prefixed --topic {user} --group {user} --transactional-id {user}")

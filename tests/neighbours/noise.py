@@ -1,4 +1,5 @@
 """Invariant 20: whatever one principal sends, another's requests succeed."""
+import json
 import re
 import socket
 import time
@@ -10,11 +11,11 @@ from itertools import cycle, islice
 from typing import Any
 
 from apis import Api
-from clients import Console, Grpc, Kafka, StalledHttp2, framed
+from clients import Console, Grpc, Kafka, Rest, StalledHttp2, framed
 from cluster import CONNECTIONS, HOST, MEMORY_CAP, MIB, REQUEST_BYTES, TIMEOUT_S, Cluster
 from quiet import Quiet
 from shapes import Names, Shape, batch, shapes
-from tenant import PUBLISH, SUBSCRIBE, Caller, populate, table
+from tenant import PROCESS, PUBLISH, SUBSCRIBE, Caller, populate, table
 
 PRODUCE, FETCH = Api("LogService/Produce"), Api("LogService/Fetch")
 READS = re.compile("Describe|List|Fetch|Metadata|Inspect|Watch|ApiVersions")
@@ -69,7 +70,8 @@ class Noise:
     def __post_init__(self) -> None:
         # Before the noise, which may use up its own principal's share.
         self.session = Console(self.cluster, self.user)
-        self.login = self.hold(Grpc(self.cluster, self.user)).login()
+        client = self.hold(Grpc(self.cluster, self.user))
+        self.login, self.rest = client.login(), Rest(client)
 
     def half_sent_requests(self) -> None:
         """Every request begins, with sizes up to the largest, and none ends."""
@@ -79,6 +81,8 @@ class Noise:
         for api in (api for api in self.apis if api.is_grpc):
             self.stalled_calls(api, [b"", *((size - 1024).to_bytes(4) + b"\n" for size in [4096, 4 * MIB, 16 * MIB] * 10)], end=False)
         self.console_connections(40, lambda headers: f"POST /api/login HTTP/1.1\r\n{headers}content-length: {MIB}\r\n\r\n{{")
+        for call, size in (("records", 500_000), ("batches", 4 * MIB)):
+            self.rest_connections(40, f"POST {BULK}/{call}", b"{", {"content-length": size})
 
     def unread_responses(self) -> None:
         fetch = Api("Fetch", 12).encode({"topics": [{"topic": BULK, "partitions": [{"partition_max_bytes": 8 * MIB}]}]})
@@ -89,16 +93,18 @@ class Noise:
             self.stalled_calls(shape.api, [framed(shape.encode())] * 10, end=True)
         self.stalled_calls(FETCH, [framed(FETCH.encode({"topic": BULK, "max_bytes": 8 * MIB}))] * 200, end=True)
         self.console_connections(40, lambda headers: f"GET /api/records/follow?topic={BULK} HTTP/1.1\r\n{headers}\r\n")
+        for kind in ("application/json", "text/event-stream"):
+            self.rest_connections(5, f"GET {BULK}/records?partition=0&offset=0&encoding=base64", headers={"accept": kind})
 
     def unread_subscriptions(self) -> None:
-        subscriptions = [SUBSCRIBE.encode({"subscription": {"group_id": f"noisy{number}", "topics": [BULK]}}) for number in range(200)]
-        self.stalled_calls(SUBSCRIBE, list(map(framed, subscriptions)), end=False)
+        self.stalled_streams(BULK, 200)
         # The streams join their groups before they read.
         self.quiet.await_rounds(4)
 
     def all_connections(self) -> None:
         self.kafka_connections([b""] * (CONNECTIONS + 10))
         self.console_connections(1050, lambda headers: f"GET /api/session HTTP/1.1\r\n{headers}\r\n")
+        self.rest_connections(1050, f"GET {BULK}/records?partition=0&offset=16&wait_ms=20000")
 
     def many_calls(self) -> None:
         if self.user:
@@ -120,6 +126,10 @@ class Noise:
                 # A second new member would rightly wait for the first to join again.
                 if names is not newer or "Join" not in api.name:
                     caller.send(Shape(api, names))
+        records = json.dumps({"records": [{"value": "x"}]})
+        for path, body in (("", None), ("/records?partition=0&offset=0", None), ("/records", "x"), ("/batches", records)):
+            status, content = self.rest.send(f"quiet-jobs{path}", body)
+            assert status == (403 if self.user else 401), f"{path}: {content}"
         if self.user:
             # These must also arrive in the middle of a transaction.
             claims = [Shape(api, newer) for api in self.apis if "Txn" in api.name]
@@ -141,6 +151,7 @@ class Noise:
             client, request = self.hold(Grpc(self.cluster, self.user)), api.encode(message)
             for _ in range(150):
                 self.held.callback(client.start(api, request, None).cancel)
+        self.rest_connections(100, f"POST {BULK}/records", bytes(50_000))
         # grpcio sends in the background.
         self.quiet.await_rounds(5)
 
@@ -148,10 +159,11 @@ class Noise:
         """Small requests that each need many calls to leaders, which throttle them."""
         self.cluster.operator("topic create noisy-wide --partitions 64")
         self.cluster.operator("quota set --user noisy --produce 1KB")
+        body = json.dumps({"records": [{"partition": number, "value": ""} for number in range(64)]})
+        self.rest_connections(20, "POST noisy-wide/batches", body.encode())
         request = PUBLISH.encode({"records": [{"topic": "noisy-wide", "partition": number} for number in range(64)]})
-        self.stalled_calls(PUBLISH, [framed(request)] * 1500, end=True)
-        streams = [SUBSCRIBE.encode({"subscription": {"group_id": f"noisy-w{number}", "topics": ["noisy-wide"]}}) for number in range(300)]
-        self.stalled_calls(SUBSCRIBE, list(map(framed, streams)), end=False)
+        self.stalled_calls(PUBLISH, [framed(request)] * 1480, end=True)
+        self.stalled_streams("noisy-wide", 300)
         self.quiet.await_rounds(5)
 
     def hold(self, connection: Any) -> Any:
@@ -169,8 +181,25 @@ class Noise:
         for payload in payloads:
             connection.start(api, self.login, payload, end)
 
+    def stalled_streams(self, topic: str, count: int) -> None:
+        """Process and Subscribe in turn, each in its own group."""
+        connection = self.hold(StalledHttp2(self.cluster.grpc))
+        for number, api in enumerate(islice(cycle([PROCESS, SUBSCRIBE]), count)):
+            request = api.encode({"subscription": {"group_id": f"{topic}{number}", "topics": [topic]}})
+            connection.start(api, self.login, framed(request), end=False)
+
     def console_connections(self, count: int, request: Callable[[str], str]) -> None:
         headers = "".join(f"{name}: {value}\r\n" for name, value in (self.session.headers | {"host": HOST}).items())
+        self.connections(self.cluster.console, count, request(headers).encode())
+
+    def rest_connections(self, count: int, call: str, body: bytes = b"", headers: dict[str, object] | None = None) -> None:
+        """`call` is a method, and a path that begins with the topic."""
+        method, path = call.split()
+        fields = {"host": HOST, "content-type": "application/json", "content-length": len(body), **dict(self.login), **(headers or {})}
+        head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+        self.connections(self.cluster.rest, count, f"{method} /v1/topics/{path} HTTP/1.1\r\n{head}\r\n".encode() + body)
+
+    def connections(self, port: int, count: int, request: bytes) -> None:
         for _ in range(count):
             with suppress(ConnectionError):
-                self.hold(socket.create_connection((HOST, self.cluster.console), TIMEOUT_S)).sendall(request(headers).encode())
+                self.hold(socket.create_connection((HOST, port), TIMEOUT_S)).sendall(request)

@@ -1,4 +1,5 @@
 """The well-behaved tenant. Each of its activities runs in a thread, and ends at its first error."""
+import json
 import queue
 import threading
 from collections.abc import Callable, Iterator
@@ -6,20 +7,21 @@ from contextlib import closing
 from itertools import count
 
 from apis import Api
-from clients import Console, Grpc, Kafka, decode
+from clients import Console, Grpc, Kafka, Rest, decode
 from cluster import HOST, MECHANISM, PASSWORD, TIMEOUT_S, Cluster, until
 from confluent_kafka import Consumer, Producer, TopicPartition
 from shapes import Names
-from tenant import PUBLISH, SUBSCRIBE
+from tenant import PROCESS, PUBLISH, SUBSCRIBE
+
+TOPICS = ["quiet", "quiet-copies", "quiet-jobs", "quiet-messages", "quiet-results"]
 
 
 class Quiet:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster, self.stopping = cluster, threading.Event()
         self.errors: list[str] = []
-        for topic in ("quiet", "quiet-messages"):
-            cluster.operator(f"topic create {topic} --partitions 1")
-        activities = (self.transactions, self.messages, self.connections, self.console)
+        cluster.operator(f"topic create {' '.join(TOPICS)} --partitions 1")
+        activities = (self.transactions, self.messages, self.jobs, self.connections, self.console)
         self.rounds = {activity.__name__: 0 for activity in activities}
         self.threads = [threading.Thread(target=self.repeat, args=[activity], daemon=True) for activity in activities]
         for thread in self.threads:
@@ -94,7 +96,8 @@ class Quiet:
             responses = (decode(SUBSCRIBE, response) for response in client.start(SUBSCRIBE, iter(requests.get, None), None))
             for number in count():
                 record = {"topic": "quiet-messages", "value": b"%d" % number}
-                offset = client.call(PUBLISH, {"records": [record], "atomic": number % 2}).results[0].offset
+                records = [record, record | {"topic": "quiet-copies"}]
+                offset = client.call(PUBLISH, {"records": records, "atomic": number % 2}).results[0].offset
                 received = next(response.records for response in responses if response.records)
                 assert [(one.position.offset, one.value) for one in received] == [(offset, record["value"])], received
                 requests.put(SUBSCRIBE.encode({"ack": {"positions": [{"topic": "quiet-messages", "offset": offset}]}}))
@@ -102,11 +105,34 @@ class Quiet:
                 assert not response.records and response.committed[0].offset == offset, response
                 yield
 
+    def jobs(self) -> Iterator[None]:
+        """Posts a job over HTTP, acknowledges or dead-letters it on one lasting Process stream, and reads the result over HTTP."""
+        requests = queue.SimpleQueue()
+        subscription = {"group_id": "quietj", "topics": ["quiet-jobs"], "dead_letter_topic": "quiet-results"}
+        requests.put(PROCESS.encode({"subscription": subscription}))
+        with closing(Grpc(self.cluster, "quiet")) as client:
+            rest, offset = Rest(client), 0
+            responses = (decode(PROCESS, response) for response in client.start(PROCESS, iter(requests.get, None), None))
+            for number in count():
+                value = f"job {number}"
+                if number % 2:
+                    rest.call("quiet-jobs/batches", json.dumps({"records": [{"value": value}]}))
+                else:
+                    rest.call("quiet-jobs/records", value)
+                (delivery,) = next(response.deliveries for response in responses if response.deliveries)
+                assert (delivery.record.value.decode(), delivery.delivery_count) == (value, 1), delivery
+                ack = {"acks": [{"id": delivery.id, "outputs": [{"topic": "quiet-results", "value": value}]}]}
+                requests.put(PROCESS.encode(ack if number % 3 else {"nacks": [{"id": delivery.id, "dead_letter": True}]}))
+                page = rest.call(f"quiet-results/records?partition=0&offset={offset}&wait_ms=20000")
+                assert [record["value"] for record in page["records"]] == [value], f"the results of {value} are {page}"
+                offset = page["next_offset"]
+                yield
+
     def connections(self) -> Iterator[None]:
         while True:
             with closing(Kafka(self.cluster, "quiet")) as kafka:
                 topics = kafka.call(Api("Metadata", 12), {"topics": None})["topics"]
-                assert sorted((topic["name"], len(topic["partitions"])) for topic in topics) == [("quiet", 1), ("quiet-messages", 1)]
+                assert sorted((topic["name"], len(topic["partitions"])) for topic in topics) == [(name, 1) for name in TOPICS]
             with closing(Grpc(self.cluster, "quiet")) as client:
                 for method in ("AdminService/DescribeTopics", "GroupService/ListGroups", "TransactionService/ListTransactions"):
                     client.call(Api(method), {})

@@ -43,7 +43,8 @@ def values(names: Names) -> dict[str, Any]:
     group = r"(group_ids?|groups|groups_names)"
     return {
         rf"(ConsumerGroup\w+|GroupHeartbeat)\.{group}": names.group + "c", rf"\w*Share.*\.{group}": names.group + "s",
-        rf"Streams.*\.{group}": names.group + "t", rf"Subscribe.*\.{group}": names.group + "m",
+        rf"Streams.*\.{group}": names.group + "t", rf"(Subscribe|Process).*\.{group}": names.group + "m",
+        r"dead_letter_topic": names.topic + "-dead", r"Process.*\.id": 1 << 51,
         rf"{group}|coordinator_keys|FindCoordinator.key": names.group, r"OffsetFetch.*member_id": None,
         r"(Share\w+|\w*GroupHeartbeat).member_id": names.member, r"member_id": names.classic_member,
         r"generation\w*|CommitOffsets.member_epoch": 1, r"protocol_type": "consumer", r"protocols.name|protocol(_name)?": "range",

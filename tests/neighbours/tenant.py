@@ -5,15 +5,17 @@ import struct
 import uuid
 from contextlib import closing
 from dataclasses import replace
+from itertools import chain
 
 import grpc
 from apis import KAFKA, METHODS, Api
 from clients import Grpc, Kafka, decode, framed
 from cluster import Cluster, until
 from oraclelib.codec import Field, Message
-from shapes import PARTITIONS, Names, Shape, batch
+from shapes import LONG_NAME, PARTITIONS, Names, Shape, batch
 
 SUBSCRIBE, PUBLISH = Api("MessagingService/Subscribe"), Api("MessagingService/Publish")
+PROCESS = Api("QueueService/Process")
 # Reads go first and deletions last, so that each request finds what it names. The last match counts.
 ORDER = ("", "^(?!.*(Describe|List|Fetch|Metadata|Inspect))", "Join", "End|Abort", "Init|Leave", r"Delete(?!d)",
          "DeleteGroup", "DeleteTopics")
@@ -55,6 +57,7 @@ def populate(cluster: Cluster) -> Names:
 
     names = Names("noisy", uuid.UUID(int=0), "noisy", "noisy")
     cluster.operator(f"topic create noisy --partitions {PARTITIONS}")
+    cluster.operator("topic create noisy-dead --partitions 1")
     with closing(Kafka(cluster, "noisy")) as kafka:
         names = replace(names, topic_id=call("Metadata", 12)["topics"][0]["topic_id"])
         call("Produce", 9)
@@ -90,7 +93,7 @@ class Caller:
         request = shape.encode()
         if shape.api.is_grpc:
             try:
-                return request, self.subscribe(shape) if shape.api == SUBSCRIBE else self.first_response(shape.api, request)
+                return request, self.subscribe(shape) if shape.api in (SUBSCRIBE, PROCESS) else self.first_response(shape.api, request)
             except grpc.RpcError as error:
                 assert error.code() != grpc.StatusCode.UNIMPLEMENTED, f"{shape.api} went to the wrong node"
                 if error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
@@ -119,12 +122,20 @@ class Caller:
     def subscribe(self, shape: Shape) -> bytes:
         """An acknowledgement is valid only after a subscription has delivered its record."""
         message, requests, responses = shape.message(), queue.SimpleQueue(), b""
+        if shape.target and shape.target[0] != "subscription" and len(shape.names.topic) == LONG_NAME:
+            # Otherwise the stream would fail before the list under test is sent.
+            message["subscription"] |= {"topics": ["noisy"], "dead_letter_topic": "noisy-dead"}
         message["subscription"]["group_id"] += uuid.uuid4().hex[:8]
-        requests.put(SUBSCRIBE.encode({"subscription": message.pop("subscription") | {"max_in_flight": 10}}))
+        requests.put(shape.api.encode({"subscription": message.pop("subscription") | {"max_in_flight": 10}}))
         try:
-            for response in self.grpc.start(SUBSCRIBE, iter(requests.get, None)):
+            for response in self.grpc.start(shape.api, iter(requests.get, None)):
                 responses += response
-                if records := decode(SUBSCRIBE, response).records:
+                if shape.api == PROCESS and (deliveries := decode(PROCESS, response).deliveries):
+                    for answer in chain.from_iterable(filter(None, message.values())):
+                        answer["id"] = deliveries[0].id
+                    requests.put(PROCESS.encode(message))
+                    requests.put(None)
+                elif shape.api == SUBSCRIBE and (records := decode(SUBSCRIBE, response).records):
                     if ack := message.pop("ack", None):
                         for position in ack["positions"]:
                             position.update(partition=records[0].position.partition, offset=records[0].position.offset)
