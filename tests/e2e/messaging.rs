@@ -5,6 +5,7 @@ mod growth;
 mod gzip;
 mod keepalive;
 mod proxies;
+mod queue;
 pub(crate) mod stubs;
 
 use std::time::Duration;
@@ -93,6 +94,18 @@ fn publish_places_records_stores_keys_once_and_refuses_by_name() -> Result<()> {
         );
     }
 
+    let last_too_large = vec![record("plain", "lost"), record("plain", "x".repeat(5000))];
+    refusal(stubs.publish(last_too_large, true), Code::InvalidArgument)?;
+    ensure!(stubs.values("plain", 1)?.len() == 203);
+
+    // A single batch is atomic without a transaction, so no marker follows it.
+    stubs.create("single", (1, 1), &[KEYS])?;
+    stubs.publish(vec![keyed("single", "a"), keyed("single", "b")], true)?;
+    let reused = PublishRecord { value_text: Some("other".into()), ..keyed("single", "b") };
+    refusal(stubs.publish(vec![keyed("single", "c"), reused], true), Code::AlreadyExists)?;
+    let results = stubs.publish(vec![keyed("single", "c"), keyed("single", "a")], true)?;
+    ensure!(results.iter().map(|one| (one.offset, one.duplicate)).eq([(2, false), (0, true)]), "{results:?}");
+
     // Transactions that want the same keys in several partitions do not wait for each other for ever.
     let contested: Vec<_> = (0..20).map(|n| keyed("orders", format!("contested-{n}"))).collect();
     let stored = std::thread::scope(|scope| {
@@ -113,7 +126,8 @@ fn subscribe_over_tls_keeps_to_its_credit_and_commits_outputs_with_offsets() -> 
     let stubs = Stubs::new(node.addresses().grpc, Some(&tls))?;
     stubs.create("in", (1, 1), &[])?;
     stubs.create("out", (2, 1), &[])?;
-    stubs.publish((0..8).map(|n| record("in", n)).collect(), true)?;
+    stubs.create("other", (1, 1), &[])?;
+    stubs.publish((0..8).map(|n| record("in", n)).chain([record("other", "x")]).collect(), true)?;
     let small = Subscription { max_in_flight: 3, ..subscription("g", "in") };
 
     let mut stream = stubs.subscribe(small.clone())?;
@@ -327,6 +341,7 @@ fn a_caller_has_its_own_rights_and_quota_on_every_node() -> Result<()> {
     stream.until(|stream| !stream.committed.is_empty())?;
     stream.ack(&stream.records[1], vec![record("secret", "x")]);
     ended(stream.failure()?, Code::PermissionDenied)?;
+    ended(queue::refused_output(&ann, "secret")?, Code::PermissionDenied)?;
     ensure!(admin.values("out", 1)? == ["allowed"] && admin.values("secret", 1)?.is_empty());
 
     // Only a node can call on another's behalf.
