@@ -159,6 +159,12 @@ groupCoordinator:
   extraVolumes: []
   extraVolumeMounts: []
 
+# The brokers' HTTP API for publishing and reading records, at port 9490 of the Service RELEASE. See also networkPolicy.restClients.
+rest:
+  enabled: false
+  # The public DNS names under which it is reached without TLS, such as that of an Ingress.
+  allowedHosts: []
+
 # The schema registry, as the Service RELEASE-registry at port 8081. Brokers validate records with it, and the console decodes them.
 schemaRegistry:
   enabled: false
@@ -377,6 +383,8 @@ networkPolicy:
   clients: []
   # Peers other than Semel's pods that may use gRPC, such as clients and the `semel` CLI. Without `acls`, they can administer the cluster.
   grpcClients: []
+  # Peers that may use the HTTP API, in addition to Semel's pods and grpcClients.
+  restClients: []
   # Peers that may read metrics. An empty list allows all.
   metrics: []
   # Peers that may reach the console. An empty list allows all if the console requires a login, and otherwise only `kubectl port-forward`.

@@ -31,6 +31,13 @@ advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel
 listen = "{{ include "semel.anyHost" .root }}:9190"
 advertised = "{{ include "semel.fullname" .root }}-broker-{id}.{{ include "semel.domain" . }}:9190"
 {{- include "semel.listenOnIpv6" (list .root (dict "http" 9290)) }}
+{{- if (.root.Values.rest).enabled }}
+{{- $service := printf "%s.%s" (include "semel.fullname" .root) .root.Release.Namespace }}
+
+[rest]
+listen = "{{ include "semel.anyHost" .root }}:9490"
+allowed-hosts = {{ concat (list $service (printf "%s.svc.%s" $service .root.Values.clusterDomain)) (.root.Values.rest.allowedHosts | default list) | toJson }}
+{{- end }}
 {{- $security := merge dict (include "semel.listenerSettings" .root | fromYaml) (include "semel.nodeSettings" .root | fromYaml) (include "semel.aclSettings" .root | fromYaml) }}
 
 {{ include "semel.settings" (merge dict .root.Values.broker.settings $security (include "semel.registrySettings" .root | fromYaml) (dict "min.insync.replicas" (include "semel.minInSyncReplicas" .root))) }}
@@ -82,6 +89,9 @@ spec:
     - {name: {{ .portName | quote }}, port: {{ .port }}, targetPort: {{ .portName | quote }}}
     {{- end }}
     - {name: grpc, port: 9190, targetPort: grpc, appProtocol: {{ include "semel.grpcProtocol" $ }}}
+    {{- if (.Values.rest).enabled }}
+    - {name: rest, port: 9490, targetPort: rest}
+    {{- end }}
 ---
 {{ include "semel.disruption" $this }}
 ---
@@ -143,6 +153,9 @@ spec:
             {{- end }}
             - {name: grpc, containerPort: 9190}
             - {name: http, containerPort: 9290}
+            {{- if (.Values.rest).enabled }}
+            - {name: rest, containerPort: 9490}
+            {{- end }}
           lifecycle:
             # Services stop sending new clients here first. SIGTERM then hands over what it leads.
             preStop: {sleep: {seconds: 2}}

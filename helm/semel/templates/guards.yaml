@@ -41,6 +41,7 @@
 {{- end }}
 
 {{- $ports := list "9190" "9290" }}
+{{- if ($.Values.rest).enabled }}{{ $ports = append $ports "9490" }}{{ end }}
 {{- $names := list "grpc" "controller" }}
 {{- $mechanisms := list }}
 {{- $outside := 0 }}

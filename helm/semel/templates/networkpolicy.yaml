@@ -9,6 +9,9 @@
 {{- range include "semel.listeners" $root | fromJsonArray }}
 {{- $_ := set $ports (print .port) $kafka }}
 {{- end }}
+{{- if ($root.Values.rest).enabled }}
+{{- $_ := set $ports "9490" (concat $grpc (.restClients | default list)) }}
+{{- end }}
 {{- $policies := list
   (dict "component" "controller" "ports" (dict "9191" $own "9291" .metrics))
   (dict "component" "broker" "ports" $ports)

@@ -79,6 +79,12 @@ spec:
               app.kubernetes.io/instance: semel
               app.kubernetes.io/name: semel
     - ports: [{port: 9290}]
+    - ports: [{port: 9490}]
+      from:
+        - podSelector:
+            matchLabels:
+              app.kubernetes.io/instance: semel
+              app.kubernetes.io/name: semel
 ---
 # Source: semel/templates/networkpolicy.yaml
 apiVersion: networking.k8s.io/v1
@@ -362,6 +368,10 @@ data:
     [grpc]
     listen = "0.0.0.0:9190"
     advertised = "semel-broker-{id}.semel-broker.log.svc.cluster.local:9190"
+    
+    [rest]
+    listen = "0.0.0.0:9490"
+    allowed-hosts = ["semel.log","semel.log.svc.cluster.local","hooks.example.com"]
     
     [settings]
     "authorizer.class.name" = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
@@ -766,6 +776,7 @@ spec:
     - {name: "kafka-9094", port: 9094, targetPort: "kafka-9094"}
     - {name: "kafka-9095", port: 9095, targetPort: "kafka-9095"}
     - {name: grpc, port: 9190, targetPort: grpc, appProtocol: tls}
+    - {name: rest, port: 9490, targetPort: rest}
 ---
 # Source: semel/templates/broker.yaml
 apiVersion: v1
@@ -1547,7 +1558,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 64d2b41e637f45f19f416c73451436565d7678d45d4c173afacf1cf81dc8733a
+        checksum/config: 4e9771e819eb9cf81ae8220793206b2bb033248ff692f9f5f584c68ca86e2130
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1601,6 +1612,7 @@ spec:
             - {name: "kafka-9095", containerPort: 9095}
             - {name: grpc, containerPort: 9190}
             - {name: http, containerPort: 9290}
+            - {name: rest, containerPort: 9490}
           lifecycle:
             # Services stop sending new clients here first. SIGTERM then hands over what it leads.
             preStop: {sleep: {seconds: 2}}

@@ -42,3 +42,4 @@ console:
     clientAuth: post
     logout: true
 schemaRegistry: {enabled: true}
+rest: {enabled: true, allowedHosts: [hooks.example.com]}
