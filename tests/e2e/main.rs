@@ -69,6 +69,7 @@ mod quotas;
 mod reassignment;
 mod records;
 mod replication;
+mod rest;
 mod restore;
 mod rights;
 mod rot;

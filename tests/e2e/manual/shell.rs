@@ -31,6 +31,7 @@ scripts! {
     three_hosts_survive_a_failure_and_replace_brokers: "three-hosts.sh",
     go_java_python_and_kafkajs_log_in_over_tls: "connect-clients.sh",
     long_the_readmes_bank: "bank.sh",
+    curl_publishes_once_and_reads: "http.sh",
     long_grpcurl_publishes_once: "grpcurl.sh",
     a_cluster_on_one_machine: "operations.sh",
     schemas_are_used_and_moved_with_kcat: "schemas.sh",

@@ -2,6 +2,10 @@
 grpcurl() { "$SOURCE/.tools/bin/grpcurl" "$@"; }
 serve node semel dev --data ./semel-data
 
-run README/once-even-across-a-restart.sh
+semel topic create orders --set semel.idempotency.keys=true
+for _ in 1 2; do
+  capture grpcurl -plaintext -d '{"records": [{"topic": "orders", "idempotency_key": "order-123", "value_text": "2 lamps"}]}' \
+    127.0.0.1:9190 semel.v1.MessagingService/Publish
+done
 printed '"topic": "orders"' '"duplicate": true'
 diff <(semel consume orders -eq) - <<<'2 lamps'

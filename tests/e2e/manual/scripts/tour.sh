@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # What `scripts/start` does after its build.
 serve node semel dev --data ./semel-data
+await grep -q "^semel rest " node.out
 diff node.out "$BLOCKS/README/build-run-and-test.text"
 
 run README/a-tour.sh
