@@ -39,6 +39,7 @@ impl RequestBody {
             let detail =
                 format!("the request body did not arrive within {} seconds", RECEIVE_TIMEOUT.as_secs());
             Problem::new(StatusCode::REQUEST_TIMEOUT, "REQUEST_TIMED_OUT", detail)
+                .with_header(header::CONNECTION, "close")
         })?
     }
 

@@ -15,7 +15,6 @@ use hyper::{
 use semel_broker_messaging::DirectCall;
 use semel_broker_ops::{CLIENT_THREADS, Origin, QuotaKind, RequestContext};
 use semel_budget::{Budget, Share, buffer_bytes};
-use semel_metrics::{HistogramVec, IntCounterVec, LATENCY_BUCKETS};
 use semel_transport::grpc::Peer;
 use serde_json::json;
 use tokio::time::Instant;
@@ -41,8 +40,6 @@ pub(crate) struct Handler {
     request_bytes: Budget,
     response_bytes: Budget,
     read_bytes: Budget,
-    requests: IntCounterVec,
-    request_seconds: HistogramVec,
     pub(crate) stop: CancellationToken,
 }
 
@@ -80,17 +77,6 @@ impl Handler {
             request_bytes: Budget::new("rest_request_bytes", buffer_bytes().max(largest_request)),
             response_bytes: Budget::new("rest_response_bytes", buffer_bytes()),
             read_bytes: Budget::new("rest_read_bytes", buffer_bytes()),
-            requests: backend.registry.counter_vec(
-                "rest_requests_total",
-                "HTTP API requests, by operation and status",
-                &["operation", "status"],
-            ),
-            request_seconds: backend.registry.histogram_vec(
-                "rest_request_seconds",
-                "Time until the HTTP API begins its response, including the wait of a long poll",
-                &["operation"],
-                LATENCY_BUCKETS,
-            ),
             backend,
             stop,
         }
@@ -111,8 +97,9 @@ impl Handler {
         };
         body.discard().await;
         let response = result.unwrap_or_else(Problem::into_response);
-        self.requests.with_label_values(&[name, response.status().as_str()]).inc();
-        self.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
+        let metrics = &self.backend.metrics;
+        metrics.requests.with_label_values(&[name, response.status().as_str()]).inc();
+        metrics.request_seconds.with_label_values(&[name]).observe(started.elapsed().as_secs_f64());
         response
     }
 

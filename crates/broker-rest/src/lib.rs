@@ -16,6 +16,7 @@ mod events;
 mod handler;
 mod listener;
 mod login;
+mod metrics;
 mod origin;
 mod parameters;
 mod problem;
@@ -25,3 +26,4 @@ mod record_json;
 mod route;
 
 pub use listener::{Backend, DEFAULT_PORT, RestConfig, RestListener};
+pub use metrics::RestMetrics;

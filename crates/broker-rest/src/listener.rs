@@ -9,7 +9,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use semel_broker_authn::Authenticator;
 use semel_broker_messaging::MessagingApi;
 use semel_identity::tls;
-use semel_metrics::Registry;
 use semel_tls::Speaks;
 use semel_transport::net::{self, Acceptor, Connection};
 use serde::Deserialize;
@@ -17,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    RestMetrics,
     handler::{Client, Handler},
     login,
 };
@@ -49,8 +49,8 @@ pub struct Backend {
     pub authenticator: Arc<Authenticator>,
     /// `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
-    /// Where metrics go.
-    pub registry: Registry,
+    /// Counts requests.
+    pub metrics: RestMetrics,
 }
 
 /// A bound listener, which does not serve yet.

@@ -174,7 +174,7 @@ impl Broker {
             messaging: door.messaging.clone(),
             authenticator: logins,
             failure_delay,
-            registry,
+            metrics: semel_broker_rest::RestMetrics::new(&registry),
         };
         Ok(Self {
             layers,
