@@ -60,7 +60,8 @@ impl Appender<'_> {
         to: &PartitionRecords,
         mut sequence: Sequence,
     ) -> Result<Vec<(usize, v1::PublishResult)>, Error> {
-        let (mut results, mut batch_bytes) = (Vec::with_capacity(to.records.len()), BATCH_BYTES);
+        let mut results = Vec::with_capacity(to.records.len());
+        let mut batch_bytes = if to.is_indivisible { usize::MAX } else { BATCH_BYTES };
         while results.len() < to.records.len() {
             let (batch, size) = next_batch(&to.records[results.len()..], batch_bytes);
             match self.produce(to, batch, size, sequence).await {

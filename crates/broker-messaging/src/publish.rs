@@ -84,14 +84,17 @@ async fn store(
     if records.is_empty() {
         return Err(invalid("there are no records to publish"));
     }
-    let needs_transaction = atomic && records.len() > 1;
+    let is_atomic = atomic && records.len() > 1;
     let mut partitions = place(call, check(call, records, Purpose::Publish)?, deadline).await?;
+    // A transaction's marker would move the end of the log, even if the condition fails.
+    let is_conditional = conditions.expected_offset.is_some();
+    partitions[0].is_indivisible = is_conditional;
     if let Some(key) = conditions.request_key {
-        let is_known = Box::pin(request_key::look_up(call, key, &partitions, deadline)).await?;
-        // An expected offset excludes a concurrent request already, and a marker would move the end of the log.
-        if needs_transaction && (is_known || conditions.expected_offset.is_none()) {
-            return transact_if(call, &partitions, None, request_key::check_results, deadline, effects).await;
-        }
+        Box::pin(request_key::look_up(call, key, &partitions, deadline)).await?;
+    }
+    let needs_transaction = is_atomic && !is_conditional;
+    if needs_transaction && conditions.request_key.is_some() {
+        return transact_if(call, &partitions, None, request_key::check_results, deadline, effects).await;
     }
     if needs_transaction
         && let [only] = &mut partitions[..]

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | a record's content | that record's leader |
 //! | fewer records, or the first record's partition | [`look_up`], once the original has arrived |
-//! | more records, or a further record's partition | [`check_results`], before the transaction commits |
+//! | more records, or a further record's partition | [`check_results`], before the transaction commits; [`look_up`] if there is none |
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use semel_model::TopicPartition;
@@ -34,20 +34,21 @@ pub(crate) fn of_record(key: &str, index: usize) -> String {
     if index == 0 { key.to_owned() } else { format!("{:032x}/{index}", key_digest(key.as_bytes())) }
 }
 
-/// Whether the topic has the key already. Errors: IDEMPOTENCY_KEY_REUSED.
+/// Compares the request with what the topic has for its key. Errors: IDEMPOTENCY_KEY_REUSED.
 pub(crate) async fn look_up(
     call: &Call,
     key: &str,
     placed: &[PartitionRecords],
     deadline: Instant,
-) -> Result<bool, Error> {
+) -> Result<(), Error> {
     let first = placed.iter().find(|to| to.records.first().is_some_and(|record| record.index == 0));
-    let Some(first) = first.map(|to| to.partition) else { return Ok(false) };
-    let count = placed.iter().map(|to| to.records.len()).sum();
-    let digests = [0, count].map(|index| key_digest(of_record(key, index).as_bytes()));
+    let Some(first) = first else { return Ok(()) };
+    let count: usize = placed.iter().map(|to| to.records.len()).sum();
+    let digests = [0, count - 1, count].map(|index| key_digest(of_record(key, index).as_bytes()));
     let image = call.node.image();
-    let topic =
-        image.topic(first.topic).filter(|topic| call.node.ops.cluster.checks_idempotency_keys(&image, topic));
+    let topic = image
+        .topic(first.partition.topic)
+        .filter(|topic| call.node.ops.cluster.checks_idempotency_keys(&image, topic));
     let partitions: Vec<_> = topic.into_iter().flat_map(|topic| topic.iter()).map(|(id, _)| id).collect();
     let mut lookups = stream::iter(partitions)
         .map(|id| async move { retry(deadline, || find(call, id, digests)).await.map(|found| (id, found)) })
@@ -55,12 +56,13 @@ pub(crate) async fn look_up(
     let (mut is_anywhere, mut is_in_place) = (false, false);
     while let Some((id, found)) = lookups.try_next().await? {
         match found[..] {
-            [_, true] => return Err(reused()),
-            [true, _] => (is_anywhere, is_in_place) = (true, is_in_place || id == first),
+            [.., true] => return Err(reused()),
+            [true, false, _] if first.is_indivisible => return Err(reused()),
+            [true, ..] => (is_anywhere, is_in_place) = (true, is_in_place || id == first.partition),
             _ => {}
         }
     }
-    if is_anywhere && !is_in_place { Err(reused()) } else { Ok(is_in_place) }
+    if is_anywhere && !is_in_place { Err(reused()) } else { Ok(()) }
 }
 
 /// Errors: IDEMPOTENCY_KEY_REUSED, if only some of the records are duplicates.
@@ -69,7 +71,7 @@ pub(crate) fn check_results(results: &[v1::PublishResult]) -> Result<(), Error> 
 }
 
 /// Calls as the node, as the service is not for clients. The caller's right to write the topic is checked by then.
-async fn find(call: &Call, id: TopicPartition, digests: [u128; 2]) -> Result<Vec<bool>, Error> {
+async fn find(call: &Call, id: TopicPartition, digests: [u128; 3]) -> Result<Vec<bool>, Error> {
     let _permit = call.node.lookups.of(principal(&call.context)).acquire(1).await;
     let request = FindKeysRequest {
         topic_id: topic_id_bytes(id.topic),

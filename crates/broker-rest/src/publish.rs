@@ -122,6 +122,10 @@ fn refuse_unsupported(headers: &HeaderMap) -> Result<(), Problem> {
             Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "UNSUPPORTED_COMPRESSION_TYPE", detail);
         return Err(problem.with_header(header::ACCEPT_ENCODING, "identity"));
     }
+    if single_header(headers, "Transfer-Encoding")?.is_some_and(|name| !name.eq_ignore_ascii_case("chunked"))
+    {
+        return Err(Problem::invalid("the only supported Transfer-Encoding is chunked"));
+    }
     if ["If-Match", "If-None-Match", "Semel-Expected-Offset"]
         .into_iter()
         .any(|name| headers.contains_key(name))

@@ -68,7 +68,11 @@ def an_expected_offset_is_checked() -> None:
     api.post("conditional/records?expected_offset=2", "c")
     again = api.post("conditional/batches?expected_offset=0", batch("a0 b0"), Idempotency_Key="k")["results"]
     assert [(result["offset"], result["duplicate"]) for result in again] == [(0, True), (1, True)]
-    assert values("conditional/records") == ["a", "b", "c"]
+    api.post("conditional/batches?expected_offset=0", batch("a0 b0 x0"), 422, Idempotency_Key="k")
+    api.post("conditional/batches?expected_offset=0", [{"value": "x" * 300_000}] * 2, 412)
+    api.post("conditional/batches?expected_offset=3", [{"value": "x" * 600_000}] * 2, 413)
+    api.post("conditional/records?expected_offset=3", "d")
+    assert values("conditional/records") == ["a", "b", "c", "d"]
 
 
 def an_open_transaction_is_pending_and_hidden() -> None:
