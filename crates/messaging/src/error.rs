@@ -28,6 +28,15 @@ pub enum RetryCause {
     Outage,
 }
 
+/// What is wrong with a refused output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OutputFault {
+    /// Its content.
+    Record,
+    /// Probably the application's setup. The stream ends, so that not every record is quietly dead-lettered.
+    Setup,
+}
+
 /// Counts the requests of one call that have had an effect, or may have had one.
 #[derive(Debug, Default)]
 pub struct Effects(AtomicUsize);
@@ -74,6 +83,22 @@ impl RequestError {
             Some(RetryCause::Conflict)
         } else {
             self.is_retriable.then_some(RetryCause::Outage)
+        }
+    }
+
+    /// `None` if no output can have caused this error of a commit.
+    pub fn output_fault(self) -> Option<OutputFault> {
+        match self.code {
+            _ if self.is_retriable => None,
+            _ if self.refusal == Some(Refusal::KeysOff) => Some(OutputFault::Setup),
+            E::MessageTooLarge | E::RecordListTooLarge | E::InvalidTimestamp | E::InvalidRecord => {
+                Some(OutputFault::Record)
+            }
+            E::InvalidRequest
+            | E::UnknownTopicOrPartition
+            | E::InvalidTopicException
+            | E::TopicAuthorizationFailed => Some(OutputFault::Setup),
+            _ => None,
         }
     }
 

@@ -31,7 +31,9 @@ pub struct Stale;
 
 /// The stream must end, or a frozen caller would keep its partitions and use up the attempts of all their records.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the client sent nothing during two acknowledgement timeouts, so the member has left its group")]
+#[error(
+    "the worker sent nothing during two timeouts and has left its group; restart it if its handlers hang"
+)]
 pub struct Unresponsive;
 
 impl<R: Payload, O: Payload> Queue<R, O> {
@@ -59,7 +61,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     /// Drops an acknowledgement whose outputs cannot be held. The record is delivered again when it [is next](Self::is_next).
     pub fn defer(&mut self, id: u64) -> Result<(), Stale> {
         self.note_answer(id);
-        let (at, _) = self.current(id)?;
+        let at = self.current(id)?;
         self.set_state(at, State::Deferred);
         self.advance(at.0);
         Ok(())
@@ -75,18 +77,40 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     /// Takes a negative acknowledgement.
     pub fn reject(&mut self, now: Duration, id: u64, retry: Retry, error: &str) -> Result<(), Stale> {
         self.note_answer(id);
-        let (at, _) = self.current(id)?;
+        let at = self.current(id)?;
         self.fail(now, at, id, retry, error);
         Ok(())
     }
 
-    /// Keeps a delivery valid until at least `until`, or as long as a revocation allows.
+    /// Keeps a delivery valid until at least `until`, or as long as a revocation allows. An expired one becomes valid again.
     pub fn extend(&mut self, id: u64, until: Duration) -> Result<(), Stale> {
-        let (at, deadline) = self.current(id)?;
-        let limit = self.windows[&at.0].revoked_until.unwrap_or(Duration::MAX);
-        self.set_deadline(at, until.max(deadline).min(limit));
-        self.extended.insert(id);
+        let at = self.record_of(id).inspect_err(|_| self.busy_until = self.busy_until.max(until))?;
+        self.highest_started = self.highest_started.max(id);
+        let until = until.min(self.windows[&at.0].revoked_until.unwrap_or(Duration::MAX));
+        match self.entry(at).state {
+            // If two handlers extend one record, they share its deadline.
+            State::Delivered { id: current, deadline }
+                if current == id || self.extended.contains(&current) =>
+            {
+                self.set_deadline(at, until.max(deadline));
+                self.extended.insert(current);
+            }
+            _ => self.revive(at, id, until),
+        }
         Ok(())
+    }
+
+    /// Makes an expired delivery the current one: it has waited in the caller's pool, and runs now.
+    fn revive(&mut self, at: At, id: u64, until: Duration) {
+        self.overdue.remove(&id);
+        self.window(at.0).entry(at.1).expired.retain(|other| *other != id);
+        if let State::Delivered { id: newer, deadline } = self.entry(at).state {
+            self.set_state(at, State::Waiting);
+            self.keep_expired(at, newer, deadline);
+        }
+        self.is_isolating = false;
+        self.set_state(at, State::Delivered { id, deadline: until });
+        self.extended.insert(id);
     }
 
     /// Fails the deliveries whose deadlines have passed.
@@ -98,18 +122,22 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.overdue.retain(|_, since| now < *since + self.config.ack_timeout);
         while let Some(&(deadline, at)) = self.in_flight.first().filter(|(deadline, _)| *deadline <= now) {
             let State::Delivered { id, .. } = self.entry(at).state else { unreachable!("it is in flight") };
-            self.overdue.insert(id, now);
             if self.windows[&at.0].revoked_until == Some(deadline) {
                 // The rebalance has cut it short, which is not the record's fault.
                 self.set_state(at, State::Waiting);
                 continue;
             }
-            self.fail_unanswered(at, Cause::TimedOut);
-            let entry = self.window(at.0).entry(at.1);
-            if !matches!(entry.state, State::Done { .. }) && entry.expired.len() < EXPIRED_MAX {
-                entry.expired.push(id);
-                self.deliveries.insert(id, at);
+            // Extended deliveries prevent isolation. Only a later delivery that has started shows that this one is not queued behind them.
+            let is_busy = !self.extended.is_empty() || now < self.busy_until;
+            let is_repeated = is_busy && !self.entry(at).expired.is_empty();
+            if is_repeated && id > self.highest_started {
+                let limit = self.windows[&at.0].revoked_until.unwrap_or(Duration::MAX);
+                self.set_deadline(at, limit.min(now + self.config.ack_timeout));
+                self.is_isolating = false;
+                continue;
             }
+            self.fail_unanswered(at, Cause::TimedOut, self.is_isolating || is_repeated);
+            self.keep_expired(at, id, now);
             if id >= *self.silent_from.get_or_insert(self.next_id) {
                 return Err(Unresponsive);
             }
@@ -120,7 +148,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     /// Fails all unanswered deliveries, because the caller has ended the stream or crashed.
     pub fn abandon(&mut self) {
         while let Some(&(_, at)) = self.in_flight.first() {
-            self.fail_unanswered(at, Cause::Disconnected);
+            self.fail_unanswered(at, Cause::Disconnected, self.is_isolating);
         }
     }
 
@@ -140,12 +168,16 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.record(at, Failures { count, cause: Cause::Rejected, is_culprit: false, retry_at });
     }
 
-    fn fail_unanswered(&mut self, at: At, cause: Cause) {
-        // Where extended deliveries prevent isolation, an answer to a later delivery shows that this record was not just queued.
-        let is_overtaken = cause == Cause::TimedOut
-            && !self.extended.is_empty()
-            && self.entry(at).expired.first().is_some_and(|first| *first < self.highest_answered);
-        let is_culprit = self.is_isolating || is_overtaken;
+    fn keep_expired(&mut self, at: At, id: u64, since: Duration) {
+        self.overdue.insert(id, since);
+        let entry = self.window(at.0).entry(at.1);
+        if !matches!(entry.state, State::Done { .. }) && entry.expired.len() < EXPIRED_MAX {
+            entry.expired.push(id);
+            self.deliveries.insert(id, at);
+        }
+    }
+
+    fn fail_unanswered(&mut self, at: At, cause: Cause, is_culprit: bool) {
         self.record(at, Failures { count: self.next_count(at), cause, is_culprit, retry_at: None });
     }
 
@@ -166,7 +198,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         let is_late = self.overdue.remove(&id).is_some();
         self.has_late_answer |= is_late;
         if is_late || self.deliveries.contains_key(&id) {
-            self.highest_answered = self.highest_answered.max(id);
+            self.highest_started = self.highest_started.max(id);
         }
     }
 
@@ -175,11 +207,11 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.deliveries.get(&id).copied().ok_or(Stale)
     }
 
-    /// The record and the deadline of a delivery that has not expired.
-    fn current(&mut self, id: u64) -> Result<(At, Duration), Stale> {
+    /// The record of a delivery that has not expired.
+    fn current(&mut self, id: u64) -> Result<At, Stale> {
         let at = self.record_of(id)?;
         match self.entry(at).state {
-            State::Delivered { id: current, deadline } if current == id => Ok((at, deadline)),
+            State::Delivered { id: current, .. } if current == id => Ok(at),
             _ => Err(Stale),
         }
     }

@@ -6,8 +6,11 @@ use semel_model::{Offset, TopicPartition};
 
 use super::{Entry, Outcome, Payload, Queue, Retry, State, failures};
 
-/// A commit takes no more records once it has this many bytes, so that its transaction ends in time.
-const COMMIT_BYTES: usize = 4 << 20;
+/// A commit takes no more records once it has reached a limit in this range.
+const COMMIT_BYTES_MIN: usize = 16 << 10;
+const COMMIT_BYTES_MAX: usize = 4 << 20;
+/// A commit that takes longer halves that limit.
+const SLOW_COMMIT: Duration = Duration::from_secs(2);
 /// Leaves room for other words within the default of `offset.metadata.max.bytes`.
 const METADATA_BYTES: usize = 4000;
 /// The metadata of all partitions in one commit.
@@ -20,6 +23,7 @@ type Plan = Vec<(TopicPartition, usize)>;
 pub(super) struct Commits {
     due: VecDeque<TopicPartition>,
     running: Plan,
+    bytes_limit: usize,
     /// Parts of a refused commit, the next one last.
     halves: Vec<Plan>,
     /// Of the records that could be committed now.
@@ -59,7 +63,7 @@ pub enum Blame {
 impl<R: Payload, O: Payload> Queue<R, O> {
     /// Whether so much waits for commits that no more answers should be read.
     pub const fn is_backlogged(&self) -> bool {
-        self.commits.backlog_bytes >= 2 * COMMIT_BYTES
+        self.commits.backlog_bytes >= 2 * COMMIT_BYTES_MAX
     }
 
     /// Begins a commit, if one is due and none runs. Its offsets must be committed atomically with its [outcomes](Self::outcomes).
@@ -89,6 +93,15 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         self.commits.running.iter().flat_map(|&(of, records)| {
             self.windows[&of].entries.range(..records).map(move |entry| (of, &entry.record, entry.done().1))
         })
+    }
+
+    /// Adapts the size of commits to the time that the running one took. Under a quota, a large transaction would never end in time.
+    pub fn pace(&mut self, elapsed: Duration) {
+        let entries =
+            self.commits.running.iter().flat_map(|(of, records)| self.windows[of].entries.range(..*records));
+        let bytes: usize = entries.map(Entry::commit_bytes).sum();
+        self.commits.bytes_limit =
+            if elapsed < SLOW_COMMIT { self.commits.bytes_limit.max(bytes + bytes / 2) } else { bytes / 2 };
     }
 
     /// Ends a commit that has succeeded. Returns the last record of each partition in it.
@@ -145,8 +158,9 @@ impl<R: Payload, O: Payload> Queue<R, O> {
     }
 
     fn plan(&mut self) -> Plan {
+        let limit = self.commits.bytes_limit.clamp(COMMIT_BYTES_MIN, COMMIT_BYTES_MAX);
         let (mut plan, mut bytes) = (Plan::new(), 0);
-        while bytes < COMMIT_BYTES
+        while bytes < limit
             && let Some(of) = self.commits.due.pop_front()
         {
             let (window, mut records) = (self.window(of), 0);
@@ -154,7 +168,7 @@ impl<R: Payload, O: Payload> Queue<R, O> {
                 self.commits.due.push_front(of);
                 return if plan.is_empty() { vec![(of, 1)] } else { plan };
             }
-            while records < window.done && bytes < COMMIT_BYTES {
+            while records < window.done && bytes < limit {
                 bytes += window.entries[records].commit_bytes();
                 records += 1;
             }

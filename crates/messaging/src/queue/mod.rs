@@ -113,7 +113,10 @@ pub struct Queue<R, O> {
     overdue: BTreeMap<u64, Duration>,
     /// Whether one of those was answered since deadlines were last checked.
     has_late_answer: bool,
-    highest_answered: u64,
+    /// The latest delivery that was answered or extended.
+    highest_started: u64,
+    /// Until then a handler may be busy with a delivery that no longer counts.
+    busy_until: Duration,
     deferred: BTreeSet<At>,
     /// Whether the only delivery in flight is a suspect.
     is_isolating: bool,
@@ -139,7 +142,8 @@ impl<R: Payload, O: Payload> Queue<R, O> {
             extended: BTreeSet::new(),
             overdue: BTreeMap::new(),
             has_late_answer: false,
-            highest_answered: 0,
+            highest_started: 0,
+            busy_until: Duration::ZERO,
             deferred: BTreeSet::new(),
             is_isolating: false,
             deliveries: BTreeMap::new(),
@@ -297,7 +301,9 @@ impl<R: Payload, O: Payload> Queue<R, O> {
         };
         // An extended delivery can take hours, and the whole stream would wait with the suspect.
         let cannot_wait = !self.extended.is_empty()
-            && self.failures(suspect).is_some_and(|last| last.cause == Cause::TimedOut);
+            && self.failures(suspect).is_some_and(|last| {
+                last.cause == Cause::TimedOut || Some(last.count) < self.config.max_attempts
+            });
         (cannot_wait || self.would_be_alone(suspect)).then_some(suspect)
     }
 

@@ -125,15 +125,57 @@ fn records_that_only_wait_in_a_slow_pool_are_not_dead_lettered() {
 
 #[test]
 fn a_hanging_record_does_not_wait_for_a_long_job() {
-    let mut queue = with_records(0..3, "");
+    let mut queue = with_records(0..2, "");
     deliver(&mut queue, NOW);
-    queue.acknowledge(3, 2).unwrap();
-    for (second, again) in [(1, 1), (2, 1), (3, 0)] {
-        queue.extend(2, NOW + WAIT_MAX).unwrap();
-        queue.expire(NOW + second * SECOND).unwrap();
-        assert_eq!(deliver(&mut queue, NOW + second * SECOND).len(), again);
+    queue.extend(2, NOW + WAIT_MAX).unwrap();
+    for (second, deliveries) in [(1, 2), (2, 2), (3, 1)] {
+        let (now, other) = (NOW + second * SECOND, i64::from(second) + 1);
+        queue.expire(now).unwrap();
+        queue.admit(now, (partition(0), Offset(other)), None, other);
+        let delivered = deliver(&mut queue, now);
+        assert_eq!(delivered.len(), deliveries);
+        queue.acknowledge(delivered[deliveries - 1].0, other).unwrap();
     }
     assert_eq!(commit(&mut queue).unwrap().2, [None]);
+}
+
+#[test]
+fn records_that_wait_behind_extended_ones_are_not_dead_lettered() {
+    for (threads, max_in_flight, attempts) in [(1, 100, 2), (2, 3, 5), (2, 8, 3), (4, 5, 1)] {
+        let (mut queue, mut pool) = (with_records(0..8, ""), VecDeque::new());
+        queue.config = Config { max_in_flight, max_attempts: Some(attempts), ..CONFIG };
+        for now in (0..2000).map(|step| NOW + step * SECOND / 4) {
+            queue.expire(now).unwrap();
+            pool.extend(deliver(&mut queue, now).into_iter().map(|(id, offset, _)| (id, offset, 31)));
+            for (id, offset, steps_left) in pool.iter_mut().take(threads) {
+                *steps_left -= 1;
+                match *steps_left {
+                    0 => _ = queue.acknowledge(*id, *offset),
+                    left if left % 2 == 1 => _ = queue.extend(*id, now + SECOND),
+                    _ => {}
+                }
+            }
+            pool.retain(|(.., steps_left)| *steps_left > 0);
+        }
+        let outputs: Vec<_> = std::iter::from_fn(|| commit(&mut queue)).flat_map(|commit| commit.2).collect();
+        assert_eq!(outputs, Vec::from_iter((0..8).map(Some)), "{threads} {max_in_flight}");
+    }
+}
+
+#[test]
+fn commits_grow_while_they_are_fast() {
+    let mut queue = with_records(0..70, "");
+    while let Some(Delivery { id, .. }) = queue.deliver(NOW) {
+        queue.acknowledge(id, 6).unwrap();
+    }
+    let sizes = [0, 0, 9, 9].map(|seconds| {
+        queue.begin_commit();
+        let records = queue.outcomes().count();
+        queue.pace(seconds * SECOND);
+        queue.committed();
+        records
+    });
+    assert_eq!(sizes, [1, 2, 2, 1]);
 }
 
 #[test]

@@ -10,7 +10,10 @@ use prost::Message as _;
 use semel_budget::Share;
 use semel_client_core::{dead_letter, producer::murmur2};
 use semel_env::{Clock as _, Entropy as _, RealEntropy};
-use semel_messaging::queue::{Blame, Outcome, Payload as _, Queue, Retry};
+use semel_messaging::{
+    error::OutputFault,
+    queue::{Blame, Outcome, Payload as _, Queue, Retry},
+};
 use semel_model::{Offset, Timestamp, TopicPartition};
 use semel_proto::{
     queue_v1::{Delivery, DeliveryAck, ProcessRequest, ProcessResponse, Rejection},
@@ -32,7 +35,7 @@ use super::{
 use crate::{
     admission::Memory,
     call::Call,
-    error::invalid,
+    error::{classify, invalid},
     node::QUEUE_BYTES,
     placement::{self, Purpose},
     shares::principal,
@@ -55,6 +58,7 @@ pub(crate) struct Process {
     /// One moment by both clocks, so that setting the time expires nothing.
     started: (Instant, Duration),
     expires_from: Duration,
+    commit_started: Instant,
 }
 
 impl Process {
@@ -168,6 +172,7 @@ impl Mode for Process {
             rejections: Vec::new(),
             started: (Instant::now(), Duration::from_millis(node.clock.now().get().unsigned_abs())),
             expires_from: Duration::ZERO,
+            commit_started: Instant::now(),
         };
         Ok((mode, member))
     }
@@ -271,6 +276,7 @@ impl Mode for Process {
             .into_iter()
             .map(|to| (to.partition, to.next_offset, to.metadata))
             .collect();
+        self.commit_started = Instant::now();
         let mut records = Vec::new();
         for (of, record, outcome) in self.queue.outcomes() {
             match outcome {
@@ -289,33 +295,27 @@ impl Mode for Process {
     }
 
     fn committed(&mut self) -> Vec<(TopicPartition, Offset)> {
+        self.queue.pace(self.commit_started.elapsed());
         self.queue.committed()
     }
 
     fn commit_failed(&mut self, CommitError { error, is_uncertain }: CommitError) -> Result<(), End> {
-        use ErrorCode as E;
-        let writes = |outcome: &Outcome<HeldOutputs>| outcome.bytes() > 0;
-        let ends_stream = match error.error_code() {
-            _ if is_uncertain || error.retriable => return Err(End::Failed(status(error))),
-            E::OffsetMetadataTooLarge if self.queue.metadata_refused() => return Ok(()),
-            _ if !self.queue.outcomes().any(|(_, _, outcome)| writes(outcome)) => {
-                return Err(End::Failed(status(error)));
-            }
-            E::MessageTooLarge | E::RecordListTooLarge | E::InvalidTimestamp => false,
-            E::InvalidRecord => error.reason == semel_proto::error::reason::IDEMPOTENCY_KEYS_OFF,
-            // Usually a mistake in the setup, which must not quietly move every record to the dead-letter topic.
-            E::InvalidRequest
-            | E::UnknownTopicOrPartition
-            | E::InvalidTopicException
-            | E::TopicAuthorizationFailed => true,
-            _ => return Err(End::Failed(status(error))),
+        if !is_uncertain
+            && error.error_code() == ErrorCode::OffsetMetadataTooLarge
+            && self.queue.metadata_refused()
+        {
+            return Ok(());
+        }
+        let has_outputs = self.queue.outcomes().any(|(_, _, outcome)| outcome.bytes() > 0);
+        let Some(fault) = classify(&error).output_fault().filter(|_| has_outputs && !is_uncertain) else {
+            return Err(End::Failed(status(error)));
         };
         let why = format!("an output was refused: {error}");
         match self.queue.outputs_refused(self.now(), &why) {
             Blame::Unknown => Ok(()),
             Blame::Delivery(id) => {
                 self.report(id, why);
-                if ends_stream { Err(End::Interrupted(status(error))) } else { Ok(()) }
+                if fault == OutputFault::Setup { Err(End::Interrupted(status(error))) } else { Ok(()) }
             }
             Blame::DeadLetter(of, offset) => {
                 let (topic, partition) = (self.member.subscription.topic_of(of), of.partition);

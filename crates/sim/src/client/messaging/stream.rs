@@ -148,7 +148,7 @@ impl Stream {
                 Err(_) if world.has(Flaw::FailedCommitSkipped) => self.mode.committed(),
                 Err(error)
                     if is_aborted
-                        && error.code == ErrorCode::MessageTooLarge
+                        && error.output_fault().is_some()
                         && self.mode.outputs_refused(world.now) => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
