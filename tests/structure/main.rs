@@ -39,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("txn", &["metadata", "rsm", "shard", "kafka-wire"]),
     ("planner", &[]),
     ("client-core", &[]),
+    ("messaging", &["client-core", "metadata", "kafka-wire"]),
     ("subjects", &["schema"]),
     // Storage
     ("env", &[]),
@@ -150,8 +151,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     // A client of the other brokers and of the coordinators, on its callers' behalf.
     (
         "broker-messaging",
-        &["acl", "broker-grpc", "broker-ops", "client-core", "env", "metadata", "chassis", "proto"],
+        &[
+            "acl",
+            "broker-grpc",
+            "broker-ops",
+            "client-core",
+            "messaging",
+            "env",
+            "metadata",
+            "chassis",
+            "proto",
+        ],
     ),
+    ("broker-rest", &["broker-messaging", "broker-ops", "broker-authn", "chassis", "proto", "tls"]),
     // Roles
     (
         "broker",
@@ -159,6 +171,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "broker-authn",
             "broker-kafka",
             "broker-messaging",
+            "broker-rest",
             "broker-grpc",
             "broker-ops",
             "broker-health",
@@ -249,6 +262,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "sim",
         &[
+            "messaging",
             "rsm",
             "metadata",
             "control",
@@ -296,6 +310,7 @@ const CORES: &[&str] = &[
     "metadata",
     "control",
     "partition",
+    "messaging",
     "share",
     "shard",
     "group",
