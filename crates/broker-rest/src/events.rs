@@ -11,10 +11,10 @@ use hyper::{
 };
 
 use crate::{
-    handler::response,
+    cursor::{Cursor, Page},
     parameters::single_header,
     problem::Problem,
-    read::{Cursor, Page},
+    response::response,
 };
 
 const CONTENT_TYPE: &str = "text/event-stream";

@@ -1,38 +1,26 @@
 //! The steps of every request: its origin, its route, its login, its operation.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, OnceLock},
-};
-
-use axum::{body::Body, response::Response};
-use bytes::Bytes;
-use hyper::{
-    body::Incoming,
-    header::{self, HeaderValue},
-    http::request::Parts,
-};
-use semel_broker_messaging::DirectCall;
-use semel_broker_ops::{CLIENT_THREADS, Origin, QuotaKind, RequestContext};
-use semel_budget::{Budget, Share, buffer_bytes};
-use semel_transport::grpc::Peer;
+use axum::response::Response;
+use hyper::{body::Incoming, http::request::Parts};
+use semel_broker_ops::{Origin, QuotaKind, RequestContext};
+use semel_budget::{Budget, buffer_bytes};
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     Backend,
-    body::{self, RequestBody},
+    body::RequestBody,
+    client::Client,
     login::{LISTENER, Login},
     origin::OriginPolicy,
     parameters::{Parameters, single_header},
     problem::Problem,
     publish, read,
+    request::TopicRequest,
+    response::json_response,
     route::{OPENAPI, Operation},
 };
-
-/// JSON of up to this size is parsed or written on a network thread.
-const INLINE_BYTES_MAX: usize = 16 << 10;
 
 pub(crate) struct Handler {
     backend: Backend,
@@ -41,32 +29,6 @@ pub(crate) struct Handler {
     response_bytes: Budget,
     read_bytes: Budget,
     pub(crate) stop: CancellationToken,
-}
-
-/// The other end of a connection.
-pub(crate) struct Client {
-    pub(crate) peer: Peer,
-    pub(crate) address: SocketAddr,
-    pub(crate) disconnect: CancellationToken,
-    /// This user's further logins on the connection are not audited.
-    pub(crate) first_user: OnceLock<Arc<str>>,
-}
-
-/// An authenticated request about a topic.
-pub(crate) struct TopicRequest {
-    pub(crate) topic: String,
-    pub(crate) parameters: Parameters,
-    pub(crate) call: DirectCall,
-    pub(crate) login: Login,
-    pub(crate) response_memory: Share,
-    pub(crate) stop: CancellationToken,
-    disconnect: CancellationToken,
-}
-
-impl Client {
-    pub(crate) fn new(peer: Peer, address: SocketAddr) -> Self {
-        Self { peer, address, disconnect: CancellationToken::new(), first_user: OnceLock::new() }
-    }
 }
 
 impl Handler {
@@ -159,60 +121,4 @@ impl Handler {
         let (stop, disconnect) = (self.stop.clone(), client.disconnect.clone());
         Ok(TopicRequest { topic, parameters, call, login, response_memory, stop, disconnect })
     }
-}
-
-impl TopicRequest {
-    /// The `partition` parameter, which a topic with one partition does not need.
-    pub(crate) async fn required_partition(&self) -> Result<i32, Problem> {
-        if let Some(partition) = self.parameters.partition()? {
-            return Ok(partition);
-        }
-        match self.call.partition_count(&self.topic).await? {
-            1 => Ok(0),
-            count => Err(Problem::invalid(format!(
-                "the topic has {count} partitions: set the parameter partition"
-            ))),
-        }
-    }
-
-    /// Parses or writes about so many bytes of JSON, as the caller's request time.
-    pub(crate) async fn compute<T: Send + 'static>(
-        &self,
-        bytes: usize,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Problem> {
-        let (quotas, context) = (self.call.quotas().clone(), self.call.context().clone());
-        let timed = move || {
-            let _timed = quotas.time(&context);
-            work()
-        };
-        if bytes <= INLINE_BYTES_MAX {
-            return Ok(timed());
-        }
-        CLIENT_THREADS
-            .offload(self.call.context().into(), timed)
-            .await
-            .map_err(|failure| failure.to_grpc().into())
-    }
-
-    /// Counts a part of the response until it is sent.
-    pub(crate) fn charged(&self, bytes: Vec<u8>) -> Bytes {
-        body::charged(bytes, &self.response_memory, self.disconnect.clone())
-    }
-}
-
-pub(crate) fn json_response(body: impl Into<Body>) -> Response {
-    response("application/json", body.into())
-}
-
-pub(crate) fn response(content_type: &'static str, body: Body) -> Response {
-    let mut response = Response::new(body);
-    for (name, value) in [
-        (header::CONTENT_TYPE, content_type),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::CACHE_CONTROL, "no-store"),
-    ] {
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
-    }
-    response
 }

@@ -12,6 +12,8 @@
 
 mod batch;
 mod body;
+mod client;
+mod cursor;
 mod events;
 mod handler;
 mod listener;
@@ -23,6 +25,8 @@ mod problem;
 mod publish;
 mod read;
 mod record_json;
+mod request;
+mod response;
 mod route;
 
 pub use listener::{Backend, DEFAULT_PORT, RestConfig, RestListener};

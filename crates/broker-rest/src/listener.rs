@@ -15,11 +15,7 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{
-    RestMetrics,
-    handler::{Client, Handler},
-    login,
-};
+use crate::{RestMetrics, client::Client, handler::Handler, login};
 
 /// The port of an address that has none.
 pub const DEFAULT_PORT: u16 = 9490;

@@ -12,7 +12,7 @@ use semel_model::ANONYMOUS;
 use semel_runtime::audit;
 use tokio::time::Instant;
 
-use crate::{Backend, handler::Client, parameters::single_header, problem::Problem};
+use crate::{Backend, client::Client, parameters::single_header, problem::Problem};
 
 /// The listener's name in the audit log.
 pub(crate) const LISTENER: &str = "REST";

@@ -12,7 +12,7 @@ use semel_proto::{
 };
 use serde_json::{Value, json};
 
-use crate::handler::response;
+use crate::response::response;
 
 /// A detail may quote the request.
 const DETAIL_BYTES_MAX: usize = 1024;

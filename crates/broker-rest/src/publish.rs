@@ -16,9 +16,10 @@ use tokio::time::{Instant, timeout};
 use crate::{
     batch::{self, record_header},
     body::RequestBody,
-    handler::{TopicRequest, json_response},
     parameters::{Parameters, single_header},
     problem::Problem,
+    request::TopicRequest,
+    response::json_response,
     route::Operation,
 };
 

@@ -1,0 +1,20 @@
+//! The headers of every response.
+
+use axum::{body::Body, response::Response};
+use hyper::header::{self, HeaderValue};
+
+pub(crate) fn json_response(body: impl Into<Body>) -> Response {
+    response("application/json", body.into())
+}
+
+pub(crate) fn response(content_type: &'static str, body: Body) -> Response {
+    let mut response = Response::new(body);
+    for (name, value) in [
+        (header::CONTENT_TYPE, content_type),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-store"),
+    ] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
