@@ -69,9 +69,9 @@ def an_expected_offset_is_checked() -> None:
     again = api.post("conditional/batches?expected_offset=0", batch("a0 b0"), Idempotency_Key="k")["results"]
     assert [(result["offset"], result["duplicate"]) for result in again] == [(0, True), (1, True)]
     api.post("conditional/batches?expected_offset=0", batch("a0 b0 x0"), 422, Idempotency_Key="k")
-    api.post("conditional/batches?expected_offset=0", [{"value": "x" * 300_000}] * 2, 412)
-    api.post("conditional/batches?expected_offset=3", [{"value": "x" * 600_000}] * 2, 413)
-    api.post("conditional/records?expected_offset=3", "d")
+    end = api.post("conditional/batches?expected_offset=0", [{"value": "x" * 300_000}] * 2, 412)["end_offset"]
+    api.post(f"conditional/batches?expected_offset={end}", [{"value": "x" * 600_000}] * 2, 413)
+    api.post(f"conditional/records?expected_offset={end}", "d")
     assert values("conditional/records") == ["a", "b", "c", "d"]
 
 
