@@ -81,6 +81,13 @@ fn who_am_i(node: &Dev, token: &str) -> Result<String> {
     Ok(run(client)?.trim().to_owned())
 }
 
+/// Whether the user has logged in twice on one connection.
+fn has_renewed(log: &str, user: &str) -> bool {
+    let logins = log.lines().filter(|line| line.contains(&format!(r#"event="login" user="{user}""#)));
+    let mut seen = BTreeSet::new();
+    logins.filter_map(|line| line.split("host=").nth(1)).any(|host| !seen.insert(host))
+}
+
 #[test]
 fn clients_log_in_and_renew_their_logins() -> Result<()> {
     let provider = Provider::planned()?;
@@ -100,7 +107,7 @@ fn clients_log_in_and_renew_their_logins() -> Result<()> {
     fs::write(&properties, settings)?;
     let load = [
         "--topic=logins",
-        "--num-records=80",
+        "--num-records=3000",
         "--throughput=10",
         "--record-size=10",
         "--command-config",
@@ -108,8 +115,12 @@ fn clients_log_in_and_renew_their_logins() -> Result<()> {
     ];
     let mut java = kafka_tool("org.apache.kafka.tools.ProducerPerformance", &load);
     java.env("JAVA_TOOL_OPTIONS", format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token_url}"));
-    let said = run(java)?;
-    ensure!(said.contains("80 records sent"), "{said}");
+    java.env("no_proxy", "127.0.0.1");
+    // Its rate counts from before the login, so a fixed number of records may all be sent within one session.
+    let mut java = Process::spawn("java", java, provider.secrets.path("java.log").as_ref())?;
+    wait::until("Java's second login", LIMIT, || Ok(has_renewed(&log(&node)?, "java").then_some(())))?;
+    java.line("acknowledged records", LIMIT, |line| line.contains("records sent").then_some(()))?;
+    drop(java);
 
     let mut librdkafka = Command::new(tools::root().join(".tools/clients/bin/python"));
     librdkafka.arg(tools::root().join("tests/clients/python/oidc.py")).args([&bootstrap, &token_url]);
@@ -121,12 +132,7 @@ fn clients_log_in_and_renew_their_logins() -> Result<()> {
 
     let log = log(&node)?;
     for user in ["java", "librdkafka", "franz-go"] {
-        let logins = log.lines().filter(|line| line.contains(&format!(r#"event="login" user="{user}""#)));
-        let (mut hosts, mut seen) = (logins.filter_map(|line| line.split("host=").nth(1)), BTreeSet::new());
-        ensure!(
-            hosts.any(|host| !seen.insert(host)),
-            "{user} never logged in twice on one connection:\n{log}"
-        );
+        ensure!(has_renewed(&log, user), "{user} never logged in twice on one connection:\n{log}");
     }
     ensure!(!log.contains("login_failed") && !log.contains("not authenticated"), "{log}");
     let principal = who_am_i(&node, &provider.token("grpc")?)?;
