@@ -1,6 +1,6 @@
 //! Other tools' command lines parse as Semel's, or fail with Semel's form.
 
-use crate::Cli;
+use crate::FullCli as Cli;
 
 fn parse(line: &str) -> Result<String, clap::Error> {
     crate::parse::<Cli>(["semel"].into_iter().chain(line.split(' '))).map(|(cli, _)| format!("{cli:?}"))
