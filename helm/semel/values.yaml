@@ -165,6 +165,12 @@ rest:
   # The public DNS names under which it is reached without TLS, such as that of an Ingress.
   allowedHosts: []
 
+# Mirrors, which copy topics from another cluster.
+mirror:
+  # A Secret with a key NAME.properties for each `semel mirror create --credentials NAME`, and the certificates that those files refer
+  # to. Only brokers mount it, and changes to its content need no restart. The images have no CAs, so include the source's.
+  credentialsSecretName: ""
+
 # The schema registry, as the Service RELEASE-registry at port 8081. Brokers validate records with it, and the console decodes them.
 schemaRegistry:
   enabled: false

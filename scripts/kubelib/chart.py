@@ -59,6 +59,7 @@ REFUSED = [
     ("groupCoordinator.extraEnv[0].name=POD_IP", "extraEnv of the group-coordinator must not have POD_IP"),
     ("broker.extraEnv[0].name=SEMEL_SETTINGS__SEMEL_ACL_MODE", "the chart sets it from other values"),
     ("broker.extraVolumes[0].name=data,broker.extraVolumes[0].emptyDir.medium=Memory", "the name data is taken"),
+    ("mirror.credentialsSecretName=a,extraVolumes[0].name=mirror,extraVolumes[0].emptyDir.medium=Memory", "the name mirror is taken"),
     ("extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a", "extraVolumes has no a"),
     ("extraVolumeMounts[0].mountPath=/etc/semel/,extraVolumeMounts[0].name=collector", "is taken", f"--values={VALUES}/platform.yaml"),
     ("extraVolumeMounts[0].mountPath=/var/lib/semel/broker,extraVolumeMounts[0].name=collector", "is taken",

@@ -96,6 +96,9 @@ semel.oauthbearer.jwks.ca.file: /etc/semel-oidc/ca.crt
 listener-{{ .name }}: {{ toJson .tlsSecretName }}
 {{- end }}
 {{- end }}
+{{- with (.Values.mirror).credentialsSecretName }}
+mirror: {{ toJson . }}
+{{- end }}
 {{- with (.Values.oidc).caSecretName }}
 oidc: {{ toJson . }}
 {{- end }}

@@ -90,6 +90,7 @@
 {{- if include "semel.registryUrl" . }}
 {{- range list "url" "ca.file" "username" "password.file" }}{{ $_ := set $owners (print "semel.schema.registry." .) "schemaRegistry.external" }}{{ end }}
 {{- end }}
+{{- if (.Values.mirror).credentialsSecretName }}{{ $_ := set $owners "semel.mirror.credentials.dir" "mirror.credentialsSecretName" }}{{ end }}
 {{- if ne $acl "off" }}{{ $_ := set $owners "super.users" "acls.superUsers" }}{{ end }}
 {{- if .Values.listeners }}
 {{- range concat (list "advertised.listeners" "sasl.enabled.mechanisms" "ssl.client.auth") (include "semel.listenerSettings" . | fromYaml | keys) }}

@@ -388,6 +388,7 @@ data:
     "sasl.oauthbearer.jwks.endpoint.url" = "https://login.example.com/jwks"
     "sasl.oauthbearer.sub.claim.name" = "client_id"
     "semel.acl.mode" = "enforce"
+    "semel.mirror.credentials.dir" = "/etc/semel-mirror"
     "semel.node.authentication" = "required"
     "semel.node.principals" = "CN=semel"
     "semel.node.secret.file" = "/etc/semel-node/secret"
@@ -1558,7 +1559,7 @@ spec:
         app.kubernetes.io/component: broker
       annotations:
         # Without the controllers' addresses: brokers learn of new ones by themselves.
-        checksum/config: 4e9771e819eb9cf81ae8220793206b2bb033248ff692f9f5f584c68ca86e2130
+        checksum/config: 93905caf5f925b83c253904d899bd1eeda564e6cb28f0e1d2cc9c71b75351df7
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -1645,6 +1646,7 @@ spec:
             - {name: tls, mountPath: /etc/semel-tls, readOnly: true}
             - {name: node, mountPath: /etc/semel-node, readOnly: true}
             - {name: listener-external, mountPath: /etc/semel-listener-external, readOnly: true}
+            - {name: mirror, mountPath: /etc/semel-mirror, readOnly: true}
             - {name: oidc, mountPath: /etc/semel-oidc, readOnly: true}
             - {name: config, mountPath: /etc/semel, readOnly: true}
             - {name: data, mountPath: /var/lib/semel}
@@ -1652,6 +1654,7 @@ spec:
         - {name: tls, secret: {secretName: "certificate", defaultMode: 0440}}
         - {name: node, secret: {secretName: "node", defaultMode: 0440}}
         - {name: listener-external, secret: {secretName: "public", defaultMode: 0440}}
+        - {name: mirror, secret: {secretName: "old-kafka", defaultMode: 0440}}
         - {name: oidc, secret: {secretName: "login-ca", defaultMode: 0440}}
         - name: config
           configMap:

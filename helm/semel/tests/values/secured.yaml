@@ -8,6 +8,7 @@ listeners:
 tls: {secretName: certificate}
 nodes: {secretName: node, principals: [CN=semel]}
 users: {secretName: users}
+mirror: {credentialsSecretName: old-kafka}
 oidc:
   issuer: https://login.example.com
   audiences: [semel]
