@@ -16,6 +16,7 @@ const PUBLIC: &[&str] = &[
     "semel/recovery/v1/recovery.proto",
     "semel/keys/v1/keys.proto",
     "semel/queue/v1/queue.proto",
+    "semel/mirror/v1/mirror.proto",
     "semel/diagnosis/v1/diagnosis.proto",
 ];
 
@@ -24,6 +25,7 @@ const INTERNAL: &[&str] = &[
     "semel/internal/v1/metadata.proto",
     "semel/internal/v1/controller.proto",
     "semel/internal/v1/history.proto",
+    "semel/internal/v1/mirror.proto",
     "semel/internal/v1/once.proto",
     "semel/internal/v1/raft.proto",
     "semel/internal/v1/coordinator.proto",

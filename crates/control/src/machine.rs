@@ -130,6 +130,9 @@ pub enum Request {
     /// The checkpoints that a broker's log directories have stored.
     #[doc(hidden)]
     ReportCheckpoints(semel_metadata::history::Checkpoints),
+    /// A change of a mirror.
+    #[doc(hidden)]
+    ChangeMirror(Box<semel_metadata::mirror::ChangeMirror>),
 }
 
 /// What the controller answers, variant for variant.
@@ -165,6 +168,9 @@ pub enum Reply {
     LeftTrash(LeftTrash),
     /// To [`Request::AlterAcls`].
     AlteredAcls(AlteredAcls),
+    /// To [`Request::ChangeMirror`].
+    #[doc(hidden)]
+    ChangedMirror(crate::ops::mirrors::ChangedMirror),
 }
 
 impl StateMachine for Control {
@@ -191,6 +197,7 @@ impl StateMachine for Control {
             Request::NoteVersion(request) => Ok(self.note_version(ctx, request)),
             Request::RecordFile(request) => Ok(self.record_file(ctx, request)),
             Request::CreatePartitions(request) => self.create_partitions(ctx, &request),
+            Request::ChangeMirror(request) => self.change_mirror(ctx, *request),
             Request::AlterAcls(request) => self.alter_acls(ctx, &request),
             Request::AlterConfigs(request) => self.alter_configs(ctx, &request),
             Request::AllocateProducerIds(request) => self.allocate_producer_ids(ctx, &request),

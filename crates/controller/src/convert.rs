@@ -554,6 +554,11 @@ pub(crate) fn altered_acls(reply: Reply, _: ControllerEpoch) -> Result<pb::Alter
     })
 }
 
+pub(crate) fn changed_mirror(reply: Reply, _: ControllerEpoch) -> Result<pb::ChangeMirrorResponse, Status> {
+    let Reply::ChangedMirror(changed) = reply else { return Err(mismatched(&reply)) };
+    Ok(pb::ChangeMirrorResponse { metadata_index: changed.index.0, refusals: changed.refusals })
+}
+
 pub(crate) fn update_features(request: pb::UpdateFeaturesRequest) -> Request {
     let features = request.features.into_iter().map(|feature| FeatureUpdate {
         name: feature.name,

@@ -235,6 +235,15 @@ impl ControllerService for ControllerRpc {
         .await
     }
 
+    async fn change_mirror(
+        &self,
+        request: Rpc<pb::ChangeMirrorRequest>,
+    ) -> Result<Response<pb::ChangeMirrorResponse>, Status> {
+        let permit = self.clients.admit(request.metadata()).await;
+        let change = request.into_inner().try_into().map_err(malformed)?;
+        self.call(permit, Request::ChangeMirror(Box::new(change)), convert::changed_mirror).await
+    }
+
     async fn allocate_producer_ids(
         &self,
         request: Rpc<pb::AllocateProducerIdsRequest>,

@@ -93,6 +93,7 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
             DiffItem::Remove(id, _) => Change::BrokerRemoved(*id),
         });
     }
+    changed_mirror_roles(old, new, &mut later);
     changes.append(&mut later);
     for item in old.broker_configs.diff(&new.broker_configs) {
         let (DiffItem::Add(id, _) | DiffItem::Update { new: (id, _), .. } | DiffItem::Remove(id, _)) = item;
@@ -109,6 +110,21 @@ pub fn changes_between(old: &ClusterImage, new: &ClusterImage) -> Vec<Change> {
     }
     old.coordination.changes_to(&new.coordination, &mut changes);
     changes
+}
+
+/// A mirror's phase decides who may write to its topics, and whether their retention applies.
+fn changed_mirror_roles(old: &ClusterImage, new: &ClusterImage, changes: &mut Vec<Change>) {
+    if old.mirrors.by_name.ptr_eq(&new.mirrors.by_name) && old.mirrors.topics.ptr_eq(&new.mirrors.topics) {
+        return;
+    }
+    let has_changed = |id: &&TopicId| old.read_only_phase(**id) != new.read_only_phase(**id);
+    for (before, after) in
+        new.mirrors.topics.keys().filter(has_changed).filter_map(|id| old.topic(*id).zip(new.topic(*id)))
+    {
+        let untold = after.iter().filter(|(id, state)| before.partition(id.partition) == Some(*state));
+        changes.extend(untold.map(|(id, _)| Change::Partition(id)));
+        changes.extend((before.configs == after.configs).then_some(Change::TopicConfigs(after.id)));
+    }
 }
 
 /// Whether `after` is a later state of `before`. The controller never gives an id twice, but an image is total.

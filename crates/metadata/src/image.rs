@@ -17,6 +17,7 @@ use crate::{
     },
     coordinator::Coordination,
     history::History,
+    mirror::Mirrors,
     record::{ConfigResource, Delta, DirectoryId, IncarnationId, PartitionState, Record, RegisterBroker},
     recovery::PartitionRecovery,
     tally::Tally,
@@ -66,6 +67,7 @@ pub struct ClusterImage {
     pub(crate) versions: OrdMap<NodeId, NodeVersion>,
     pub(crate) files: OrdMap<FileOwner, Configs>,
     pub(crate) history: History,
+    pub(crate) mirrors: Mirrors,
 }
 
 /// A controller that has the metadata log.
@@ -242,6 +244,7 @@ impl ClusterImage {
             versions: OrdMap::new(),
             files: OrdMap::new(),
             history: History::default(),
+            mirrors: Mirrors::default(),
         }
     }
 
@@ -515,6 +518,7 @@ impl ClusterImage {
                 self.take_topic(*id);
                 self.trash.remove(*id);
                 self.end_recoveries_of(*id);
+                self.mirrors.topics.remove(id);
             }
             Record::TopicTrashed { id, deleted_at, until } => {
                 let topic = self.take_topic(*id).map(Arc::unwrap_or_clone);
@@ -536,6 +540,15 @@ impl ClusterImage {
             }
             Record::AclChange { acl, deleted: false } => self.acls.insert(acl),
             Record::AclChange { acl, deleted: true } => self.acls.remove(acl),
+            Record::Mirror(name, Some(mirror)) => {
+                drop(self.mirrors.by_name.insert(name.clone(), mirror.clone()))
+            }
+            Record::Mirror(name, None) => drop(self.mirrors.by_name.remove(name)),
+            Record::MirroredTopic(id, topic) => {
+                if self.topic_or_trashed(*id).is_some() {
+                    self.mirrors.topics.insert(*id, topic.clone());
+                }
+            }
             Record::Leadership(leadership) => self.history.begin(*leadership),
             Record::Restore(restore) => self.history.restore = Some(restore.clone()),
             Record::Checkpoints(stored) => {
@@ -655,6 +668,7 @@ impl ClusterImage {
         records.extend(self.history.leaderships.iter().map(|one| (at, Record::Leadership(*one))));
         records.extend(self.history.restore.clone().map(|restore| (at, Record::Restore(restore))));
         records.extend(self.history.checkpoints.values().map(|one| (at, Record::Checkpoints(one.clone()))));
+        records.extend(self.mirrors.records().map(|record| (at, record)));
         records.extend(self.coordination.records(at));
         records.extend(self.controllers().map(|controller| (at, controller.record())));
         records.extend(

@@ -24,6 +24,8 @@ pub mod feature;
 pub mod history;
 pub mod image;
 pub mod listeners;
+#[doc(hidden)]
+pub mod mirror;
 pub mod read_index;
 pub mod record;
 #[doc(hidden)]

@@ -167,6 +167,12 @@ pub enum Record {
     /// A broker's log directories have stored these checkpoints. Builds that do not know it pass over it.
     #[doc(hidden)]
     Checkpoints(crate::history::Checkpoints),
+    /// The whole state of the mirror of this name; `None` deletes it. From [`crate::version::MIRRORS`] on.
+    #[doc(hidden)]
+    Mirror(Arc<str>, Option<Arc<crate::mirror::Mirror>>),
+    /// The whole state of a mirrored topic, also in the trash. From [`crate::version::MIRRORS`] on.
+    #[doc(hidden)]
+    MirroredTopic(TopicId, Arc<crate::mirror::MirroredTopic>),
 }
 
 /// A broker as it registers.

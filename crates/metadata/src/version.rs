@@ -23,6 +23,9 @@ pub const IDEMPOTENCY_KEYS: i16 = 29;
 pub const RECOVERY: i16 = 30;
 /// Brokers validate records against schemas. An earlier build would ignore those topic settings.
 pub const SCHEMA_VALIDATION: i16 = RECOVERY;
+/// Topics can be mirrors of another cluster's. An earlier build would let clients write to them.
+#[doc(hidden)]
+pub const MIRRORS: i16 = RECOVERY;
 /// The newest level that this build supports.
 pub const LATEST: i16 = RECOVERY;
 

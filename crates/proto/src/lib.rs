@@ -16,6 +16,8 @@ mod history;
 #[cfg(feature = "internal")]
 pub mod metadata;
 #[cfg(feature = "internal")]
+mod mirror;
+#[cfg(feature = "internal")]
 pub mod pieces;
 #[cfg(feature = "internal")]
 #[doc(hidden)]
@@ -46,6 +48,11 @@ mod generated {
                 tonic::include_proto!("semel.keys.v1");
             }
         }
+        pub mod mirror {
+            pub mod v1 {
+                tonic::include_proto!("semel.mirror.v1");
+            }
+        }
         pub mod queue {
             pub mod v1 {
                 tonic::include_proto!("semel.queue.v1");
@@ -71,6 +78,9 @@ pub use generated::semel::diagnosis::v1 as diagnosis_v1;
 /// The public package `semel.keys.v1`, which the client does not re-export.
 #[doc(hidden)]
 pub use generated::semel::keys::v1 as keys_v1;
+/// The public package `semel.mirror.v1`. Its messages may gain fields.
+#[doc(hidden)]
+pub use generated::semel::mirror::v1 as mirror_v1;
 /// The public package `semel.queue.v1`. Its messages may gain fields.
 #[doc(hidden)]
 pub use generated::semel::queue::v1 as queue_v1;

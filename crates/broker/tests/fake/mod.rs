@@ -333,6 +333,13 @@ impl ControllerService for Fake {
         unused()
     }
 
+    async fn change_mirror(
+        &self,
+        _: Request<pb::ChangeMirrorRequest>,
+    ) -> Result<Response<pb::ChangeMirrorResponse>, Status> {
+        unused()
+    }
+
     async fn allocate_producer_ids(
         &self,
         _: Request<pb::AllocateProducerIdsRequest>,

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// ACLs in a cluster: every node holds them all.
-const ACLS_MAX: usize = 1_000_000;
+pub(crate) const ACLS_MAX: usize = 1_000_000;
 /// Filters in one request that have to look at every ACL.
 const WIDE_FILTERS_MAX: usize = 1_000;
 

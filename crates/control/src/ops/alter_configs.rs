@@ -8,7 +8,7 @@ use semel_metadata::{
         ConfigDef, InvalidConfig, Kind, Support, broker_def, broker_setting, client_metrics, dead_letters,
         group::ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
         group_setting, quota, split_list,
-        topic::{SEMEL_IDEMPOTENCY_KEYS, enables_schema_validation},
+        topic::{CLEANUP_POLICY, SEMEL_IDEMPOTENCY_KEYS, enables_schema_validation},
         topic_def,
         validate::{canonical_broker, canonical_group, canonical_topic},
         validate_topic_together,
@@ -23,7 +23,7 @@ use crate::{
     election::{reelect_all, reelect_topic},
     error::Error,
     machine::{Changes, Control, Reply},
-    ops::repeated,
+    ops::{mirrors, repeated},
 };
 
 /// In bytes, as in Kafka.
@@ -97,7 +97,7 @@ impl Control {
             let result = if twice.contains(&asked.resource) {
                 Err(Error::InvalidRequest("a resource is in the request twice".to_owned()))
             } else {
-                alter(&mut changes, asked)
+                alter(&mut changes, asked, false)
             };
             results.push((asked.resource.clone(), result));
         }
@@ -107,7 +107,11 @@ impl Control {
     }
 }
 
-fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> {
+pub(crate) fn alter(
+    changes: &mut Changes<'_>,
+    asked: &AlterResource,
+    is_from_mirror: bool,
+) -> Result<(), Error> {
     if let Some(name) = repeated(asked.changes.iter().map(|(name, _)| name)) {
         return Err(Error::InvalidRequest(format!("configuration {name} is given twice")));
     }
@@ -133,7 +137,11 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
             None => drop(next.remove(name.as_str())),
         }
     }
-    if let ConfigResource::Topic(_) = resource {
+    if let ConfigResource::Topic(topic) = &resource {
+        let policy = CLEANUP_POLICY.name();
+        if !is_from_mirror && now.get(policy) != next.get(policy) {
+            mirrors::check_is_writable(changes.image(), topic.as_str(), policy)?;
+        }
         validate_topic_together(|name| next.get(name).map(|value| &**value))?;
     }
     if matches!(resource, ConfigResource::ClientMetrics(_)) && now.is_empty() && !next.is_empty() {
@@ -152,6 +160,9 @@ fn alter(changes: &mut Changes<'_>, asked: &AlterResource) -> Result<(), Error> 
         .any(|(key, _)| matches!(&**key, "unclean.leader.election.enable" | "min.insync.replicas"));
     for (key, value) in differing {
         changes.push(Record::ConfigChange { resource: resource.clone(), key, value });
+    }
+    if let ConfigResource::Topic(name) = &resource {
+        mirrors::note_compaction(changes, name.as_str());
     }
     match &resource {
         ConfigResource::Topic(name) if may_elect => reelect_topic(changes, name.as_str()),

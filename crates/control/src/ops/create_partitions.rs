@@ -61,7 +61,8 @@ impl Control {
             let result = if twice.contains(&topic.name) {
                 Err(Error::InvalidRequest(format!("topic '{}' is in the request twice", topic.name)))
             } else {
-                widen(&mut changes, &mut random, &mut budget, topic)
+                super::mirrors::check_is_writable(&self.image, &topic.name, "partitions")
+                    .and_then(|()| widen(&mut changes, &mut random, &mut budget, topic))
             };
             results.push((topic.name.clone(), result));
         }
@@ -75,7 +76,7 @@ impl Control {
     }
 }
 
-fn widen(
+pub(crate) fn widen(
     changes: &mut Changes<'_>,
     random: &mut Random,
     budget: &mut Budget,

@@ -103,7 +103,7 @@ impl Control {
         Ok(changes.finish(request.validate_only, Reply::CreatedTopics(CreatedTopics { results, index })))
     }
 
-    fn create_topic(
+    pub(crate) fn create_topic(
         &self,
         changes: &mut Changes<'_>,
         random: &mut Random,

@@ -20,6 +20,8 @@ pub mod heartbeat;
 pub mod history;
 #[doc(hidden)]
 pub mod inventory;
+#[doc(hidden)]
+pub mod mirrors;
 pub mod producer_ids;
 pub mod register_broker;
 #[doc(hidden)]

@@ -373,6 +373,8 @@ settings! {
     SEMEL_JOURNAL_BYTES: i64 = bytes("semel.journal.bytes", "536870912").at_least(0).of_node();
     /// How often a broker reads all its segments to find damage; -1: never.
     SEMEL_LOG_SCRUB_INTERVAL_MS: i64 = millis("semel.log.scrub.interval.ms", "604800000").bound(Bound::MinusOneOr(1, i64::MAX)).live();
+    /// The directory with the files `NAME.properties` that hold mirrors' TLS and SASL settings. Every broker needs the same files.
+    SEMEL_MIRROR_CREDENTIALS_DIR: String = plain("semel.mirror.credentials.dir", UNSET).of_node();
     /// With `log`, a gRPC caller that is authenticated as neither a node nor a user is logged and treated as a node instead of being
     /// rejected. Use this while enabling node authentication in a running cluster. Set it on each node.
     SEMEL_NODE_AUTHENTICATION: String = plain("semel.node.authentication", "required").one_of(&["required", "log"]).of_node();

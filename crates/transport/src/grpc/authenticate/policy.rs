@@ -27,6 +27,7 @@ impl Audience {
             "/semel.recovery.v1.",
             "/semel.keys.v1.",
             "/semel.queue.v1.",
+            "/semel.mirror.v1.",
             "/semel.diagnosis.v1.",
         ]
         .iter()
