@@ -99,7 +99,13 @@ fn begin(records: &Arc<Records>, call: &Call, request: &FetchRequest, topics: &[
         min_bytes: bytes(request.min_bytes),
     };
     let mut fetch = records.fetch(&call.context, options);
-    fetch.hide_holes(if call.version >= MARKERS_UNDERSTOOD_FROM { AtHoles::Marker } else { AtHoles::Wait });
+    if &*call.context.client_id != semel_metadata::mirror::CLIENT_ID {
+        fetch.hide_holes(if call.version >= MARKERS_UNDERSTOOD_FROM {
+            AtHoles::Marker
+        } else {
+            AtHoles::Wait
+        });
+    }
     for topic in topics {
         for asked in &topic.partitions {
             let position = FetchPosition {

@@ -32,6 +32,9 @@ pub(crate) fn told(leader_epoch: i32) -> Option<LeaderEpoch> {
     (leader_epoch != -1).then_some(LeaderEpoch(leader_epoch))
 }
 
+/// With this replica id, the latest offset is the log end offset.
+const DEBUGGING_REPLICA: i32 = -2;
+
 pub(crate) fn isolation(level: i8) -> Isolation {
     if level == 1 { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
 }
@@ -86,7 +89,11 @@ fn list_all(
     request: &ListOffsetsRequest,
     mut searches: Searches,
 ) -> ListOffsetsResponse {
-    let isolation = isolation(request.isolation_level);
+    let isolation = if request.replica_id == DEBUGGING_REPLICA {
+        Isolation::LogEnd
+    } else {
+        isolation(request.isolation_level)
+    };
     let topics = request
         .topics
         .iter()

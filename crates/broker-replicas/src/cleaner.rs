@@ -147,6 +147,9 @@ fn clean_one(
     round: &mut Round,
 ) -> bool {
     let Some((partition, mut plan)) = round.next(partitions, relocations) else { return false };
+    if let Some(uncompared) = partitions.metadata.image().uncompared_from(partition.id) {
+        plan.keep_unreplicated(uncompared);
+    }
     let Some(expires_below) = partition.with_store(|store| store.begin_compaction(&mut plan)) else {
         return true;
     };

@@ -16,6 +16,7 @@ mod failures;
 pub(crate) mod holes;
 mod key_snapshot;
 mod keys;
+mod mirrored;
 mod moved_keys;
 mod offsets;
 mod readable;
@@ -114,6 +115,8 @@ struct State {
     disk_refused_at: Option<std::time::Duration>,
     retrying: validation::RetryingProducers,
     starts: deleted::DurableStarts,
+    /// The log start offset of a mirror's source, as this leadership has seen it.
+    source_start: (LeaderEpoch, Offset),
     lowest_fetch: verified::LowestFetch,
     recent: verified::RecentAppends,
     holes: holes::KnownHoles,
@@ -174,6 +177,7 @@ impl Partition {
                 store,
                 verifications: Verifications::default(),
                 duplicates_dropped: 0,
+                source_start: (LeaderEpoch::NONE, Offset::ZERO),
                 disk_refused_at: None,
                 retrying: validation::RetryingProducers::default(),
                 lowest_fetch: verified::LowestFetch::default(),
@@ -242,6 +246,15 @@ impl Partition {
         // Each round but the last notes damage, before which the next one ends.
         loop {
             let mut state = self.lock_untimed();
+            let (replica, (epoch, source_start)) = (&state.store.replica, state.source_start);
+            if (replica.log_start_offset()..source_start).contains(&spec.offset)
+                && replica.leader_epoch() == epoch
+            {
+                return Err(Failure::new(
+                    ErrorCode::OffsetNotAvailable,
+                    "the mirror's source has deleted this offset",
+                ));
+            }
             let (read, loaded) = state
                 .store
                 .read_and_load(spec, load_bytes)

@@ -163,6 +163,9 @@ impl Replica {
     /// [`Error::InvalidTxnState`], [`Error::TooManyProducers`].
     pub fn check_append(&self, header: &BatchHeader, context: &AppendContext) -> Result<Verdict, Error> {
         self.check_leader(context.current_leader_epoch)?;
+        if self.is_copy() {
+            self.check_writable()?;
+        }
         if context.acks == Acks::All {
             self.check_in_sync()?;
         }
@@ -192,6 +195,8 @@ impl Replica {
                 return Err(Error::TooManyProducers { max });
             }
         }
+        // Only here, so that a retry still learns that its batch is stored.
+        self.check_writable()?;
         Ok(Verdict::Append { base_offset: self.log_end_offset, leader_epoch: self.leader_epoch })
     }
 
@@ -227,6 +232,12 @@ impl Replica {
         context: &MarkerContext,
     ) -> Result<MarkerVerdict, Error> {
         self.check_leader(context.current_leader_epoch)?;
+        // A transaction whose batches were refused still ends here. Its marker must not take an offset of the other cluster's.
+        if self.is_copy()
+            || self.mirror.read_only.is_some() && self.open_transaction_of(header.producer_id).is_none()
+        {
+            return Ok(MarkerVerdict::AlreadyEnded);
+        }
         Ok(if self.producers.check_marker(header, marker, context.version, context.started)? {
             MarkerVerdict::Append { base_offset: self.log_end_offset, leader_epoch: self.leader_epoch }
         } else {
@@ -304,6 +315,19 @@ impl Replica {
     ///
     /// Gives the transaction that it ended, from which an aborted index can be rebuilt.
     pub fn replay(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<&EndTransactionMarker>,
+        now: Timestamp,
+    ) -> Option<CompletedTransaction> {
+        // Before as well, because compaction may have left a gap across the cut.
+        self.forget_foreign_producers(header.base_offset);
+        let completed = self.note_producer(header, marker, now);
+        self.forget_foreign_producers(header.next_offset());
+        completed
+    }
+
+    fn note_producer(
         &mut self,
         header: &BatchHeader,
         marker: Option<&EndTransactionMarker>,

@@ -1,6 +1,7 @@
 //! Why a replica refuses.
 
 use semel_kafka_wire::ErrorCode;
+use semel_metadata::mirror::Phase;
 use semel_model::{
     BrokerEpoch, BrokerId, CoordinatorEpoch, LeaderEpoch, Offset, PartitionEpoch, ProducerEpoch, ProducerId,
     Sequence,
@@ -145,6 +146,10 @@ pub enum Error {
         /// This replica's.
         log_end_offset: Offset,
     },
+    /// The topic's mirror is in a phase that does not allow the write.
+    #[doc(hidden)]
+    #[error("the topic is a read-only mirror of another cluster ({}): see `semel mirror list`", .0.name())]
+    Mirrored(Phase),
 }
 
 impl Error {
@@ -171,6 +176,9 @@ impl Error {
             Self::TransactionCoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::TooManyProducers { .. } => ErrorCode::ThrottlingQuotaExceeded,
             Self::OffsetOutOfRange { .. } | Self::UnexpectedOffset { .. } => ErrorCode::OffsetOutOfRange,
+            Self::Mirrored(Phase::RolledBack) => ErrorCode::PolicyViolation,
+            // Every client retries this, so producers can come over before the cutover.
+            Self::Mirrored(_) => ErrorCode::NotEnoughReplicas,
             Self::OffsetNotAvailable => ErrorCode::OffsetNotAvailable,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }

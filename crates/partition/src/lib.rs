@@ -38,6 +38,7 @@ pub mod idempotency;
 pub mod invariants;
 pub mod leader;
 pub mod lease;
+mod mirrored;
 pub mod producers;
 pub mod replica;
 mod reports;

@@ -458,6 +458,11 @@ impl ProducerTable {
         before - self.producers.len()
     }
 
+    /// Forgets every producer without an open transaction.
+    pub(crate) fn forget_idle(&mut self) {
+        self.producers.retain(|_, producer| producer.current_txn_first_offset.is_some());
+    }
+
     /// Replaces everything by a snapshot. Idle time counts from `now`: the snapshot only has the producers' clocks.
     pub(crate) fn load(&mut self, entries: &[ProducerSnapshotEntry], now: Timestamp) {
         self.producers.clear();

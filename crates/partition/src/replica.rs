@@ -1,5 +1,6 @@
 //! The state of a replica, its positions and its reads.
 
+use semel_metadata::mirror::MirrorRole;
 use semel_model::{
     BrokenInvariant, BrokerId, Completeness, LeaderEpoch, Millis, Offset, PartitionEpoch, Timestamp,
 };
@@ -77,6 +78,7 @@ pub struct Replica {
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
     pub(crate) role: Role,
+    pub(crate) mirror: MirrorRole,
     /// Which committed records it may give up as a follower.
     #[doc(hidden)]
     pub truncation_rules: TruncationRules,
@@ -92,6 +94,8 @@ pub struct Replica {
     pub(crate) holes_end: Offset,
     // What the log's batches determine.
     pub(crate) producers: ProducerTable,
+    /// Whether the table has yet to be emptied at the mirror's cut.
+    pub(crate) has_foreign_producers: bool,
     pub(crate) transactions: Transactions,
     /// See [`Replica::doubt_open_transactions`].
     pub(crate) doubted_before: Offset,
@@ -121,6 +125,8 @@ impl Replica {
             leader_epoch: LeaderEpoch::NONE,
             partition_epoch: PartitionEpoch(-1),
             role: Role::Unassigned,
+            mirror: MirrorRole::NONE,
+            has_foreign_producers: false,
             truncation_rules: TruncationRules::default(),
             completeness: Completeness::Complete,
             log_start_offset: log.log_start_offset,
@@ -167,7 +173,8 @@ impl Replica {
     /// To be called after [`reload`](Self::reload), with the newest batch first, as far back as the caller cares
     /// to read, and before [`replay`](Self::replay).
     pub fn recall(&mut self, header: &BatchHeader) {
-        if header.is_idempotent() && !header.attributes.is_control() {
+        if header.is_idempotent() && !header.attributes.is_control() && header.base_offset >= self.mirror.cut
+        {
             self.producers.recall(header);
         }
     }

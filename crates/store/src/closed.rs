@@ -5,6 +5,7 @@ use semel_log::{
     Known, ListedLog, LogDir, LogDirError, NotedEnd, Opened, PartitionLog, PartitionName, ReadError,
     Recovery, StorageError,
 };
+use semel_metadata::mirror::MirrorRole;
 use semel_model::{
     BrokerId, Completeness, EpochEnd, LeaderEpoch, Offset, Regression, Timestamp, TopicId, TopicPartition,
 };
@@ -41,6 +42,8 @@ pub struct History {
     pub is_missing: bool,
     /// Whether the controllers listed its replica as offline when this broker started.
     pub is_doubted: bool,
+    /// Which of the records are another cluster's, from the metadata.
+    pub mirror: MirrorRole,
 }
 
 /// The replica that a [`ClosedLog`] is opened for.
@@ -94,8 +97,14 @@ impl ClosedLog {
             None => None,
         };
         let completeness = Completeness::Complete;
-        let history =
-            History { completeness, tip, is_tip_final: known.clean, is_missing: false, is_doubted: false };
+        let history = History {
+            completeness,
+            tip,
+            is_tip_final: known.clean,
+            is_missing: false,
+            is_doubted: false,
+            mirror: MirrorRole::NONE,
+        };
         Self { topic_id: None, known, high_watermark: Offset::ZERO, cleaned_to: Offset::ZERO, history }
     }
 
@@ -284,7 +293,14 @@ impl ClosedLog {
         };
         // Nothing tells from where on it has other records than those that were committed.
         let high_watermark = if is_outdated { log.log_start_offset() } else { high_watermark };
-        let mut store = Store::open(opening.broker, opening.replica, log, high_watermark, opening.monotonic)?;
+        let mut store = Store::open_as(
+            self.history.mirror,
+            opening.broker,
+            opening.replica,
+            log,
+            high_watermark,
+            opening.monotonic,
+        )?;
         store.replica.completeness = evidence.completeness();
         store.replica.set_monotonic(opening.monotonic);
         Ok((store, recovery))

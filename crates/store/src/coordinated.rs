@@ -15,7 +15,7 @@ use semel_record::{
 use crate::{Store, WriteError, Written};
 
 /// A control batch has one record of a few bytes.
-const CONTROL: DecodeLimits = DecodeLimits { decompressed_bytes_max: 64 << 10 };
+pub(crate) const CONTROL: DecodeLimits = DecodeLimits { decompressed_bytes_max: 64 << 10 };
 
 /// A batch that was checked and is to be written there now, by [`Store::write_checked`] and whatever its shell does with each.
 #[derive(Clone, Copy, Debug)]

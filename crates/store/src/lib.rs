@@ -29,6 +29,7 @@ mod kafka_producers;
 mod key_snapshot;
 mod keys;
 mod lifecycle;
+mod mirrored;
 mod once;
 pub mod produced;
 pub mod read;
@@ -45,6 +46,7 @@ use semel_log::{
     AbortedTransaction, AppendError, FlushTicket, Journal, JournalTicket, LogDir, PartitionLog, ProducersAt,
     ReadError, StorageError,
 };
+use semel_metadata::mirror::MirrorRole;
 use semel_model::{BrokerId, LeaderEpoch, Offset, Timestamp};
 use semel_partition::{Applied, Config, RecoveredLog, Replica, acks::WaitError};
 use semel_record::{Batch, ControlRecord, EndTransactionMarker, idempotency::KeyedRecord};
@@ -143,13 +145,25 @@ impl<D: Disk> Store<D> {
         high_watermark: Offset,
         now: Timestamp,
     ) -> Result<Self, ReadError> {
+        Self::open_as(MirrorRole::NONE, broker, config, log, high_watermark, now)
+    }
+
+    fn open_as(
+        mirror: MirrorRole,
+        broker: BrokerId,
+        config: Config,
+        log: PartitionLog<D>,
+        high_watermark: Offset,
+        now: Timestamp,
+    ) -> Result<Self, ReadError> {
         let recovered = RecoveredLog {
             log_start_offset: log.log_start_offset(),
             log_end_offset: log.log_end_offset(),
             high_watermark,
             flushed_end: log.durable_end(),
         };
-        let replica = Replica::recovered(broker, config, recovered, &[], now);
+        let mut replica = Replica::recovered(broker, config, recovered, &[], now);
+        replica.set_mirror_role(mirror);
         let mut store = Self { replica, log };
         let snapshot = store.remember_producers(now)?;
         // That of a roll was lost in a crash, and the segments that stood in for it will not stay.
@@ -167,6 +181,7 @@ impl<D: Disk> Store<D> {
         let Self { replica, log } = self;
         let ProducersAt { entries, offset } = log.producers();
         replica.reload(&entries, now);
+        replica.producers_are_at(offset);
         for header in log.headers_before(offset, RECALL_BYTES)?.iter().rev() {
             replica.recall(header);
         }

@@ -60,7 +60,14 @@ impl<D: Disk> Store<D> {
             // That of a follower which is not in sync may be ahead of its own syncs.
             high_watermark: self.replica.high_watermark().min(end),
             cleaned_to: self.log.cleaned_to(),
-            history: History { completeness, tip, is_tip_final: true, is_missing: false, is_doubted: false },
+            history: History {
+                completeness,
+                tip,
+                is_tip_final: true,
+                is_missing: false,
+                is_doubted: false,
+                mirror: self.replica.mirror_role(),
+            },
         }
     }
 

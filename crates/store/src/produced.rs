@@ -320,6 +320,11 @@ impl<D: Disk> Store<D> {
                 Ok(Appended::of_originals(stored_at, duplicates))
             }
             Err(error @ Error::TransactionNotVerified { .. }) => Err(NotPut::Unverified(error)),
+            Err(error @ Error::Mirrored(_)) if header.is_idempotent() => {
+                // The topic may be promoted before the next batch, which must not overtake this one's retry.
+                verifications.refused(header);
+                Err(Refusal::Partition(error).into())
+            }
             Err(error) => Err(Refusal::Partition(error).into()),
         }
     }

@@ -24,6 +24,7 @@ impl<D: Disk> Store<D> {
         is_untold: bool,
     ) -> Option<ReplicaLog> {
         let (me, state) = (self.replica.broker(), image.partition(id)?);
+        self.follow_mirror(image.mirror_role(id));
         self.replica.truncation_rules = TruncationRules::of(id, me, image);
         self.replica.truncation_rules.precedes_restore = self.precedes_restore(image);
         if state.leader.is_none() {

@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub(crate) mod configs;
 mod dead_letters;
 mod loggers;
+mod mirrors;
 pub(crate) mod replicas;
 pub(crate) mod topics;
 mod trash;

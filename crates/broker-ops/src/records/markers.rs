@@ -59,6 +59,7 @@ impl Records {
                 format!("transaction markers cannot be written to {topic:?}"),
             )),
             None => {
+                self.hosted(TopicRef::Name(topic), index)?.check_writable()?;
                 self.write_marker(context, TopicRef::Name(topic), index, ending)?.replicated().await.map(drop)
             }
         }?;
@@ -82,6 +83,7 @@ impl Records {
     ) -> Result<Unreplicated, Failure> {
         self.access.require_on_cluster(context, Operation::Alter)?;
         let partition = self.unleased(TopicRef::Name(topic), index)?;
+        partition.check_writable()?;
         let written = partition.abort_hanging(producer_id, open_from, self.clock.now())?;
         context.audit("abort_transaction", format_args!("producer {producer_id} in {}", partition.name()));
         Ok(Unreplicated(written))

@@ -133,7 +133,7 @@ impl Partition {
         })
     }
 
-    fn until_replicated(&self, state: &State, end_offset: Offset) -> Written {
+    pub(super) fn until_replicated(&self, state: &State, end_offset: Offset) -> Written {
         let replicated = state.store.replica.high_watermark() >= end_offset;
         let ack = (!replicated).then(|| self.waiters.until_high_watermark(end_offset));
         Written { end_offset, ack }

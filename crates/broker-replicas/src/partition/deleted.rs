@@ -45,6 +45,11 @@ impl Partition {
                 ),
             ));
         }
+        self.check_writable()?;
+        self.delete_before(before)
+    }
+
+    pub(super) fn delete_before(&self, before: Offset) -> Result<Offset, Failure> {
         let mut state = self.lock_untimed();
         let start_before = state.store.log.log_start_offset();
         let deleted = self.directory().reserve().cover(|| state.store.delete_records(before));

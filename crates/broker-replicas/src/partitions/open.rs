@@ -28,6 +28,10 @@ impl Partitions {
         if topic.name.is_internal() || image.metadata_version() < semel_metadata::version::IDEMPOTENCY_KEYS {
             settings.idempotency_window = None;
         }
+        // A copy deletes what its source has deleted, and no more.
+        if image.read_only_phase(topic.id).is_some_and(|phase| phase.precedes_cutover()) {
+            (settings.log.retention_ms, settings.log.retention_bytes) = (None, None);
+        }
         self.batch_bytes_max.fetch_max(settings.log.max_message_bytes as usize, Ordering::Relaxed);
         self.syncs_by_time.fetch_or(settings.durability == Durability::Interval, Ordering::Relaxed);
         Arc::new(settings)
@@ -156,6 +160,7 @@ impl Partitions {
         };
         log.history.is_doubted |=
             !self.is_up_to_date.load(Ordering::Relaxed) && image.is_offline(id, self.me);
+        log.history.mirror = image.mirror_role(id);
         let opening = Opening {
             broker: self.me,
             name: &name,
